@@ -35,7 +35,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("network", &["model"]),
     ("engine", &["model", "sandbox", "images"]),
     ("api-types", &[]),
-    ("api", &["api-types", "model", "images"]),
+    ("api", &["api-types", "model", "images", "engine"]),
     ("cli", &["api-types"]),
 ];
 

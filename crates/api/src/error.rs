@@ -2,6 +2,7 @@
 
 use crate::body::{Body, json_bytes};
 use api_types::ErrorResponse;
+use engine::FindError;
 use http::{HeaderValue, Response, StatusCode, header};
 use images::ErrorKind;
 use model::control::ControlError;
@@ -77,6 +78,17 @@ impl From<ControlError> for ApiError {
             }
             ControlError::NotManager(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text),
         }
+    }
+}
+
+impl From<FindError> for ApiError {
+    fn from(error: FindError) -> ApiError {
+        let status = match error {
+            FindError::NotFound(_) => StatusCode::NOT_FOUND,
+            FindError::Ambiguous { .. } => StatusCode::BAD_REQUEST,
+            FindError::Unreadable(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, error.to_string())
     }
 }
 

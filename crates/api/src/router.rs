@@ -26,6 +26,14 @@ pub(crate) struct Call {
     pub(crate) peer: Peer,
 }
 
+impl Call {
+    /// What runs this host's containers.
+    pub(crate) fn engine(&self) -> Result<engine::Engine, ApiError> {
+        let none = || ApiError::new(StatusCode::NOT_IMPLEMENTED, "this API runs no containers");
+        self.api.engine.clone().ok_or_else(none)
+    }
+}
+
 pub(crate) async fn route(
     api: Api,
     peer: Peer,

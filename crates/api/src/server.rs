@@ -37,6 +37,8 @@ pub struct Api {
     pub volumes: Arc<dyn Volumes>,
     /// This host.
     pub host: Arc<dyn Host>,
+    /// What runs this host's containers. Without it the routes of clusters and images are served, which needs no root.
+    pub engine: Option<engine::Engine>,
     /// This host's images.
     pub images: Images,
     /// What happens.

@@ -163,6 +163,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
             host.clone(),
             agent_runs,
         )),
+        engine: Some(engine.clone()),
         volumes: Arc::new(EngineVolumes(engine.clone())),
         containers: Arc::new(EngineContainers::new(
             engine,

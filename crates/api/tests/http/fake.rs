@@ -66,6 +66,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
         containers: Arc::new(fake.clone()),
         volumes: Arc::new(fake.clone()),
         host: Arc::new(fake.clone()),
+        engine: None,
         images,
         events: EventHub::default(),
     };
