@@ -14,6 +14,7 @@ mod zero;
 
 pub mod container;
 pub mod events;
+pub mod files;
 pub mod filters;
 pub mod image;
 pub mod mount;
@@ -25,6 +26,7 @@ pub mod swarm;
 pub mod system;
 pub mod task;
 pub mod time;
+pub mod usage;
 pub mod volume;
 
 pub use decode::{DecodeError, from_json, from_value};
