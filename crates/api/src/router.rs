@@ -152,6 +152,7 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["version"]) => Ok(system::version(&call)),
         ("GET", ["info"]) => system::info(call).await,
         ("POST", ["auth"]) => login::login(call).await,
+        ("GET", ["containers", id, "logs"]) => crate::routes::container_logs::read(&call, id),
         ("GET", ["events"]) => events::stream(call),
         ("GET", ["containers", "json"]) => containers::list(call).await,
         ("GET", ["containers", id, "json"]) => containers::inspect(call, id).await,

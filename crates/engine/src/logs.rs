@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Lines that may wait for a slow reader; then the reading of the file waits.
-const QUEUE: usize = 256;
+/// Batches of lines that may wait for a slow reader; then the reading of the file waits.
+const QUEUE: usize = 2;
 
 impl Engine {
     /// Lines of a container's log. When it follows, the stream goes on until the container has ended.
@@ -32,6 +32,19 @@ impl Engine {
         reference: &str,
         options: &LogOptions,
     ) -> Result<BoxStream<'static, LogLine>, LogError> {
+        let batches = self.log_batches(reference, options)?;
+        Ok(batches.flat_map(futures_util::stream::iter).boxed())
+    }
+
+    /// [`Engine::logs`], with the lines that were read at once together.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn log_batches(
+        &self,
+        reference: &str,
+        options: &LogOptions,
+    ) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
         let container = self.0.find(reference)?;
         let state = container.state.subscribe();
         let path = container.record.log_path.clone();
@@ -46,7 +59,7 @@ pub(crate) fn read(
     max_files: u32,
     options: LogOptions,
     state: watch::Receiver<State>,
-) -> Result<BoxStream<'static, LogLine>, LogError> {
+) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
     let (lines, queue) = mpsc::channel(QUEUE);
     let reader = Reader::new(path, max_files, options, lines).map_err(|source| LogError::Read {
         path: path.to_owned(),

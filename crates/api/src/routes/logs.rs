@@ -49,12 +49,15 @@ async fn stream(
             Err(notice) => frame::system_error(&format!("{notice}\n")),
         })
     });
-    let content_type = if call.version >= Version(1, 42) && !is_terminal {
+    Ok(body::stream(content_type(&call, is_terminal), frames))
+}
+
+pub(super) fn content_type(call: &Call, is_terminal: bool) -> &'static str {
+    if call.version >= Version(1, 42) && !is_terminal {
         MEDIA_TYPE_MULTIPLEXED_STREAM
     } else {
         MEDIA_TYPE_RAW_STREAM
-    };
-    Ok(body::stream(content_type, frames))
+    }
 }
 
 /// A line with what was asked to stand before it.
@@ -76,7 +79,7 @@ fn line(message: &LogMessage, details: bool, timestamps: bool) -> Bytes {
     line.into()
 }
 
-fn options(call: &Call) -> Result<LogOptions, ApiError> {
+pub(super) fn options(call: &Call) -> Result<LogOptions, ApiError> {
     let (stdout, stderr) = (call.query.flag("stdout"), call.query.flag("stderr"));
     if !stdout && !stderr {
         let text = "Bad parameters: you must choose at least one stream";

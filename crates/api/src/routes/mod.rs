@@ -1,5 +1,6 @@
 //! Handlers, one file per area of the API.
 
+pub(crate) mod container_logs;
 pub(crate) mod containers;
 pub(crate) mod doctor;
 pub(crate) mod events;

@@ -26,7 +26,7 @@ pub(super) struct Reader {
     path: PathBuf,
     max_files: u32,
     options: LogOptions,
-    lines: mpsc::Sender<LogLine>,
+    lines: mpsc::Sender<Vec<LogLine>>,
     /// Files to read, the oldest first; the last one may still grow.
     files: VecDeque<File>,
     /// The file that was read last, when all are read.
@@ -50,7 +50,7 @@ impl Reader {
         path: &Path,
         max_files: u32,
         options: LogOptions,
-        lines: mpsc::Sender<LogLine>,
+        lines: mpsc::Sender<Vec<LogLine>>,
     ) -> io::Result<Reader> {
         // The watch comes before the look: what is written in between is seen twice rather than never.
         let notices = if options.follow {
@@ -106,7 +106,7 @@ impl Reader {
             time: Timestamp(0),
             data: Vec::new(),
         };
-        match self.lines.send(mark).await {
+        match self.lines.send(vec![mark]).await {
             Ok(()) => Flow::More,
             Err(_) => Flow::Enough,
         }
@@ -145,7 +145,7 @@ impl Reader {
     }
 
     async fn take(&mut self, chunk: &[u8]) -> Flow {
-        let mut rest = chunk;
+        let (mut rest, mut batch, mut flow) = (chunk, Vec::new(), Flow::More);
         while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
             let (line, after) = rest.split_at(end + 1);
             rest = after;
@@ -157,14 +157,18 @@ impl Reader {
             };
             let Some(line) = parsed else { continue };
             if too_late(&line, &self.options) {
-                return Flow::Enough;
+                flow = Flow::Enough;
+                break;
             }
-            if wanted(&line, &self.options) && self.lines.send(line).await.is_err() {
-                return Flow::Enough;
+            if wanted(&line, &self.options) {
+                batch.push(line);
             }
         }
         self.partial.extend_from_slice(rest);
-        Flow::More
+        if !batch.is_empty() && self.lines.send(batch).await.is_err() {
+            return Flow::Enough;
+        }
+        flow
     }
 
     /// The files that are newer than the one read last: there are some after a rotation.

@@ -89,7 +89,10 @@ impl Bench {
     }
 
     fn open(&self, options: LogOptions) -> BoxStream<'static, LogLine> {
-        read(&self.path(), 3, options, self.state.subscribe()).unwrap()
+        read(&self.path(), 3, options, self.state.subscribe())
+            .unwrap()
+            .flat_map(futures_util::stream::iter)
+            .boxed()
     }
 
     async fn read(&self, options: LogOptions) -> Vec<u64> {

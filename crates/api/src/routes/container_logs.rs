@@ -1,0 +1,71 @@
+//! `/containers/{id}/logs`.
+
+use super::logs::{content_type, options};
+use crate::ApiError;
+use crate::body::{self, Body};
+use crate::frame::frame;
+use crate::router::Call;
+use bytes::Bytes;
+use engine::LogError;
+use engine::logs::LogLine;
+use futures_util::StreamExt;
+use http::Response;
+
+pub(crate) fn read(call: &Call, id: &str) -> Result<Response<Body>, ApiError> {
+    // Docker answers 400 here, and 500 for services.
+    let options = options(call).map_err(|error| ApiError::bad_request(error.message))?;
+    let engine = call.engine()?;
+    let record = engine.inspect(id)?.record;
+    let layout = Layout {
+        is_terminal: record.config.tty,
+        timestamps: call.query.flag("timestamps"),
+        details: call.query.flag("details").then(String::new),
+    };
+    let batches = engine.log_batches(&record.id, &options)?;
+    Ok(body::stream(
+        content_type(call, layout.is_terminal),
+        batches.map(move |lines| Ok(layout.bytes(&lines))),
+    ))
+}
+
+/// How lines are sent.
+struct Layout {
+    /// What a terminal wrote has no frames.
+    is_terminal: bool,
+    timestamps: bool,
+    details: Option<String>,
+}
+
+impl Layout {
+    /// A frame for each line, since libraries hand frames on as lines; but all of them in one write.
+    fn bytes(&self, lines: &[LogLine]) -> Bytes {
+        let (mut all, mut text) = (Vec::new(), Vec::new());
+        for line in lines {
+            text.clear();
+            if self.timestamps {
+                let time = api_types::Timestamp::from_unix_nanos(line.time.0);
+                text.extend_from_slice(time.to_fixed_string().as_bytes());
+                text.push(b' ');
+            }
+            if let Some(details) = &self.details {
+                text.extend_from_slice(details.as_bytes());
+                text.push(b' ');
+            }
+            text.extend_from_slice(&line.data);
+            match self.is_terminal {
+                true => all.extend_from_slice(&text),
+                false => all.extend_from_slice(&frame(line.stream, &text)),
+            }
+        }
+        all.into()
+    }
+}
+
+impl From<LogError> for ApiError {
+    fn from(error: LogError) -> ApiError {
+        match error {
+            LogError::Find(error) => error.into(),
+            LogError::Read { ref source, .. } => ApiError::internal(format!("{error}: {source}")),
+        }
+    }
+}
