@@ -1,6 +1,6 @@
 //! Unpacking a layer's tar into a directory that overlayfs can take as a lower directory.
 //!
-//! - A path is resolved as if the directory were `/` ([`path::enter`]): whatever links the tar made, nothing outside of it
+//! - A path is resolved as if the directory were `/` ([`rooted::enter`]): whatever links the tar made, nothing outside of it
 //!   is touched, and `/var/run -> /run` leads where it will lead in the container.
 //! - Whiteouts become what overlayfs understands: `.wh.x` a character device 0/0 named `x`, `.wh..wh..opq` the attribute
 //!   `trusted.overlay.opaque` of its directory (the format is in the OCI image specification, "Layer").
@@ -8,7 +8,6 @@
 //! - What a layer takes from those below it is left open: see [`Open`].
 
 mod apply;
-pub(crate) mod path;
 pub(crate) mod whiteout;
 
 use std::collections::BTreeSet;
@@ -117,7 +116,7 @@ impl<R: Read> Read for Measured<R> {
 struct Unpacker {
     root: OwnedFd,
     /// The directory of the entry before, and how the tar names it: tars are grouped by directory.
-    parent: Option<(Vec<u8>, path::Directory)>,
+    parent: Option<(Vec<u8>, rooted::Directory)>,
     /// Directories and the times that they get at the end.
     directories: Vec<(Vec<u8>, Timestamps)>,
     size: u64,
@@ -129,8 +128,8 @@ impl Unpacker {
     fn apply(&mut self, entry: &Entry, data: &mut impl Read) -> Result<(), LayerError> {
         let fail = apply::Failure::of(entry);
         let path =
-            path::clean(&entry.name).ok_or_else(|| fail.escapes("its name has too many `..`"))?;
-        let Some((parent, name)) = path::split(&path) else {
+            rooted::clean(&entry.name).ok_or_else(|| fail.escapes("its name has too many `..`"))?;
+        let Some((parent, name)) = rooted::split(&path) else {
             if entry.kind != EntryKind::Directory {
                 return Err(fail.entry("the root of the file system must be a directory"));
             }
@@ -144,7 +143,8 @@ impl Unpacker {
         let place = parent.join(name);
         apply::create(self, &parent.fd, &place, name, entry, data, &fail)?;
         if replaced == whiteout::Replaced::Whiteout && entry.kind == EntryKind::Directory {
-            whiteout::make_opaque(&path::proc_path(&parent.fd, name)).map_err(|e| fail.errno(e))?;
+            whiteout::make_opaque(&rooted::proc_path(&parent.fd, name))
+                .map_err(|e| fail.errno(e))?;
         }
         apply::set_attributes(self, &parent.fd, place, name, entry, &fail)
     }
@@ -162,7 +162,7 @@ impl Unpacker {
     fn finish(&mut self) -> Result<(), LayerError> {
         apply::link_to_later_entries(self)?;
         for (path, times) in std::mem::take(&mut self.directories) {
-            match path::open_real(&self.root, &path, OFlags::RDONLY | OFlags::DIRECTORY) {
+            match rooted::open_real(&self.root, &path, OFlags::RDONLY | OFlags::DIRECTORY) {
                 Ok(directory) => {
                     rustix::fs::futimens(&directory, &times).map_err(|error| {
                         StoreError::new("set the time of a directory", error.into())
@@ -183,7 +183,7 @@ impl Unpacker {
         &mut self,
         parent: &[u8],
         fail: &apply::Failure<'_>,
-    ) -> Result<path::Directory, LayerError> {
+    ) -> Result<rooted::Directory, LayerError> {
         if self.parent.as_ref().is_none_or(|(path, _)| path != parent) {
             let implied = &mut self.open.implied;
             let make = |here: &OwnedFd, name: &[u8], path: &[u8]| {
@@ -191,7 +191,7 @@ impl Unpacker {
                 implied.insert(path.to_vec());
                 Ok(())
             };
-            let directory = match path::enter(&self.root, parent, make) {
+            let directory = match rooted::enter(&self.root, parent, make) {
                 Err(rustix::io::Errno::NOTDIR) if self.unhide(parent, fail)? => {
                     return self.open_parent(parent, fail);
                 }
@@ -204,7 +204,7 @@ impl Unpacker {
             .fd
             .try_clone()
             .map_err(|error| StoreError::new("open a directory", error))?;
-        Ok(path::Directory {
+        Ok(rooted::Directory {
             path: directory.path.clone(),
             fd,
         })
@@ -216,17 +216,17 @@ impl Unpacker {
         let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         let ends: Vec<usize> = ends.map(|(at, _)| at).chain([path.len()]).collect();
         for end in ends {
-            let Some((above, name)) = path::split(&path[..end]) else {
+            let Some((above, name)) = rooted::split(&path[..end]) else {
                 continue;
             };
             let nothing = |_: &OwnedFd, _: &[u8], _: &[u8]| Err(rustix::io::Errno::NOENT);
-            let Ok(above) = path::enter(&self.root, above, nothing) else {
+            let Ok(above) = rooted::enter(&self.root, above, nothing) else {
                 return Ok(false);
             };
             if whiteout::is_whiteout(&above.fd, name) {
                 let made = rustix::fs::unlinkat(&above.fd, name, AtFlags::empty())
                     .and_then(|()| apply::make_implied(&above.fd, name))
-                    .and_then(|()| whiteout::make_opaque(&path::proc_path(&above.fd, name)));
+                    .and_then(|()| whiteout::make_opaque(&rooted::proc_path(&above.fd, name)));
                 made.map_err(|error| fail.errno(error))?;
                 return Ok(true);
             }
@@ -253,7 +253,7 @@ impl Unpacker {
         let was_whiteout = whiteout::is_whiteout(parent, name);
         self.parent = None;
         let removed = if file_type.is_dir() {
-            std::fs::remove_dir_all(path::proc_path(parent, name))
+            std::fs::remove_dir_all(rooted::proc_path(parent, name))
         } else {
             rustix::fs::unlinkat(parent, name, AtFlags::empty()).map_err(io::Error::from)
         };

@@ -1,8 +1,7 @@
 //! Filling an empty volume with what an image has where it is mounted.
 
 use rustix::fs::{
-    AtFlags, Dir, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid,
-    XattrFlags,
+    AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags,
 };
 use rustix::io::Errno;
 use rustix::mount::{
@@ -41,9 +40,8 @@ fn copy_from(
     volume: &Path,
     begin: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<()> {
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let source = match rustix::fs::openat2(&root, target, flags, Mode::empty(), resolve) {
+    let source = match rooted::open(&root, target, flags, rooted::Links::InRoot) {
         Ok(source) => source,
         Err(Errno::NOENT | Errno::NOTDIR) => return Ok(()),
         Err(errno) => return Err(errno.into()),

@@ -1,7 +1,7 @@
 //! A part of a volume: mounted aside by its descriptor while the container that wants it is being started, so that
 //! nobody who writes to the volume can put a link in its place meanwhile.
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::fs::{CWD, Mode, OFlags};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags};
 use std::io;
 use std::path::Path;
@@ -10,9 +10,8 @@ use std::path::Path;
 pub(super) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(volume, flags | OFlags::DIRECTORY, Mode::empty())?;
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     let subpath = subpath.trim_start_matches('/');
-    let part = rustix::fs::openat2(&root, subpath, flags, Mode::empty(), resolve)?;
+    let part = rooted::open(&root, subpath, flags, rooted::Links::Beneath)?;
     let stat = rustix::fs::fstat(&part)?;
     let directory = rustix::fs::FileType::from_raw_mode(stat.st_mode).is_dir();
     if directory {

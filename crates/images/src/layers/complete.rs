@@ -20,8 +20,8 @@ use crate::digest::Digest;
 use crate::error::{LayerError, StoreError};
 use crate::store::Store;
 use crate::unpack::OpenLink;
-use crate::unpack::path::{DIRECTORY, open_real, proc_path, split};
 use crate::unpack::whiteout::is_opaque;
+use rooted::{DIRECTORY, open_real, proc_path, split};
 
 /// The largest value of an attribute and the longest list of their names, in bytes (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
 const MAX_XATTR: usize = 64 << 10;

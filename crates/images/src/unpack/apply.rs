@@ -7,11 +7,11 @@ use rustix::fd::OwnedFd;
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid, XattrFlags, makedev};
 use rustix::io::Errno;
 
-use super::path::proc_path;
-use super::{OpenLink, Unpacker, path, times};
+use super::{OpenLink, Unpacker, times};
 use crate::error::{LayerError, StoreError};
 use crate::store::CHUNK;
 use crate::tarball::{Chunk, Entry, EntryKind};
+use rooted::proc_path;
 
 /// Attributes that tell overlayfs what to do with a layer. A tar may not set them: whiteouts are its way to say the same.
 const OVERLAY_XATTRS: &[u8] = b"trusted.overlay.";
@@ -174,7 +174,7 @@ fn create_hard_link(
     entry: &Entry,
     fail: &Failure<'_>,
 ) -> Result<(), LayerError> {
-    let target = path::clean(&entry.link)
+    let target = rooted::clean(&entry.link)
         .ok_or_else(|| fail.escapes("it is a hard link to a file outside"))?;
     if target == place {
         return Err(fail.entry("it is a hard link to itself"));
@@ -199,8 +199,8 @@ fn create_hard_link(
 
 /// Gives the file `target` of this layer a further name.
 fn link(root: &OwnedFd, target: &[u8], parent: &OwnedFd, name: &[u8]) -> rustix::io::Result<()> {
-    let (directory, target) = path::split(target).ok_or(Errno::PERM)?;
-    let directory = path::enter(root, directory, |_, _, _| Err(Errno::NOENT))?;
+    let (directory, target) = rooted::split(target).ok_or(Errno::PERM)?;
+    let directory = rooted::enter(root, directory, |_, _, _| Err(Errno::NOENT))?;
     // Without AT_SYMLINK_FOLLOW a link to a symbolic link is a second name of the link itself.
     rustix::fs::linkat(&directory.fd, target, parent, name, AtFlags::empty())
 }
@@ -208,10 +208,10 @@ fn link(root: &OwnedFd, target: &[u8], parent: &OwnedFd, name: &[u8]) -> rustix:
 /// Makes the hard links whose targets came after them. What is missing still must be in a layer below.
 pub(super) fn link_to_later_entries(unpacker: &mut Unpacker) -> Result<(), LayerError> {
     for open in std::mem::take(&mut unpacker.open.links) {
-        let Some((parent, name)) = path::split(&open.place) else {
+        let Some((parent, name)) = rooted::split(&open.place) else {
             continue;
         };
-        let linked = path::open_real(&unpacker.root, parent, path::DIRECTORY)
+        let linked = rooted::open_real(&unpacker.root, parent, rooted::DIRECTORY)
             .and_then(|parent| link(&unpacker.root, &open.target, &parent, name));
         match linked {
             Ok(()) => {}

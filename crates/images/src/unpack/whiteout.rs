@@ -6,10 +6,10 @@ use rustix::fd::{AsFd, OwnedFd};
 use rustix::fs::{AtFlags, FileType, Gid, Mode, Uid, XattrFlags};
 use rustix::io::{Errno, Result};
 
-use super::path::Directory;
-use super::{Unpacker, apply, path};
+use super::{Unpacker, apply};
 use crate::error::LayerError;
 use crate::tarball::Entry;
+use rooted::Directory;
 
 /// The beginning of a whiteout's name.
 pub(super) const PREFIX: &[u8] = b".wh.";
@@ -40,7 +40,7 @@ impl Unpacker {
     ) -> std::result::Result<(), LayerError> {
         if hidden == OPAQUE {
             self.opaque_root |= parent.path.is_empty();
-            return make_opaque(&path::proc_path(&parent.fd, b"."))
+            return make_opaque(&rooted::proc_path(&parent.fd, b"."))
                 .map_err(|error| fail.errno(error));
         }
         if hidden.starts_with(META) {
@@ -57,7 +57,7 @@ impl Unpacker {
 fn hide(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<()> {
     match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(stat) if FileType::from_raw_mode(stat.st_mode).is_dir() => {
-            make_opaque(&path::proc_path(parent, name))
+            make_opaque(&rooted::proc_path(parent, name))
         }
         Ok(_) => Ok(()),
         Err(Errno::NOENT) => {
@@ -95,7 +95,7 @@ pub(crate) fn is_whiteout(parent: &OwnedFd, name: &[u8]) -> bool {
 /// Whether what the layers below have in this directory is hidden.
 pub(crate) fn is_opaque(directory: &OwnedFd) -> bool {
     let mut value = [0; 1];
-    let read = rustix::fs::getxattr(path::proc_path(directory, b""), OPAQUE_XATTR, &mut value);
+    let read = rustix::fs::getxattr(rooted::proc_path(directory, b""), OPAQUE_XATTR, &mut value);
     read == Ok(1) && value == *b"y"
 }
 

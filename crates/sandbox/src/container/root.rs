@@ -6,7 +6,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
+use rooted::Links;
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MoveMountFlags, OpenTreeFlags,
@@ -25,8 +26,6 @@ const MAX_FSCONFIG_VALUE: usize = 255;
 const NO_INDEX: (&str, &str) = ("index", "off");
 /// Links that lead to something that is not there yet and is created: deeper is a loop.
 const MAX_DANGLING_LINKS: u32 = 8;
-/// openat2 answers EAGAIN when something is renamed meanwhile; elsewhere nobody renames that long.
-const OPEN_TRIES: u32 = 128;
 
 /// What a missing mount target becomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +67,7 @@ impl Root {
 
     /// Opens a path inside the root; no link leads out of it.
     pub(super) fn open(&self, path: &Path, flags: OFlags) -> rustix::io::Result<OwnedFd> {
-        let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        open_in(self.fd(), path, flags, resolve)
+        rooted::open(self.fd(), path, flags, Links::InRoot)
     }
 
     /// Opens a mount point, which is created when it is absent, with its parents.
@@ -105,9 +103,7 @@ impl Root {
     /// move the mount, and what is masked below it, to another place: refused.
     pub(super) fn plain_directory(&self, path: &str) -> Result<OwnedFd, SetupError> {
         let relative = Path::new(path.trim_start_matches('/'));
-        let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
-        let flags = OFlags::PATH | OFlags::DIRECTORY;
-        let fd = match open_in(self.fd(), relative, flags, resolve) {
+        let fd = match rooted::open(self.fd(), relative, rooted::DIRECTORY, Links::Refused) {
             Err(Errno::NOENT) => self.target(relative, Kind::Directory)?,
             found => found.context(|| format!("{path} of the image is not a plain directory"))?,
         };
@@ -149,28 +145,6 @@ fn path_flags() -> OFlags {
 
 fn clone_flags() -> OpenTreeFlags {
     OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC
-}
-
-fn open_in(
-    root: BorrowedFd<'_>,
-    path: &Path,
-    flags: OFlags,
-    resolve: ResolveFlags,
-) -> rustix::io::Result<OwnedFd> {
-    let path = if path.as_os_str().is_empty() {
-        Path::new(".")
-    } else {
-        path
-    };
-    let flags = flags | OFlags::CLOEXEC;
-    let mut result = Err(Errno::AGAIN);
-    for _ in 0..OPEN_TRIES {
-        result = rustix::fs::openat2(root, path, flags, Mode::empty(), resolve);
-        if !matches!(result, Err(Errno::AGAIN)) {
-            break;
-        }
-    }
-    result
 }
 
 fn create(directory: BorrowedFd<'_>, name: &OsStr, kind: Kind) -> rustix::io::Result<()> {

@@ -1,4 +1,7 @@
-//! Paths inside of a layer.
+//! Paths inside a root that somebody else has filled, and may be changing: a layer, a volume, a container's file system.
+//! No link and no `..` leads out of it. What is found is a descriptor, never a path of the host that could mean something
+//! else a moment later.
+#![forbid(unsafe_code)]
 
 use std::ffi::OsStr;
 use std::os::fd::AsRawFd;
@@ -8,18 +11,19 @@ use std::path::PathBuf;
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat, openat2, readlinkat};
 use rustix::io::{Errno, Result};
+use rustix::path::Arg;
 
 /// How a directory is opened to work in it.
-pub(crate) const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
+pub const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
 /// How one goes down by one part of a path.
 const STEP: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
 /// Links that are followed on one way, as in the kernel.
-const MAX_LINKS: usize = 40;
+pub const MAX_LINKS: usize = 40;
 /// openat2 gives up with EAGAIN when something on the host is renamed or mounted while it resolves `..`; so often it is tried.
 const ATTEMPTS: usize = 128;
 
 /// The path without a leading `/`, `.`, `..` and double slashes; empty for the root. None if it leads above the root.
-pub(super) fn clean(name: &[u8]) -> Option<Vec<u8>> {
+pub fn clean(name: &[u8]) -> Option<Vec<u8>> {
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in name.split(|byte| *byte == b'/') {
         match part {
@@ -34,7 +38,7 @@ pub(super) fn clean(name: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The directory (empty for the root) and the last part of a clean path. None for the root itself.
-pub(crate) fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
+pub fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
     if path.is_empty() || path == b"." {
         return None;
     }
@@ -45,48 +49,66 @@ pub(crate) fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// A path for calls that take no descriptor. `name` is one component, or empty for the descriptor itself.
-pub(crate) fn proc_path(parent: &OwnedFd, name: &[u8]) -> PathBuf {
-    let path = PathBuf::from(format!("/proc/self/fd/{}", parent.as_raw_fd()));
+pub fn proc_path(parent: impl AsFd, name: &[u8]) -> PathBuf {
+    let path = PathBuf::from(format!("/proc/self/fd/{}", parent.as_fd().as_raw_fd()));
     if name.is_empty() {
         return path;
     }
     path.join(OsStr::from_bytes(name))
 }
 
-/// Opens a path as [`Directory::path`] has them: no link is followed.
-pub(crate) fn open_real(root: impl AsFd, path: &[u8], flags: OFlags) -> Result<OwnedFd> {
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    let path = if path.is_empty() { b"." } else { path };
-    let mut attempt = 0;
-    loop {
-        match openat2(
-            root.as_fd(),
-            path,
-            flags | OFlags::CLOEXEC,
-            Mode::empty(),
-            resolve,
-        ) {
-            Err(Errno::AGAIN | Errno::INTR) if attempt < ATTEMPTS => attempt += 1,
-            opened => return opened,
+/// What symbolic links on the way mean. Those of `/proc` that lead to a process's files are never followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Links {
+    /// As for a process whose `/` the root is: absolute ones begin there, and `..` leads no higher.
+    InRoot,
+    /// They are followed while they stay below the root; EXDEV otherwise.
+    Beneath,
+    /// None is followed: ELOOP. The path is relative, and stays below the root.
+    Refused,
+}
+
+/// Opens `path` inside `root`, in one step of the kernel; the empty path is the root.
+pub fn open(root: impl AsFd, path: impl Arg, flags: OFlags, links: Links) -> Result<OwnedFd> {
+    let resolve = match links {
+        Links::InRoot => ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
+        Links::Beneath => ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
+        Links::Refused => ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+    };
+    path.into_with_c_str(|path| {
+        let path = if path.is_empty() { c"." } else { path };
+        let mut attempt = 0;
+        loop {
+            match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
+                Err(Errno::AGAIN | Errno::INTR) if attempt < ATTEMPTS => attempt += 1,
+                opened => return opened,
+            }
         }
-    }
+    })
+}
+
+/// Opens a path as [`Directory::path`] has them: no link is followed.
+pub fn open_real(root: impl AsFd, path: &[u8], flags: OFlags) -> Result<OwnedFd> {
+    open(root, path, flags, Links::Refused)
 }
 
 /// A directory within the root.
-pub(super) struct Directory {
+pub struct Directory {
     /// From the root on, without links.
-    pub(super) path: Vec<u8>,
-    pub(super) fd: OwnedFd,
+    pub path: Vec<u8>,
+    /// Opened with [`DIRECTORY`].
+    pub fd: OwnedFd,
 }
 
 impl Directory {
     /// The path of an entry in it.
-    pub(super) fn join(&self, name: &[u8]) -> Vec<u8> {
+    pub fn join(&self, name: &[u8]) -> Vec<u8> {
         join(&self.path, name)
     }
 }
 
-fn join(path: &[u8], name: &[u8]) -> Vec<u8> {
+/// `name` in the directory `path`, which is empty for the root.
+pub fn join(path: &[u8], name: &[u8]) -> Vec<u8> {
     if path.is_empty() {
         name.to_vec()
     } else {
@@ -102,7 +124,7 @@ fn below(way: &[(Vec<u8>, OwnedFd)], name: &[u8]) -> Vec<u8> {
 /// Goes to the directory `path` as a process would for which `root` is `/`: absolute links begin there, and `..` leads no
 /// higher. It goes step by step, and each step only down into a directory that is there, so there is no way out.
 /// `absent` is asked to make what is missing, by the directory, the name in it, and the path of the whole.
-pub(super) fn enter(
+pub fn enter(
     root: &OwnedFd,
     path: &[u8],
     mut absent: impl FnMut(&OwnedFd, &[u8], &[u8]) -> Result<()>,
@@ -191,6 +213,31 @@ mod tests {
                 "{name:?}"
             );
         }
+    }
+
+    #[test]
+    fn links_stay_inside() {
+        let place = tempfile::tempdir().unwrap();
+        let inside = place.path().join("root");
+        std::fs::create_dir_all(inside.join("data")).unwrap();
+        std::fs::create_dir(place.path().join("data")).unwrap();
+        for (name, target) in [("absolute", "/data"), ("up", "../data"), ("near", "data")] {
+            std::os::unix::fs::symlink(target, inside.join(name)).unwrap();
+        }
+        let root = rustix::fs::open(&inside, DIRECTORY, Mode::empty()).unwrap();
+        let inode = |path: &str, links| {
+            open(&root, path, DIRECTORY, links).map(|fd| rustix::fs::fstat(fd).unwrap().st_ino)
+        };
+        let data = inode("data", Links::Refused).unwrap();
+        for path in ["absolute", "up", "../../data"] {
+            assert_eq!(inode(path, Links::InRoot), Ok(data), "{path}");
+            assert_eq!(inode(path, Links::Beneath), Err(Errno::XDEV), "{path}");
+            let entered = enter(&root, path.as_bytes(), |_, _, _| Err(Errno::NOENT));
+            assert_eq!(entered.unwrap().path, b"data");
+        }
+        assert_eq!(inode("near", Links::Beneath), Ok(data));
+        assert_eq!(inode("near", Links::Refused), Err(Errno::LOOP));
+        assert_eq!(inode("", Links::Refused), inode("/", Links::InRoot));
     }
 
     #[test]
