@@ -1,11 +1,16 @@
 //! [`Images`]: the images that there are, their names, and what changes them.
 
+mod collect;
+mod prune;
+mod usage;
 mod lookup;
 mod names;
 mod recover;
 mod remove;
 mod state;
 
+use std::collections::BTreeMap;
+use std::time::Instant;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
@@ -18,7 +23,9 @@ use crate::pull::Puller;
 use crate::record::{HistoryEntry, ImageId, ImageRecord};
 use crate::store::Store;
 use crate::types::{Collected, Config, LayerHold, RootfsLayers};
-pub(crate) use names::{Naming, RecordOnly};
+pub(crate) use names::{Naming, Origin};
+pub use prune::{Pruned, Removal};
+pub use usage::Usage;
 use state::State;
 
 /// The image store. Cheap to clone; all clones are one store.
@@ -33,6 +40,8 @@ pub(crate) struct Inner {
     write: Mutex<()>,
     state: RwLock<State>,
     pub(crate) holds: Holds,
+    /// When images were last named or got a container, since the store was opened.
+    uses: Mutex<BTreeMap<ImageId, Instant>>,
     /// Set when something needs layers that nobody can name.
     has_unknown_users: AtomicBool,
     pub(crate) puller: Puller,
@@ -51,6 +60,7 @@ impl Images {
             write: Mutex::default(),
             state: RwLock::new(state),
             holds: Holds::default(),
+uses: Mutex::default(),
             has_unknown_users: AtomicBool::new(false),
             puller,
         };
@@ -80,11 +90,13 @@ impl Images {
     pub fn history(&self, name_or_id: &str) -> Result<Vec<HistoryEntry>, LookupError> {
         let image = self.inspect(name_or_id)?;
         let mut steps = image.history.clone();
-        if let Some(last) = steps.last_mut() {
-            last.id = Some(image.id.clone());
-            last.tags = image.repo_tags();
-        }
         steps.reverse();
+        let state = self.inner.state();
+        let line = std::iter::successors(Some(&image), |child| Some(&state.get(child.parent.as_ref()?)?.record));
+        for (step, image) in steps.iter_mut().zip(line) {
+            step.id = Some(image.id.clone());
+            step.tags = image.repo_tags();
+        }
         Ok(steps)
     }
 
@@ -99,6 +111,7 @@ impl Images {
             .inner
             .holds
             .take(known.chain.iter().cloned().map(Held::Layer));
+        self.inner.note_use(id);
         let lower = known.lower.clone();
         let hold = LayerHold {
             chain_id: known.chain.last().cloned(),

@@ -32,11 +32,18 @@ pub enum ErrorKind {
 
 /// The content store or the table could not be read or written.
 #[derive(Debug, Clone, Error)]
-#[error("cannot {doing}: {source}")]
+#[error("cannot {doing}: {source}{}", advice(.source))]
 pub struct StoreError {
     doing: String,
     #[source]
     source: Arc<io::Error>,
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "; make room, for example with 'starling system prune'",
+        _ => "",
+    }
 }
 
 impl StoreError {
@@ -245,12 +252,18 @@ impl LoadError {
     }
 }
 
-/// [`crate::Images::import`] failed; nothing was changed.
+/// [`crate::Images::import`] or [`crate::Images::commit`] failed; nothing was changed.
 #[derive(Debug, Clone, Error)]
 pub enum ImportError {
     /// The stream could not be received.
     #[error("cannot read the tar: {0}")]
     Corrupt(String),
+    /// The parent is gone.
+    #[error(transparent)]
+    Parent(#[from] LookupError),
+    /// The image could not be used here.
+    #[error(transparent)]
+    Format(#[from] FormatError),
     /// The tar is wrong.
     #[error(transparent)]
     Layer(#[from] LayerError),
@@ -279,6 +292,7 @@ impl ImportError {
         match self {
             Self::Store(_) => ErrorKind::Internal,
             Self::Layer(source) => source.kind(),
+            Self::Parent(source) => source.kind(),
             _ => ErrorKind::InvalidArgument,
         }
     }
@@ -318,6 +332,9 @@ pub enum TagError {
     /// The target is no name.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
+    /// `sha256:abc` would read like an ID.
+    #[error("refusing to create an ambiguous tag using digest algorithm as name")]
+    Ambiguous,
     /// A digest cannot be given as a name.
     #[error("refusing to create a tag with a digest reference")]
     DigestReference,
@@ -331,7 +348,7 @@ impl TagError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Lookup(source) => source.kind(),
-            Self::Reference(_) | Self::DigestReference => ErrorKind::InvalidArgument,
+            Self::Reference(_) | Self::Ambiguous | Self::DigestReference => ErrorKind::InvalidArgument,
             Self::Store(_) => ErrorKind::Internal,
         }
     }

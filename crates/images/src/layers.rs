@@ -1,6 +1,7 @@
 //! Unpacked layers: made in a temporary directory, renamed to their place when they are on disk.
 
 mod complete;
+mod relay;
 
 use std::fs;
 use std::io::{self, Read};
@@ -64,17 +65,17 @@ impl LayerPlan {
         let mut plans: Vec<Self> = Vec::with_capacity(diff_ids.len());
         for diff_id in diff_ids {
             let parent = plans.last().map(|below| below.chain_id.clone());
-            let chain_id = match &parent {
-                None => diff_id.clone(),
-                Some(parent) => Digest::of(format!("{parent} {diff_id}").as_bytes()),
-            };
-            plans.push(Self {
-                chain_id,
-                diff_id: diff_id.clone(),
-                parent,
-            });
+            plans.push(Self::above(parent, diff_id.clone()));
         }
         plans
+    }
+
+    fn above(parent: Option<Digest>, diff_id: Digest) -> Self {
+        let chain_id = match &parent {
+            None => diff_id.clone(),
+            Some(parent) => Digest::of(format!("{parent} {diff_id}").as_bytes()),
+        };
+        Self { chain_id, diff_id, parent }
     }
 }
 
@@ -104,23 +105,18 @@ pub(crate) fn stage(
     finish_staging(unpacked, directory, blob, plan.clone())
 }
 
-/// Unpacks a lowest layer whose diff ID is not known before.
-pub(crate) fn stage_base(
-    store: &Store,
-    bytes: impl Read,
+/// Stages a layer whose diff ID was not known before, on top of the chain `parent`.
+pub(crate) fn stage_above(
+    (unpacked, directory): (unpack::Unpacked, Temporary),
     blob: (Digest, u64),
+    parent: Option<Digest>,
 ) -> Result<StagedLayer, LayerError> {
-    let (unpacked, directory) = unpack_blob(store, bytes)?;
-    let diff_id = unpacked.diff_id.clone();
-    let plan = LayerPlan {
-        chain_id: diff_id.clone(),
-        diff_id,
-        parent: None,
-    };
+    let plan = LayerPlan::above(parent, unpacked.diff_id.clone());
     finish_staging(unpacked, directory, blob, plan)
 }
 
-fn unpack_blob(
+/// Inflates and unpacks a blob's bytes into a temporary directory.
+pub(crate) fn unpack_blob(
     store: &Store,
     bytes: impl Read,
 ) -> Result<(unpack::Unpacked, Temporary), LayerError> {
@@ -135,7 +131,8 @@ fn unpack_blob(
     // The umask must not decide how the root of a container looks.
     let made = made.and_then(|()| fs::set_permissions(&diff, fs::Permissions::from_mode(0o755)));
     made.map_err(StoreError::at("create", &diff))?;
-    let unpacked = unpack::unpack(tar, &diff)?;
+    let unpacked = relay::relay(tar, |tar| unpack::unpack(tar, &diff));
+    let unpacked = unpacked.map_err(|error| StoreError::new("start a thread", error))??;
     Ok((unpacked, directory))
 }
 

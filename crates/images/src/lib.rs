@@ -17,6 +17,8 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod commit;
+mod tee;
 mod compression;
 mod config;
 mod document;
@@ -36,7 +38,9 @@ mod timestamp;
 mod types;
 mod unpack;
 
-pub use catalog::Images;
+pub use catalog::{Images, Pruned, Removal, Usage};
+pub use commit::Commit;
+pub use pull::platform::Wanted as WantedPlatform;
 pub use config::{ImageConfig, StringSet};
 pub use error::{
     ErrorKind, FormatError, ImportError, LayerError, LoadError, LookupError, OpenError, PullError,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 
-use crate::catalog::{Images, Inner, Naming, RecordOnly};
+use crate::catalog::{Images, Inner, Naming, Origin};
 use crate::digest::Digest;
 use crate::document::ConfigDocument;
 use crate::error::{LayerError, LoadError, StoreError};
@@ -80,7 +80,7 @@ fn load(inner: &Inner, tar: impl Read, progress: &Progress) -> Result<Vec<Loaded
     }
     let namings: Vec<Naming> = images.iter().map(ArchiveImage::naming).collect();
     loading.finish(&documents)?;
-    let moved = inner.record(&namings, RecordOnly::Any)?;
+    let moved = inner.record(&namings, Origin::Here(None))?;
     for (name, old) in moved {
         let name = name.familiar();
         progress.line(format!(

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use registry::{OnWait, Registries, Repository, Settings, SettingsError};
 use tokio::sync::Semaphore;
 
-use crate::catalog::{Images, Inner, Naming, RecordOnly};
+use crate::catalog::{Images, Inner, Naming, Origin};
 use crate::digest::Digest;
 use crate::document::{ConfigDocument, Descriptor, FetchedManifest, MANIFEST_TYPES, Manifest};
 use crate::error::{FormatError, OpenError, PullError};
@@ -239,7 +239,7 @@ async fn run(inner: Arc<Inner>, request: Request, progress: Progress) -> Result<
     };
     let work = tokio::task::spawn_blocking(move || {
         let _holds = fetched.publish(&inner, &documents)?;
-        inner.record(&[naming], RecordOnly::Any)?;
+        inner.record(&[naming], Origin::Registry)?;
         Ok(())
     });
     work.await

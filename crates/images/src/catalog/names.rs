@@ -28,23 +28,28 @@ impl Images {
         if target.digest().is_some() {
             return Err(TagError::DigestReference);
         }
+        if target.familiar_name() == "sha256" {
+            return Err(TagError::Ambiguous);
+        }
         let naming = Naming {
             id: id.clone(),
             manifests: Vec::new(),
             names: vec![target],
         };
-        self.inner.record(&[naming], RecordOnly::Known)?;
+        self.inner.record(&[naming], Origin::Known)?;
         Ok(id)
     }
 }
 
-/// Whether an image may be new.
+/// What has brought an image or its names. Blobs and layers of a new image are in place and on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecordOnly {
-    /// It was removed meanwhile if it is not there.
+pub(crate) enum Origin<'a> {
+    /// A pull.
+    Registry,
+    /// A load, an import, or a commit on top of this parent.
+    Here(Option<&'a ImageId>),
+    /// A tag or a push: the image was removed meanwhile if it is not there.
     Known,
-    /// New ones are made; their blobs and layers are in place and on disk.
-    Any,
 }
 
 impl Inner {
@@ -53,7 +58,7 @@ impl Inner {
     pub(crate) fn record(
         &self,
         namings: &[Naming],
-        only: RecordOnly,
+        origin: Origin<'_>,
     ) -> Result<Vec<(Reference, ImageId)>, StoreError> {
         let write = self.lock_writes();
         let now = timestamp::now();
@@ -65,7 +70,7 @@ impl Inner {
                 Some(at) => at,
                 None => {
                     let stored = self.state().stored(&naming.id);
-                    if stored.is_none() && only == RecordOnly::Known {
+                    if stored.is_none() && origin == Origin::Known {
                         let gone = std::io::Error::new(
                             std::io::ErrorKind::NotFound,
                             "it was removed meanwhile",
@@ -75,11 +80,12 @@ impl Inner {
                             gone,
                         ));
                     }
-                    puts.push(stored.unwrap_or_else(|| Stored::new(naming.id.clone())));
+                    puts.push(stored.unwrap_or_else(|| Stored { pulled: Some(now), ..Stored::new(naming.id.clone()) }));
                     puts.len() - 1
                 }
             };
-            puts[at].add(naming, now);
+            puts[at].add(naming, origin, now);
+            self.note_use(&naming.id);
         }
         self.take_names_from_others(namings, &mut puts, &mut moved);
         self.commit(&write, puts, &[])?;
@@ -117,7 +123,12 @@ impl Inner {
 }
 
 impl Stored {
-    fn add(&mut self, naming: &Naming, now: i64) {
+    fn add(&mut self, naming: &Naming, origin: Origin<'_>, now: i64) {
+        // Whatever else than a pull has touched an image, no registry may be able to give it back.
+        self.pulled = (self.pulled.is_some() && origin == Origin::Registry).then_some(now);
+        if let Origin::Here(Some(parent)) = origin {
+            self.parent = Some(parent.clone());
+        }
         self.manifests.extend(naming.manifests.iter().cloned());
         let (digests, tags): (BTreeSet<_>, BTreeSet<_>) = naming
             .names

@@ -5,7 +5,7 @@ use std::sync::MutexGuard;
 
 use super::state::Stored;
 use super::{Images, lookup};
-use crate::error::{LookupError, RemoveError};
+use crate::error::{LookupError, RemoveError, StoreError};
 use crate::record::ImageId;
 use crate::reference::Reference;
 use crate::types::{ContainerUse, Removed};
@@ -78,6 +78,14 @@ impl Images {
             self.inner.commit(&write, vec![stored], &[])?;
             return Ok(removed);
         }
+        removed.extend(self.delete(&write, stored)?.0);
+        Ok(removed)
+    }
+
+    /// Deletes an image with its names and what only it needed. Tells the steps and the bytes that were freed.
+    pub(super) fn delete(&self, write: &MutexGuard<'_, ()>, mut stored: Stored) -> Result<(Vec<Removed>, u64), StoreError> {
+        let id = stored.id.clone();
+        let mut removed = Vec::new();
         untag_all(&mut stored, &mut removed);
         let needs = self.inner.needs_of(&id);
         let chain = self
@@ -87,15 +95,15 @@ impl Images {
             .map(|known| known.chain.clone())
             .unwrap_or_default();
         self.inner
-            .commit(&write, Vec::new(), std::slice::from_ref(&id))?;
+            .commit(write, Vec::new(), std::slice::from_ref(&id))?;
         removed.push(Removed::Deleted(id.to_string()));
-        self.inner.remove_unreferenced(needs.into_iter())?;
+        let freed = self.inner.remove_unreferenced(needs.into_iter())?;
         let gone = chain
             .iter()
             .rev()
             .filter(|chain_id| matches!(self.inner.store.layer(chain_id), Ok(None)));
         removed.extend(gone.map(|chain_id| Removed::Deleted(chain_id.to_string())));
-        Ok(removed)
+        Ok((removed, freed.bytes))
     }
 
     /// Deletes an image that cannot be used, with all its names and what only it needed.
@@ -125,10 +133,7 @@ impl Images {
         force: bool,
         soft: &[Check],
     ) -> Result<(), RemoveError> {
-        let state = self.inner.state();
-        let has_children = state
-            .records()
-            .any(|image| image.parent.as_ref() == Some(&stored.id));
+        let has_children = self.inner.state().parents().contains(&stored.id);
         let soft = if force { &[] } else { soft };
         let checks = [Check::Children, Check::Running].iter().chain(soft);
         for check in checks {

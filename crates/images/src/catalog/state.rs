@@ -12,7 +12,7 @@ use crate::digest::Digest;
 use crate::document::ConfigDocument;
 use crate::error::StoreError;
 use crate::holds::Held;
-use crate::layers::{self, LayerPlan};
+use crate::layers::{self, Layer, LayerPlan};
 use crate::record::{HistoryEntry, ImageId, ImageRecord};
 use crate::reference::Reference;
 use crate::store::Store;
@@ -33,6 +33,12 @@ pub(crate) struct Stored {
     pub(crate) digests: BTreeSet<Reference>,
     /// Nanoseconds since 1970 UTC.
     pub(crate) last_tagged: Option<i64>,
+    /// When it was last pulled, if nothing but pulls has brought and named it: only then it may be collected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pulled: Option<i64>,
+    /// The image that it was committed on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parent: Option<ImageId>,
 }
 
 impl Stored {
@@ -43,7 +49,7 @@ impl Stored {
             manifests: BTreeSet::new(),
             tags: BTreeSet::new(),
             digests: BTreeSet::new(),
-            last_tagged: None,
+            last_tagged: None, pulled: None, parent: None,
         }
     }
 
@@ -77,8 +83,8 @@ pub(crate) struct Known {
     pub(crate) chain: Vec<Digest>,
     /// Overlay lower directories, topmost first.
     pub(crate) lower: Vec<PathBuf>,
-    /// The blobs of the layers, lowest first.
-    pub(crate) layer_blobs: Vec<Digest>,
+    /// Lowest first.
+    pub(crate) layers: Vec<Layer>,
 }
 
 impl Known {
@@ -98,7 +104,7 @@ impl Known {
             stored,
             chain: layers.iter().map(|layer| layer.chain_id.clone()).collect(),
             lower: layers::lower_dirs(store, layers.iter().rev()),
-            layer_blobs: layers.into_iter().map(|layer| layer.blob).collect(),
+            layers,
         })
     }
 
@@ -106,7 +112,7 @@ impl Known {
     fn needs(&self) -> impl Iterator<Item = Held> {
         let blobs = std::iter::once(&self.stored.id.0)
             .chain(&self.stored.manifests)
-            .chain(&self.layer_blobs);
+            .chain(self.layers.iter().map(|layer| &layer.blob));
         blobs
             .cloned()
             .map(Held::Blob)
@@ -127,7 +133,7 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
         id: stored.id.clone(),
         tags: stored.tags.iter().cloned().collect(),
         digests: stored.digests.iter().cloned().collect(),
-        parent: Digest::parse(&document.parent).ok().map(ImageId),
+        parent: stored.parent.clone().or_else(|| document.parent.parse().ok()),
         comment: document.comment,
         created: document.created.unwrap_or_default(),
         author: document.author,
@@ -177,6 +183,11 @@ impl State {
 
     pub(crate) fn records(&self) -> impl Iterator<Item = &Arc<ImageRecord>> {
         self.images.values().map(|known| &known.record)
+    }
+
+    /// The images that others were made from.
+    pub(super) fn parents(&self) -> BTreeSet<&ImageId> {
+        self.records().filter_map(|image| image.parent.as_ref()).collect()
     }
 
     pub(super) fn insert(&mut self, known: Known) {
@@ -248,7 +259,10 @@ impl Inner {
                 .remove_durably(&Stored::record_path(&self.store, id))?;
         }
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
-        removals.iter().for_each(|id| state.remove(id));
+        for id in removals {
+            state.remove(id);
+            self.uses().remove(id);
+        }
         // The one that gets a name is first in the list, so it must be inserted last to own it.
         known
             .into_iter()

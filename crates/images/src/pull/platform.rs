@@ -4,11 +4,12 @@ use std::fmt;
 
 use crate::document::{Descriptor, PlatformDocument};
 use crate::error::PullError;
+use crate::record::ImageRecord;
 use crate::types::Platform;
 
 /// The platform that an image is wanted for, in Go's words.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Wanted {
+pub struct Wanted {
     os: String,
     architecture: String,
     variant: String,
@@ -16,7 +17,7 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     /// This host.
-    pub(crate) fn host() -> Self {
+    pub fn host() -> Self {
         let (architecture, variant) = normalize(std::env::consts::ARCH, "");
         Self {
             os: "linux".to_owned(),
@@ -33,7 +34,7 @@ impl Wanted {
     }
 
     /// `linux/arm64`, `linux/arm/v7`, or an architecture or an operating system alone.
-    pub(crate) fn parse(text: &str) -> Result<Self, PullError> {
+    pub fn parse(text: &str) -> Result<Self, PullError> {
         let bad = || PullError::BadPlatform(text.to_owned());
         let lower = text.to_ascii_lowercase();
         let parts: Vec<&str> = lower.split('/').collect();
@@ -64,8 +65,19 @@ impl Wanted {
         })
     }
 
-    pub(crate) fn architecture(&self) -> &str {
-        &self.architecture
+    pub(crate) fn os(&self) -> &str {
+        &self.os
+    }
+
+    /// As an image's configuration has it.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = [("os", self.os()), ("architecture", &self.architecture), ("variant", &self.variant)];
+        all.into_iter().filter(|(_, value)| !value.is_empty())
+    }
+
+    /// Whether the image can run on this platform.
+    pub fn fits(&self, image: &ImageRecord) -> bool {
+        self.accepts(&image.os, &image.architecture, &image.variant)
     }
 
     /// The best entry of a list. One that does not say what it is for is taken when nothing fits better, as in Docker.
@@ -116,7 +128,7 @@ impl Wanted {
             .strip_prefix('v')
             .and_then(|number| number.parse::<u32>().ok())
             // Nobody has so many, and a list of them is made.
-            .filter(|number| *number < 100);
+            .filter(|number| (1..100).contains(number));
         let mut runs = vec![(self.architecture.as_str(), self.variant.clone())];
         match (self.architecture.as_str(), number) {
             ("amd64", number) => {

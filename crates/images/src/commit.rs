@@ -1,0 +1,194 @@
+//! A new image of one more layer: `commit` on top of a parent, `import` on top of nothing.
+
+use std::io::Read;
+
+use serde_json::{Map, Value, json};
+
+use crate::catalog::{Images, Inner, Naming, Origin};
+use crate::config::ImageConfig;
+use crate::digest::Digest;
+use crate::document;
+use crate::error::{FormatError, ImportError, LookupError};
+use crate::holds::{Held, Hold};
+use crate::import::changes;
+use crate::layers::{self, MAX_LAYERS, StagedLayer};
+use crate::pull::platform::Wanted;
+use crate::record::ImageId;
+use crate::reference::Reference;
+use crate::store::{ReceivedBlob, Store};
+use crate::tee::{Tee, TeeError};
+use crate::timestamp;
+
+/// What a child's configuration takes from its parent's.
+const INHERITED: [&str; 5] = ["architecture", "variant", "os", "os.version", "history"];
+
+/// What is said of a new image.
+#[derive(Debug, Clone, Default)]
+pub struct Commit {
+    /// The image below the new layer.
+    pub parent: Option<ImageId>,
+    /// How its containers run, before `changes`.
+    pub config: ImageConfig,
+    /// Dockerfile instructions: `CMD ["sh"]`, `ENV A=b`.
+    pub changes: Vec<String>,
+    /// Who made it.
+    pub author: String,
+    /// Words on it.
+    pub comment: String,
+    /// The command that made the layer, for the history.
+    pub created_by: String,
+    /// Its name; an empty one is none.
+    pub reference: Option<String>,
+}
+
+impl Commit {
+    /// Refuses a wrong name and wrong changes, for callers to whom the layer costs something.
+    pub fn check(&self) -> Result<(), ImportError> {
+        self.understand().map(drop)
+    }
+
+    fn understand(&self) -> Result<(Option<Reference>, ImageConfig), ImportError> {
+        let name = self.reference.as_deref().filter(|text| !text.is_empty());
+        let name = name.map(Reference::parse_normalized).transpose()?;
+        if name.as_ref().is_some_and(|name| name.digest().is_some()) {
+            return Err(ImportError::DigestReference);
+        }
+        let config = changes::apply(self.config.clone(), &self.changes)?;
+        Ok((name.map(Reference::or_latest), config))
+    }
+}
+
+impl Images {
+    /// Makes an image of the parent's layers and `tar`, which has OCI's whiteouts and may be compressed. On an error nothing
+    /// is changed. Blocks.
+    pub fn commit(&self, mut tar: impl Read, commit: Commit) -> Result<ImageId, ImportError> {
+        make(&self.inner, &mut tar, &commit, &Wanted::host())
+    }
+}
+
+/// `platform` is that of an image without a parent.
+pub(crate) fn make(
+    inner: &Inner,
+    tar: &mut dyn Read,
+    commit: &Commit,
+    platform: &Wanted,
+) -> Result<ImageId, ImportError> {
+    let store = &inner.store;
+    let (name, config) = commit.understand()?;
+    let base = match &commit.parent {
+        Some(parent) => Base::of(inner, parent)?,
+        None => Base::empty(platform),
+    };
+    let (staged, blob) = receive(store, tar, base.top.clone())?;
+    let document = base.describe(&staged.layer.diff_id, &config, commit);
+    let chain_id = staged.layer.chain_id.clone();
+    let staged = vec![staged];
+    layers::complete(store, &staged).map_err(|misfit| misfit.source)?;
+    let id = ImageId(Digest::of(&document));
+    // Held from before they are in their places until the image is recorded.
+    let _hold = inner.holds.take([
+        Held::Layer(chain_id.clone()),
+        Held::Blob(blob.digest.clone()),
+        Held::Blob(id.0.clone()),
+    ]);
+    store.write_document(&document)?;
+    // An equal layer that is there already has its own blob.
+    if store.whole_layer(&chain_id).is_err() {
+        blob.adopt(store)?;
+    }
+    store.sync()?;
+    layers::publish(store, staged)?;
+    let naming = Naming {
+        id: id.clone(),
+        manifests: Vec::new(),
+        names: name.into_iter().collect(),
+    };
+    inner.record(&[naming], Origin::Here(commit.parent.as_ref()))?;
+    Ok(id)
+}
+
+/// Stores and unpacks the layer in one pass.
+fn receive(
+    store: &Store,
+    tar: &mut dyn Read,
+    below: Option<Digest>,
+) -> Result<(StagedLayer, ReceivedBlob), ImportError> {
+    let failed = |error| match error {
+        TeeError::Source(error) => ImportError::Corrupt(error.to_string()),
+        TeeError::Store(error) => ImportError::Store(error),
+    };
+    let mut tee = Tee::new(tar, store.new_blob()?);
+    let unpacked = layers::unpack_blob(store, &mut tee);
+    tee.check().map_err(failed)?;
+    let unpacked = unpacked?;
+    let blob = tee.drain().map_err(failed)?.finish()?;
+    if blob.size == 0 {
+        return Err(ImportError::Corrupt("nothing was sent".to_owned()));
+    }
+    let staged = layers::stage_above(unpacked, (blob.digest.clone(), blob.size), below)?;
+    Ok((staged, blob))
+}
+
+/// What is below the new layer.
+struct Base {
+    /// Fields of the configuration: see [`INHERITED`].
+    fields: Map<String, Value>,
+    diff_ids: Vec<Digest>,
+    /// The chain ID of the topmost layer.
+    top: Option<Digest>,
+    _hold: Option<Hold>,
+}
+
+impl Base {
+    fn empty(platform: &Wanted) -> Self {
+        let fields = platform.fields().map(|(key, value)| (key.to_owned(), value.into()));
+        Self {
+            fields: fields.collect(),
+            diff_ids: Vec::new(),
+            top: None,
+            _hold: None,
+        }
+    }
+
+    fn of(inner: &Inner, parent: &ImageId) -> Result<Self, ImportError> {
+        let hold = inner.holds.take(inner.needs_of(parent));
+        let (diff_ids, top) = match inner.state().get(parent) {
+            Some(known) => (known.record.layers.clone(), known.chain.last().cloned()),
+            None => return Err(LookupError::NotFound(parent.to_string()).into()),
+        };
+        if diff_ids.len() >= MAX_LAYERS {
+            return Err(FormatError::TooManyLayers(diff_ids.len() + 1).into());
+        }
+        let bytes = inner.store.read_document(&parent.0)?;
+        let mut fields: Map<String, Value> = document::parse("the parent's configuration", &bytes)?;
+        fields.retain(|key, _| INHERITED.contains(&key.as_str()));
+        Ok(Self { fields, diff_ids, top, _hold: Some(hold) })
+    }
+
+    /// The new image's configuration document.
+    fn describe(&self, diff_id: &Digest, config: &ImageConfig, commit: &Commit) -> Vec<u8> {
+        let created = timestamp::format(timestamp::now());
+        let mut document = Value::Object(self.fields.clone());
+        let mut step = json!({});
+        for (key, text) in [("created", &created), ("author", &commit.author), ("comment", &commit.comment)] {
+            if !text.is_empty() {
+                document[key] = json!(text);
+                step[key] = json!(text);
+            }
+        }
+        if !commit.created_by.is_empty() {
+            step["created_by"] = json!(commit.created_by);
+        }
+        let mut history = match document["history"].take() {
+            Value::Array(steps) if !steps.is_empty() => steps,
+            // Steps and layers are matched by their order.
+            _ => vec![json!({}); self.diff_ids.len()],
+        };
+        history.push(step);
+        let diff_ids: Vec<&Digest> = self.diff_ids.iter().chain([diff_id]).collect();
+        document["history"] = history.into();
+        document["config"] = json!(config);
+        document["rootfs"] = json!({ "type": "layers", "diff_ids": diff_ids });
+        document.to_string().into_bytes()
+    }
+}

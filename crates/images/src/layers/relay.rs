@@ -1,0 +1,87 @@
+//! Two threads for one layer: one inflates while the other makes files.
+
+use std::io::{self, Read};
+use std::sync::mpsc::{self, Receiver, Sender};
+
+/// Bytes handed over at once: few wake-ups, and still within a core's cache.
+const BLOCK: usize = 256 << 10;
+/// Blocks that the first thread may be ahead, to even out runs of small files.
+const AHEAD: usize = 8;
+
+/// Reads `source` in this thread and lets `consume` read the same bytes, and the same error, in another.
+pub(super) fn relay<T: Send>(
+    mut source: impl Read,
+    consume: impl FnOnce(Relayed) -> T + Send,
+) -> io::Result<T> {
+    let (send, full) = mpsc::sync_channel(AHEAD);
+    let (empty, reuse) = mpsc::channel();
+    let relayed = Relayed { full, empty, block: io::Cursor::default() };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("images-unpack".to_owned());
+        let consumer = thread.spawn_scoped(scope, move || consume(relayed))?;
+        loop {
+            let mut block = reuse.try_recv().ok().filter(|block| block.len() == BLOCK).unwrap_or_else(|| vec![0; BLOCK]);
+            let filled = fill(&mut source, &mut block);
+            let is_last = filled.is_err() || block.len() < BLOCK;
+            if send.send(filled.map(|()| block)).is_err() || is_last {
+                break;
+            }
+        }
+        drop(send);
+        Ok(consumer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+/// Fills the block, or shortens it at the end of the stream.
+fn fill(source: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()> {
+    let mut filled = 0;
+    while filled < block.len() {
+        match source.read(&mut block[filled..]) {
+            Ok(0) => block.truncate(filled),
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// The second thread's end.
+pub(super) struct Relayed {
+    full: Receiver<io::Result<Vec<u8>>>,
+    empty: Sender<Vec<u8>>,
+    block: io::Cursor<Vec<u8>>,
+}
+
+impl Read for Relayed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.block.position() == self.block.get_ref().len() as u64
+            && let Ok(next) = self.full.recv()
+        {
+            let used = std::mem::replace(&mut self.block, io::Cursor::new(next?));
+            // At the end nobody wants it back.
+            let _ = self.empty.send(used.into_inner());
+        }
+        self.block.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_bytes_arrive_whatever_their_number() {
+        for length in [0, 1, BLOCK, BLOCK + 1, (AHEAD + 4) * BLOCK + 7] {
+            let bytes: Vec<u8> = (0..length).map(|n| (n % 251) as u8).collect();
+            let mut got = Vec::new();
+            relay(&bytes[..], |mut end| end.read_to_end(&mut got)).unwrap().unwrap();
+            assert!(got == bytes, "{length}");
+        }
+    }
+
+    #[test]
+    fn a_consumer_that_gives_up_ends_an_endless_source() {
+        assert_eq!(relay(io::repeat(0), |_| 7).unwrap(), 7);
+    }
+}
