@@ -89,6 +89,13 @@ impl Dispatcher for Service {
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 
+    async fn service_images(
+        &self,
+        _: Request<wire::pb::dispatcher::WhichImages>,
+    ) -> Result<Response<wire::pb::dispatcher::ImageNames>, Status> {
+        Err(Status::unimplemented("agents do not ask"))
+    }
+
     async fn publish_logs(
         &self,
         request: Request<Streaming<LogFrames>>,

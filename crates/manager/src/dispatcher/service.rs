@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
+use wire::pb::dispatcher::{ImageNames, WhichImages};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// Time for an agent to say Hello: it has nothing to wait for.
@@ -110,6 +111,18 @@ impl Dispatcher for DispatcherService {
             .await;
         tokio::spawn(self.clone().serve(node, id, incoming, closed));
         Ok(Response::new(ReceiverStream::new(outbound)))
+    }
+
+    async fn service_images(
+        &self,
+        request: Request<WhichImages>,
+    ) -> Result<Response<ImageNames>, Status> {
+        self.gate.node(&request)?;
+        let current = self.raft.read_barrier().await;
+        current.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(super::images::of_services(
+            &self.machine.view(),
+        )))
     }
 
     async fn publish_logs(

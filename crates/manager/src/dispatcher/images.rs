@@ -1,0 +1,30 @@
+//! The images that nodes keep although no container of theirs uses them: a task may move there, or be rolled back.
+
+use crate::Connector;
+use std::collections::BTreeSet;
+use std::io;
+use store::Store;
+use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
+use wire::pb::dispatcher::{ImageNames, WhichImages};
+
+pub(super) fn of_services(view: &Store) -> ImageNames {
+    let specs = view
+        .services()
+        .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
+    let names: BTreeSet<&String> = specs.map(|spec| &spec.task.container.image).collect();
+    ImageNames {
+        names: names.into_iter().cloned().collect(),
+    }
+}
+
+impl Connector {
+    /// The images of all services' current and previous revisions.
+    ///
+    /// # Errors
+    /// When the manager at `leader` cannot be reached, does not lead, or is of a version that does not tell.
+    pub async fn service_images(&self, leader: &str) -> io::Result<Vec<String>> {
+        let mut client = DispatcherClient::new(self.channel(leader).await?);
+        let answer = client.service_images(WhichImages {}).await;
+        Ok(answer.map_err(io::Error::other)?.into_inner().names)
+    }
+}
