@@ -105,6 +105,30 @@ go_json! {
         untagged: String = "Untagged" omitempty,
     }
 
+    /// The answer to `POST /images/prune`.
+    pub struct PruneReport {
+        images_deleted: Option<Vec<DeleteResponse>> = "ImagesDeleted",
+        space_reclaimed: u64 = "SpaceReclaimed",
+    }
+
+    /// A line of `GET /images/search`.
+    pub struct SearchResult {
+        star_count: i64 = "star_count",
+        is_official: bool = "is_official",
+        name: String = "name",
+        is_automated: bool = "is_automated",
+        description: String = "description",
+    }
+
+    /// A manifest in a registry, as `docker manifest` keeps it. Ours: `GET /distribution/{name}/manifest` answers one, and
+    /// `POST` there makes a list of several.
+    pub struct RemoteManifest {
+        reference: String = "Ref",
+        descriptor: Descriptor = "Descriptor",
+        /// Its bytes in base64.
+        raw: String = "Raw" omitempty,
+    }
+
     /// A pointer into a registry or content store.
     pub struct Descriptor {
         media_type: String = "mediaType",

@@ -1,19 +1,19 @@
 //! [`Images`]: the images that there are, their names, and what changes them.
 
 mod collect;
-mod prune;
-mod usage;
 mod lookup;
 mod names;
+mod prune;
 mod recover;
 mod remove;
 mod state;
+mod usage;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
+use std::time::Instant;
 
 use crate::digest::Digest;
 use crate::error::{LookupError, OpenError, StoreError};
@@ -25,8 +25,8 @@ use crate::store::Store;
 use crate::types::{Collected, Config, LayerHold, RootfsLayers};
 pub(crate) use names::{Naming, Origin};
 pub use prune::{Pruned, Removal};
-pub use usage::Usage;
 use state::State;
+pub use usage::Usage;
 
 /// The image store. Cheap to clone; all clones are one store.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Images {
             write: Mutex::default(),
             state: RwLock::new(state),
             holds: Holds::default(),
-uses: Mutex::default(),
+            uses: Mutex::default(),
             has_unknown_users: AtomicBool::new(false),
             puller,
         };
@@ -92,7 +92,9 @@ uses: Mutex::default(),
         let mut steps = image.history.clone();
         steps.reverse();
         let state = self.inner.state();
-        let line = std::iter::successors(Some(&image), |child| Some(&state.get(child.parent.as_ref()?)?.record));
+        let line = std::iter::successors(Some(&image), |child| {
+            Some(&state.get(child.parent.as_ref()?)?.record)
+        });
         for (step, image) in steps.iter_mut().zip(line) {
             step.id = Some(image.id.clone());
             step.tags = image.repo_tags();

@@ -141,7 +141,9 @@ struct Base {
 
 impl Base {
     fn empty(platform: &Wanted) -> Self {
-        let fields = platform.fields().map(|(key, value)| (key.to_owned(), value.into()));
+        let fields = platform
+            .fields()
+            .map(|(key, value)| (key.to_owned(), value.into()));
         Self {
             fields: fields.collect(),
             diff_ids: Vec::new(),
@@ -162,7 +164,12 @@ impl Base {
         let bytes = inner.store.read_document(&parent.0)?;
         let mut fields: Map<String, Value> = document::parse("the parent's configuration", &bytes)?;
         fields.retain(|key, _| INHERITED.contains(&key.as_str()));
-        Ok(Self { fields, diff_ids, top, _hold: Some(hold) })
+        Ok(Self {
+            fields,
+            diff_ids,
+            top,
+            _hold: Some(hold),
+        })
     }
 
     /// The new image's configuration document.
@@ -170,7 +177,11 @@ impl Base {
         let created = timestamp::format(timestamp::now());
         let mut document = Value::Object(self.fields.clone());
         let mut step = json!({});
-        for (key, text) in [("created", &created), ("author", &commit.author), ("comment", &commit.comment)] {
+        for (key, text) in [
+            ("created", &created),
+            ("author", &commit.author),
+            ("comment", &commit.comment),
+        ] {
             if !text.is_empty() {
                 document[key] = json!(text);
                 step[key] = json!(text);

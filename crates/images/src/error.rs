@@ -41,7 +41,9 @@ pub struct StoreError {
 
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "; make room, for example with 'starling system prune'",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "; make room, for example with 'starling system prune'"
+        }
         _ => "",
     }
 }
@@ -348,7 +350,9 @@ impl TagError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Lookup(source) => source.kind(),
-            Self::Reference(_) | Self::Ambiguous | Self::DigestReference => ErrorKind::InvalidArgument,
+            Self::Reference(_) | Self::Ambiguous | Self::DigestReference => {
+                ErrorKind::InvalidArgument
+            }
             Self::Store(_) => ErrorKind::Internal,
         }
     }

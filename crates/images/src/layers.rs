@@ -75,7 +75,11 @@ impl LayerPlan {
             None => diff_id.clone(),
             Some(parent) => Digest::of(format!("{parent} {diff_id}").as_bytes()),
         };
-        Self { chain_id, diff_id, parent }
+        Self {
+            chain_id,
+            diff_id,
+            parent,
+        }
     }
 }
 

@@ -18,7 +18,6 @@
 
 mod catalog;
 mod commit;
-mod tee;
 mod compression;
 mod config;
 mod document;
@@ -34,13 +33,13 @@ mod record;
 mod save;
 mod store;
 mod tarball;
+mod tee;
 mod timestamp;
 mod types;
 mod unpack;
 
 pub use catalog::{Images, Pruned, Removal, Usage};
 pub use commit::Commit;
-pub use pull::platform::Wanted as WantedPlatform;
 pub use config::{ImageConfig, StringSet};
 pub use error::{
     ErrorKind, FormatError, ImportError, LayerError, LoadError, LookupError, OpenError, PullError,
@@ -48,6 +47,7 @@ pub use error::{
 };
 pub use login::LoginError;
 pub use progress::{Progress, ProgressMessage};
+pub use pull::platform::Wanted as WantedPlatform;
 pub use record::{HistoryEntry, ImageId, ImageRecord};
 use registry::digest;
 pub use registry::reference;

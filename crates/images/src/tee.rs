@@ -20,7 +20,11 @@ pub(crate) enum TeeError {
 
 impl<R: Read> Tee<R> {
     pub(crate) fn new(source: R, blob: BlobWriter) -> Self {
-        Self { source, blob, failure: None }
+        Self {
+            source,
+            blob,
+            failure: None,
+        }
     }
 
     /// Why a read has failed, if one has.

@@ -1,9 +1,12 @@
 //! `/images` and `/distribution`.
 
+mod list;
+
+pub(crate) use list::{disk_usage, list};
+
 use crate::body::{self, Body, incoming, json};
 use crate::error::image_error;
 use crate::events::event;
-use crate::pattern::Pattern;
 use crate::router::Call;
 use crate::version::Version;
 use crate::{Api, ApiError, auth};
@@ -12,78 +15,22 @@ use api_types::image as out;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{Response, StatusCode};
-use images::{ErrorKind, ImageRecord, Progress, ProgressMessage, Reference, Removed};
+use images::{ErrorKind, Progress, ProgressMessage, Reference, Removed};
 use tokio_util::io::StreamReader;
-
-const FILTERS: [&str; 6] = ["before", "dangling", "label", "reference", "since", "until"];
-
-pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
-    let filters = call.query.filters(&FILTERS)?;
-    if filters.contains("until") {
-        return Err(ApiError::not_built("the filter until of images"));
-    }
-    let bad = |e: api_types::filters::FilterError| ApiError::bad_request(e.to_string());
-    let dangling = filters.boolean("dangling").map_err(bad)?;
-    let patterns = filters.values("reference");
-    let patterns = patterns.map(|text| Pattern::read("reference", text));
-    let patterns = patterns.collect::<Result<Vec<_>, _>>()?;
-    let records = call.api.images.list();
-    let border = |name: &str| -> Result<Option<usize>, ApiError> {
-        let Some(reference) = filters.values(name).next() else {
-            return Ok(None);
-        };
-        let record = call
-            .api
-            .images
-            .inspect(reference)
-            .map_err(|e| image_error(e.kind(), e.to_string()))?;
-        Ok(records.iter().position(|r| r.id == record.id))
-    };
-    let (before, since) = (border("before")?, border("since")?);
-    let summaries: Vec<_> = records
-        .iter()
-        .enumerate()
-        .filter(|(at, r)| {
-            before.is_none_or(|b| *at > b)
-                && since.is_none_or(|s| *at < s)
-                && dangling.is_none_or(|d| d == r.tags.is_empty())
-                && filters.labels("label", &r.config.labels)
-                && (patterns.is_empty() || patterns.iter().any(|p| matches_reference(r, p)))
-        })
-        .map(|(_, r)| summary(r, call.version))
-        .collect();
-    Ok(json(&summaries))
-}
-
-/// A name with or without its tag.
-fn matches_reference(record: &ImageRecord, pattern: &Pattern) -> bool {
-    let mut tags = record.tags.iter();
-    tags.any(|t| pattern.is_match(&t.familiar()) || pattern.is_match(&t.familiar_name()))
-}
 
 fn unix_seconds(time: &str) -> i64 {
     time.parse::<api_types::Timestamp>()
         .map_or(0, |t| t.unix_seconds())
 }
 
-fn summary(record: &ImageRecord, version: Version) -> out::Summary {
-    let size = i64::try_from(record.size).unwrap_or(i64::MAX);
-    out::Summary {
-        containers: -1,
-        created: unix_seconds(&record.created),
-        id: record.id.to_string(),
-        labels: (!record.config.labels.is_empty()).then(|| record.config.labels.clone()),
-        parent_id: record
-            .parent
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
-        repo_digests: record.repo_digests(),
-        repo_tags: record.repo_tags(),
-        shared_size: -1,
-        size,
-        virtual_size: if version < Version(1, 44) { size } else { 0 },
-    }
+fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// The containers that were made of an image.
+fn users(api: &Api, id: &images::ImageId) -> Vec<images::ContainerUse> {
+    let engine = api.engine.as_ref();
+    engine.map(|engine| engine.users_of(id)).unwrap_or_default()
 }
 
 pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
@@ -224,7 +171,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Publishes an event about an image.
-fn tell(api: &Api, action: &str, id: &str, name: &str) {
+pub(crate) fn tell(api: &Api, action: &str, id: &str, name: &str) {
     let attributes = StringMap::from([("name".into(), name.into())]);
     api.events.publish(event(
         "image",
@@ -425,7 +372,6 @@ fn ended(task: Result<Outcome, tokio::task::JoinError>) -> Outcome {
 }
 
 fn step(message: ProgressMessage) -> out::ProgressMessage {
-    let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let mut line = out::ProgressMessage::status(message.id.unwrap_or_default(), message.status);
     line.progress_detail = Some(out::ProgressDetail {
         current: message.current.map_or(0, signed),

@@ -30,10 +30,15 @@ impl Inner {
     fn bytes_only_of(&self, images: &[Arc<ImageRecord>]) -> u64 {
         let ids: BTreeSet<&ImageId> = images.iter().map(|image| &image.id).collect();
         let state = self.state();
-        let (these, others): (Vec<_>, Vec<_>) = state.images().partition(|known| ids.contains(&known.stored.id));
+        let (these, others): (Vec<_>, Vec<_>) = state
+            .images()
+            .partition(|known| ids.contains(&known.stored.id));
         let mut seen: BTreeSet<_> = others.iter().flat_map(|known| &known.chain).collect();
         let layers = these.iter().flat_map(|known| &known.layers);
-        layers.filter(|layer| seen.insert(&layer.chain_id)).map(|layer| layer.size + layer.blob_size).sum()
+        layers
+            .filter(|layer| seen.insert(&layer.chain_id))
+            .map(|layer| layer.size + layer.blob_size)
+            .sum()
     }
 }
 
@@ -49,7 +54,9 @@ impl Images {
             let state = self.inner.state();
             let parents = state.parents();
             let mut known: Vec<&Known> = state.images().collect();
-            known.retain(|known| self.inner.is_collectable(known) && !parents.contains(&known.stored.id));
+            known.retain(|known| {
+                self.inner.is_collectable(known) && !parents.contains(&known.stored.id)
+            });
             let uses = self.inner.uses();
             known.sort_by_key(|known| (uses.get(&known.stored.id), known.stored.pulled));
             known.iter().map(|known| known.record.clone()).collect()
@@ -62,7 +69,11 @@ impl Images {
     }
 
     /// Deletes of [`Images::garbage`] until the rest is within the limit. Blocks.
-    pub fn collect(&self, limit: u64, stays: &dyn Fn(&ImageId) -> bool) -> Result<Pruned, StoreError> {
+    pub fn collect(
+        &self,
+        limit: u64,
+        stays: &dyn Fn(&ImageId) -> bool,
+    ) -> Result<Pruned, StoreError> {
         let garbage = self.garbage(limit, stays);
         let mut pruned = Pruned::default();
         for (at, image) in garbage.iter().enumerate() {
@@ -71,7 +82,12 @@ impl Images {
             }
             // One at a time, so that pulls get their turns; each may have been used meanwhile.
             let write = self.inner.lock_writes();
-            self.delete_leaf(&write, &image.id, |known| self.inner.is_collectable(known), &mut pruned)?;
+            self.delete_leaf(
+                &write,
+                &image.id,
+                |known| self.inner.is_collectable(known),
+                &mut pruned,
+            )?;
         }
         Ok(pruned)
     }

@@ -80,7 +80,10 @@ impl Inner {
                             gone,
                         ));
                     }
-                    puts.push(stored.unwrap_or_else(|| Stored { pulled: Some(now), ..Stored::new(naming.id.clone()) }));
+                    puts.push(stored.unwrap_or_else(|| Stored {
+                        pulled: Some(now),
+                        ..Stored::new(naming.id.clone())
+                    }));
                     puts.len() - 1
                 }
             };

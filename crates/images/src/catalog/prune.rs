@@ -49,7 +49,11 @@ impl Images {
     }
 
     /// After the removal of `child`: deletes its ancestors as far as they have no name, no other child and no container. Blocks.
-    pub fn prune_parents(&self, child: &ImageRecord, is_used: &dyn Fn(&ImageId) -> bool) -> Result<Pruned, StoreError> {
+    pub fn prune_parents(
+        &self,
+        child: &ImageRecord,
+        is_used: &dyn Fn(&ImageId) -> bool,
+    ) -> Result<Pruned, StoreError> {
         let write = self.inner.lock_writes();
         let mut pruned = Pruned::default();
         let mut next = child.parent.clone();
@@ -73,13 +77,18 @@ impl Images {
         pruned: &mut Pruned,
     ) -> Result<(), StoreError> {
         let state = self.inner.state();
-        let known = state.get(id).filter(|known| !state.parents().contains(id) && goes(known));
+        let known = state
+            .get(id)
+            .filter(|known| !state.parents().contains(id) && goes(known));
         let Some(stored) = known.map(|known| known.stored.clone()) else {
             return Ok(());
         };
         drop(state);
         let (steps, bytes) = self.delete(write, stored)?;
-        pruned.images.push(Removal { id: id.clone(), steps });
+        pruned.images.push(Removal {
+            id: id.clone(),
+            steps,
+        });
         pruned.bytes += bytes;
         Ok(())
     }

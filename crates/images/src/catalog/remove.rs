@@ -83,7 +83,11 @@ impl Images {
     }
 
     /// Deletes an image with its names and what only it needed. Tells the steps and the bytes that were freed.
-    pub(super) fn delete(&self, write: &MutexGuard<'_, ()>, mut stored: Stored) -> Result<(Vec<Removed>, u64), StoreError> {
+    pub(super) fn delete(
+        &self,
+        write: &MutexGuard<'_, ()>,
+        mut stored: Stored,
+    ) -> Result<(Vec<Removed>, u64), StoreError> {
         let id = stored.id.clone();
         let mut removed = Vec::new();
         untag_all(&mut stored, &mut removed);

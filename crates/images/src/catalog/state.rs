@@ -49,7 +49,9 @@ impl Stored {
             manifests: BTreeSet::new(),
             tags: BTreeSet::new(),
             digests: BTreeSet::new(),
-            last_tagged: None, pulled: None, parent: None,
+            last_tagged: None,
+            pulled: None,
+            parent: None,
         }
     }
 
@@ -133,7 +135,10 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
         id: stored.id.clone(),
         tags: stored.tags.iter().cloned().collect(),
         digests: stored.digests.iter().cloned().collect(),
-        parent: stored.parent.clone().or_else(|| document.parent.parse().ok()),
+        parent: stored
+            .parent
+            .clone()
+            .or_else(|| document.parent.parse().ok()),
         comment: document.comment,
         created: document.created.unwrap_or_default(),
         author: document.author,
@@ -187,7 +192,9 @@ impl State {
 
     /// The images that others were made from.
     pub(super) fn parents(&self) -> BTreeSet<&ImageId> {
-        self.records().filter_map(|image| image.parent.as_ref()).collect()
+        self.records()
+            .filter_map(|image| image.parent.as_ref())
+            .collect()
     }
 
     pub(super) fn insert(&mut self, known: Known) {

@@ -22,7 +22,9 @@ impl Images {
         let mut images = self.list();
         let state = self.inner.state();
         let parents = state.parents();
-        images.retain(|image| !(image.tags.is_empty() && image.digests.is_empty() && parents.contains(&image.id)));
+        images.retain(|image| {
+            !(image.tags.is_empty() && image.digests.is_empty() && parents.contains(&image.id))
+        });
         images
     }
 
@@ -31,7 +33,11 @@ impl Images {
         let top = self.list_top();
         let state = self.inner.state();
         let mut layers: BTreeMap<&Digest, (u64, usize)> = BTreeMap::new();
-        for layer in top.iter().filter_map(|image| state.get(&image.id)).flat_map(|known| &known.layers) {
+        for layer in top
+            .iter()
+            .filter_map(|image| state.get(&image.id))
+            .flat_map(|known| &known.layers)
+        {
             layers.entry(&layer.chain_id).or_insert((layer.size, 0)).1 += 1;
         }
         let shared = state.images().map(|known| {

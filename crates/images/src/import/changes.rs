@@ -9,7 +9,10 @@ use crate::config::ImageConfig;
 use crate::error::ImportError;
 
 /// The configuration that the instructions make of `config`, one after another.
-pub(crate) fn apply(mut config: ImageConfig, changes: &[String]) -> Result<ImageConfig, ImportError> {
+pub(crate) fn apply(
+    mut config: ImageConfig,
+    changes: &[String],
+) -> Result<ImageConfig, ImportError> {
     for change in changes {
         let result = apply_one(&mut config, change.trim());
         result.map_err(|why| ImportError::Change {
@@ -163,7 +166,8 @@ mod tests {
     /// The configuration after some changes, as JSON without what is empty.
     fn check(changes: &[&str], want: &str) {
         let changes: Vec<String> = changes.iter().map(|change| (*change).to_owned()).collect();
-        let mut config = serde_json::to_value(apply(ImageConfig::default(), &changes).unwrap()).unwrap();
+        let mut config =
+            serde_json::to_value(apply(ImageConfig::default(), &changes).unwrap()).unwrap();
         let fields = config.as_object_mut().unwrap();
         fields.retain(|_, value| *value != json!("") && *value != json!([]));
         assert_eq!(config.to_string(), want, "{changes:?}");
@@ -210,8 +214,11 @@ mod tests {
         assert_eq!(config.volumes.iter().collect::<Vec<_>>(), ["/x", "/y"]);
         assert_eq!(config.stop_signal.as_deref(), Some("SIGQUIT"));
         assert_eq!(config.on_build, ["RUN x"]);
-        let config =
-            apply(ImageConfig::default(), &["HEALTHCHECK --interval=1m30s --retries=2 CMD curl x".to_owned()]).unwrap();
+        let config = apply(
+            ImageConfig::default(),
+            &["HEALTHCHECK --interval=1m30s --retries=2 CMD curl x".to_owned()],
+        )
+        .unwrap();
         let want =
             json!({"Interval": 90_000_000_000_u64, "Retries": 2, "Test": ["CMD-SHELL", "curl x"]});
         assert_eq!(config.healthcheck, Some(want));
@@ -236,7 +243,9 @@ mod tests {
             ),
             ("LABEL a=\"b", "a quote is not closed"),
         ] {
-            let error = apply(ImageConfig::default(), &[change.to_owned()]).unwrap_err().to_string();
+            let error = apply(ImageConfig::default(), &[change.to_owned()])
+                .unwrap_err()
+                .to_string();
             assert_eq!(error, format!("change {change:?}: {want}"));
         }
     }

@@ -15,12 +15,20 @@ pub(super) fn relay<T: Send>(
 ) -> io::Result<T> {
     let (send, full) = mpsc::sync_channel(AHEAD);
     let (empty, reuse) = mpsc::channel();
-    let relayed = Relayed { full, empty, block: io::Cursor::default() };
+    let relayed = Relayed {
+        full,
+        empty,
+        block: io::Cursor::default(),
+    };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("images-unpack".to_owned());
         let consumer = thread.spawn_scoped(scope, move || consume(relayed))?;
         loop {
-            let mut block = reuse.try_recv().ok().filter(|block| block.len() == BLOCK).unwrap_or_else(|| vec![0; BLOCK]);
+            let mut block = reuse
+                .try_recv()
+                .ok()
+                .filter(|block| block.len() == BLOCK)
+                .unwrap_or_else(|| vec![0; BLOCK]);
             let filled = fill(&mut source, &mut block);
             let is_last = filled.is_err() || block.len() < BLOCK;
             if send.send(filled.map(|()| block)).is_err() || is_last {
@@ -28,7 +36,9 @@ pub(super) fn relay<T: Send>(
             }
         }
         drop(send);
-        Ok(consumer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        Ok(consumer
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }
 
@@ -75,7 +85,9 @@ mod tests {
         for length in [0, 1, BLOCK, BLOCK + 1, (AHEAD + 4) * BLOCK + 7] {
             let bytes: Vec<u8> = (0..length).map(|n| (n % 251) as u8).collect();
             let mut got = Vec::new();
-            relay(&bytes[..], |mut end| end.read_to_end(&mut got)).unwrap().unwrap();
+            relay(&bytes[..], |mut end| end.read_to_end(&mut got))
+                .unwrap()
+                .unwrap();
             assert!(got == bytes, "{length}");
         }
     }

@@ -71,7 +71,11 @@ impl Wanted {
 
     /// As an image's configuration has it.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = [("os", self.os()), ("architecture", &self.architecture), ("variant", &self.variant)];
+        let all = [
+            ("os", self.os()),
+            ("architecture", &self.architecture),
+            ("variant", &self.variant),
+        ];
         all.into_iter().filter(|(_, value)| !value.is_empty())
     }
 
