@@ -101,7 +101,7 @@ impl Engine {
             self.undo(&container);
             return Err(error);
         }
-        let id = container.record.id.clone();
+        let id = container.id.clone();
         let container = Arc::new(container);
         inner.insert(Arc::clone(&container));
         reservation.keep();
@@ -115,7 +115,7 @@ impl Engine {
             return Ok(());
         }
         let engine = self.clone();
-        let record = Arc::clone(&container.record);
+        let record = container.record();
         let lower = container.layers.as_ref().map(|layers| layers.lower.clone());
         let lower = lower.unwrap_or_default();
         let work = move || {
@@ -135,7 +135,7 @@ impl Engine {
     }
 
     fn undo(&self, container: &Container) {
-        let id = &container.record.id;
+        let id = &container.id;
         self.0.volumes.release(container.volume_names(), id);
         self.discard(id);
     }
@@ -143,7 +143,7 @@ impl Engine {
 
 /// Writes its record; it survives a crash from then on.
 async fn write_down(paths: &Paths, container: &Container) -> Result<(), CreateError> {
-    let (paths, record) = (paths.clone(), Arc::clone(&container.record));
+    let (paths, record) = (paths.clone(), container.record());
     let work = move || {
         let (directory, root) = (paths.container(&record.id), paths.rootfs(&record.id));
         file::create(&directory, &root, &file::line(&record, &State::default()))?;

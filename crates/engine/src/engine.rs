@@ -2,25 +2,22 @@
 
 use crate::clock;
 use crate::config::{ContainerDefaults, EngineConfig};
+pub(crate) use crate::container::Container;
 use crate::error::{FindError, OpenError};
 use crate::events::{self, ContainerAction, ContainerEvent};
 use crate::files;
-use crate::inject::Injected;
 use crate::paths::Paths;
-use crate::record::file::{self, RecordFile};
 use crate::record::load::{Loaded, load};
 use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, State};
 use crate::supervise;
 use crate::task::TASK_ID_LABEL;
 use crate::volumes;
-use images::{ContainerUse, ImageId, Images, LayerHold};
+use images::{ContainerUse, ImageId, Images};
 use model::TaskId;
 use sandbox::{Supervisor, SupervisorConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io;
 use std::net::TcpListener;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::{Notify, broadcast, watch};
 
@@ -60,7 +57,7 @@ struct Index {
 
 impl Index {
     fn insert(&mut self, container: Arc<Container>) {
-        let record = Arc::clone(&container.record);
+        let record = container.record();
         if let Some(task) = record.config.labels.get(TASK_ID_LABEL) {
             let task = task.as_str().into();
             self.by_task.insert(task, record.id.clone());
@@ -87,109 +84,6 @@ impl Index {
         if let Some(task) = record.config.labels.get(TASK_ID_LABEL) {
             self.by_task.remove(task.as_str());
         }
-    }
-}
-
-/// One container.
-pub(crate) struct Container {
-    pub(crate) record: Arc<ContainerRecord>,
-    pub(crate) state: watch::Sender<State>,
-    /// Where both are written down.
-    file: RecordFile,
-    /// Held by whoever starts, stops or removes it, or writes its end down.
-    pub(crate) busy: tokio::sync::Mutex<()>,
-    /// Keeps the layers of its root.
-    pub(crate) layers: Option<LayerHold>,
-    /// Secrets and configs until it starts; none when they have yet to come.
-    pub(crate) injected: Mutex<Option<Injected>>,
-    /// Somebody looks after its health.
-    pub(crate) monitored: AtomicBool,
-}
-
-impl Container {
-    pub(crate) fn new(
-        record: ContainerRecord,
-        state: State,
-        layers: Option<LayerHold>,
-        paths: &Paths,
-    ) -> Self {
-        Container {
-            file: RecordFile::new(&paths.container(&record.id)),
-            record: Arc::new(record),
-            state: watch::Sender::new(state),
-            busy: tokio::sync::Mutex::new(()),
-            layers,
-            injected: Mutex::new(None),
-            monitored: AtomicBool::new(false),
-        }
-    }
-
-    /// Keeps its secrets and configs in memory until it starts.
-    pub(crate) fn inject(&self, injected: Injected) {
-        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
-        *place = Some(injected);
-    }
-
-    /// Its secrets and configs: kept here only until it runs.
-    pub(crate) fn injected(&self) -> Option<Injected> {
-        let place = self.injected.lock();
-        place.unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// It runs, or will never run: nobody needs them any more.
-    pub(crate) fn forget_injected(&self) {
-        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
-        *place = None;
-    }
-
-    /// Names of its volumes.
-    pub(crate) fn volume_names(&self) -> impl Iterator<Item = String> + use<> {
-        let names: Vec<String> = volumes::of(&self.record.config)
-            .map(|(_, volume)| volume.name.clone())
-            .collect();
-        names.into_iter()
-    }
-
-    pub(crate) fn has_volumes(&self) -> bool {
-        volumes::of(&self.record.config).next().is_some()
-    }
-
-    pub(crate) fn view(&self) -> ContainerView {
-        ContainerView {
-            record: Arc::clone(&self.record),
-            state: self.state.borrow().clone(),
-        }
-    }
-
-    pub(crate) fn phase(&self) -> Phase {
-        self.state.borrow().phase
-    }
-
-    /// Writes it down as it is now; returns when it is on disk.
-    pub(crate) async fn write(self: &Arc<Self>) -> Result<(), String> {
-        let container = Arc::clone(self);
-        let written = tokio::task::spawn_blocking(move || container.add(true)).await;
-        let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
-        written.map_err(|error| error.to_string())
-    }
-
-    /// Writes it down some time soon: for what is found out again after a crash.
-    pub(crate) fn write_later(self: &Arc<Self>) {
-        let container = Arc::clone(self);
-        tokio::task::spawn_blocking(move || match container.add(false) {
-            // It was removed meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                let id = &container.record.id;
-                tracing::error!(container = id, %error, "a change of this container is not written down");
-            }
-            Ok(()) => {}
-        });
-    }
-
-    fn add(&self, durably: bool) -> io::Result<()> {
-        let line = || file::line(&self.record, &self.state.borrow());
-        self.file.add(line, durably)
     }
 }
 
@@ -292,7 +186,7 @@ impl Inner {
     pub(crate) fn emit(&self, container: &Container, action: ContainerAction) {
         // Nobody may be listening.
         let _ = self.events.send(ContainerEvent {
-            container: Arc::clone(&container.record),
+            container: container.record(),
             action,
             time: clock::now(),
         });
@@ -365,7 +259,7 @@ impl Engine {
         let held = self.0.supervisor().list().await?;
         let held: BTreeSet<&str> = held.iter().map(|state| state.id.as_str()).collect();
         for container in self.0.all() {
-            let id = &container.record.id;
+            let id = &container.id;
             if held.contains(id.as_str()) {
                 continue;
             }
@@ -431,12 +325,20 @@ impl Engine {
         self.0.find(reference).map(|container| container.view())
     }
 
+    /// The state of a container from now on, until its phase is [`Phase::Removed`]. A slow reader sees only the newest.
+    ///
+    /// # Errors
+    /// When there is no such container.
+    pub fn follow(&self, reference: &str) -> Result<watch::Receiver<State>, FindError> {
+        Ok(self.0.find(reference)?.state.subscribe())
+    }
+
     /// Who uses an image, for [`Images::remove`].
     pub fn users_of(&self, image: &ImageId) -> Vec<ContainerUse> {
         let all = self.0.all();
-        let uses = all.iter().filter(|c| c.record.image_id == image.as_str());
+        let uses = all.iter().filter(|c| c.record().image_id == image.as_str());
         uses.map(|container| ContainerUse {
-            id: container.record.id.clone(),
+            id: container.id.clone(),
             running: container.phase() == Phase::Running,
         })
         .collect()

@@ -18,7 +18,7 @@ pub struct ContainerEvent {
 }
 
 /// What can happen to a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerAction {
     /// It was made.
     Create,
@@ -45,21 +45,135 @@ pub enum ContainerAction {
     },
     /// It was removed.
     Destroy,
+    /// It was stopped and started on request.
+    Restart,
+    /// Its processes were frozen.
+    Pause,
+    /// They run again.
+    Unpause,
+    /// It got another name.
+    Rename {
+        /// The one before, without a slash.
+        old_name: String,
+    },
+    /// Its limits or its restart policy were changed.
+    Update,
+    /// A client has its streams.
+    Attach,
+    /// A client has left them by the detach keys.
+    Detach,
+    /// Its terminal has another size.
+    Resize {
+        /// Rows.
+        height: u16,
+        /// Columns.
+        width: u16,
+    },
+    /// Its processes were listed.
+    Top,
+    /// Its files were exported.
+    Export,
+    /// Files were copied out of it.
+    ArchivePath,
+    /// Files were copied into it.
+    ExtractToDir,
+    /// An image was made of it.
+    Commit {
+        /// What its maker said.
+        comment: String,
+        /// The image.
+        image_id: String,
+        /// Its name, if any.
+        image_ref: String,
+    },
+    /// A further program was asked for.
+    ExecCreate {
+        /// Id of the exec.
+        id: String,
+        /// Program and arguments, with blanks between them.
+        command: String,
+    },
+    /// That program runs.
+    ExecStart {
+        /// Id of the exec.
+        id: String,
+        /// Program and arguments, with blanks between them.
+        command: String,
+    },
+    /// That program has ended.
+    ExecDie {
+        /// Id of the exec.
+        id: String,
+        /// Exit code.
+        exit_code: i32,
+    },
+    /// Its client has left it by the detach keys.
+    ExecDetach {
+        /// Id of the exec.
+        id: String,
+    },
 }
 
 impl ContainerAction {
     /// The name in Docker's API.
-    pub fn name(self) -> &'static str {
-        match self {
-            ContainerAction::Create => "create",
-            ContainerAction::Start => "start",
-            ContainerAction::Kill { .. } => "kill",
-            ContainerAction::Oom => "oom",
-            ContainerAction::Die { .. } => "die",
-            ContainerAction::Stop => "stop",
-            ContainerAction::Health { healthy: true } => "health_status: healthy",
-            ContainerAction::Health { healthy: false } => "health_status: unhealthy",
-            ContainerAction::Destroy => "destroy",
+    pub fn name(&self) -> String {
+        let word = match self {
+            Self::Create => "create",
+            Self::Start => "start",
+            Self::Kill { .. } => "kill",
+            Self::Oom => "oom",
+            Self::Die { .. } => "die",
+            Self::Stop => "stop",
+            Self::Destroy => "destroy",
+            Self::Restart => "restart",
+            Self::Pause => "pause",
+            Self::Unpause => "unpause",
+            Self::Rename { .. } => "rename",
+            Self::Update => "update",
+            Self::Attach => "attach",
+            Self::Detach => "detach",
+            Self::Resize { .. } => "resize",
+            Self::Top => "top",
+            Self::Export => "export",
+            Self::ArchivePath => "archive-path",
+            Self::ExtractToDir => "extract-to-dir",
+            Self::Commit { .. } => "commit",
+            Self::ExecDie { .. } => "exec_die",
+            Self::ExecDetach { .. } => "exec_detach",
+
+            Self::Health { healthy: true } => "health_status: healthy",
+            Self::Health { healthy: false } => "health_status: unhealthy",
+            Self::ExecCreate { command, .. } => return format!("exec_create: {command}"),
+            Self::ExecStart { command, .. } => return format!("exec_start: {command}"),
+        };
+        word.into()
+    }
+
+    /// What Docker's API tells beside the name.
+    pub fn attributes(&self) -> Vec<(&'static str, String)> {
+        match self.clone() {
+            Self::Kill { signal } => vec![("signal", signal.to_string())],
+            Self::Die { exit_code } => vec![("exitCode", exit_code.to_string())],
+            Self::Rename { old_name } => vec![("oldName", format!("/{old_name}"))],
+            Self::Resize { height, width } => {
+                vec![("height", height.to_string()), ("width", width.to_string())]
+            }
+            Self::Commit {
+                comment,
+                image_id,
+                image_ref,
+            } => vec![
+                ("comment", comment),
+                ("imageID", image_id),
+                ("imageRef", image_ref),
+            ],
+            Self::ExecCreate { id, .. } | Self::ExecStart { id, .. } | Self::ExecDetach { id } => {
+                vec![("execID", id)]
+            }
+            Self::ExecDie { id, exit_code } => {
+                vec![("execID", id), ("exitCode", exit_code.to_string())]
+            }
+            _ => Vec::new(),
         }
     }
 }

@@ -22,6 +22,7 @@
 
 mod clock;
 mod config;
+mod container;
 mod create;
 mod engine;
 mod error;

@@ -39,7 +39,7 @@ impl Engine {
     }
 
     async fn run(&self, container: &Arc<Container>) -> Result<(), StartError> {
-        let record = &container.record;
+        let record = &container.record();
         match container.phase() {
             Phase::Created => {}
             Phase::Running => return Ok(()),
@@ -106,7 +106,7 @@ impl Engine {
             return Ok(spec::Sources::new());
         }
         let engine = self.clone();
-        let record = Arc::clone(&container.record);
+        let record = container.record();
         let work = move || {
             let store = &engine.0.volumes;
             let volumes = volumes::of(&record.config).enumerate();
@@ -127,7 +127,7 @@ impl Engine {
     /// The container has its mounts; or it has ended, and needs none.
     pub(crate) async fn volumes_started(&self, container: &Container, ended: bool) {
         let engine = self.clone();
-        let id = container.record.id.clone();
+        let id = container.id.clone();
         let names = container.volume_names();
         let work = move || {
             engine.0.volumes.started(&id);
@@ -144,13 +144,13 @@ impl Engine {
         if let Some(layers) = &container.layers {
             return Ok(layers.lower.clone());
         }
-        let Some(layers) = &container.record.layers else {
+        let Some(layers) = &container.record().layers else {
             return Ok(Vec::new());
         };
         let held = self.0.images.hold_layers(layers);
         held.map(|held| held.lower.clone())
             .map_err(|source| StartError::Layers {
-                id: container.record.id.clone(),
+                id: container.id.clone(),
                 source,
             })
     }
@@ -158,7 +158,7 @@ impl Engine {
     async fn already_there(&self, container: &Arc<Container>) -> Result<(), StartError> {
         let list = self.0.supervisor().list().await;
         let list = list.map_err(StartError::Supervisor)?;
-        let held = list.into_iter().find(|held| held.id == container.record.id);
+        let held = list.into_iter().find(|held| held.id == container.id);
         if let Some(held) = held {
             crate::supervise::take(self, container, &held).await;
         }
@@ -223,7 +223,7 @@ impl Engine {
     }
 
     async fn send(&self, container: &Container, number: i32) -> Result<(), StopError> {
-        let id = &container.record.id;
+        let id = &container.id;
         if container.phase() != Phase::Running {
             return Err(StopError::NotRunning(id.clone()));
         }
@@ -266,12 +266,12 @@ impl Engine {
         container: &Arc<Container>,
         timeout: Option<Duration>,
     ) -> Result<(), StopError> {
-        let asked = self.send(container, container.record.process.stop_signal);
+        let asked = self.send(container, container.record().process.stop_signal);
         match asked.await {
             Err(StopError::NotRunning(_)) => return Ok(()),
             other => other?,
         }
-        let own = container.record.config.stop_timeout;
+        let own = container.record().config.stop_timeout;
         let grace = timeout.or(own).unwrap_or(crate::DEFAULT_STOP_TIMEOUT);
         if tokio::time::timeout(grace, ended(container)).await.is_err() {
             self.kill_hard(container).await?;
@@ -284,7 +284,7 @@ impl Engine {
     pub(crate) async fn kill_hard(&self, container: &Arc<Container>) -> Result<(), StopError> {
         self.send(container, signal::KILL).await?;
         let ended = tokio::time::timeout(KILL_TIMEOUT, ended(container)).await;
-        let id = || container.record.id.clone();
+        let id = || container.id.clone();
         ended.map(drop).map_err(|_| StopError::StillRuns(id()))
     }
 }

@@ -47,8 +47,8 @@ impl Engine {
     ) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
         let container = self.0.find(reference)?;
         let state = container.state.subscribe();
-        let path = container.record.log_path.clone();
-        let files = container.record.config.log.max_files;
+        let path = container.record().log_path.clone();
+        let files = container.record().config.log.max_files;
         read(&path, files, options.clone(), state)
     }
 }

@@ -86,6 +86,37 @@ pub struct State {
     /// Its health as last seen; none without a health check, or before it runs.
     #[serde(default)]
     pub health: Option<Health>,
+    /// Its processes are frozen. Only while it runs.
+    #[serde(default)]
+    pub paused: bool,
+    /// It has ended, and its restart policy is about to start it again.
+    #[serde(default)]
+    pub restarting: bool,
+    /// Starts by its restart policy since the last one by hand.
+    #[serde(default)]
+    pub restart_count: u64,
+    /// Somebody has asked for the end of this run: its restart policy rests.
+    #[serde(default)]
+    pub stopped_by_hand: bool,
+    /// Starts that have failed since this daemon began: who waits for a run sees by it that none comes.
+    #[serde(skip)]
+    pub failed_starts: u64,
+}
+
+impl State {
+    /// The word for it in Docker's API.
+    pub fn name(&self) -> &'static str {
+        match self.phase {
+            Phase::Running if self.paused => "paused",
+            Phase::Exited if self.restarting => "restarting",
+            phase => phase.name(),
+        }
+    }
+
+    /// What Docker calls running: paused and restarting, too.
+    pub fn is_up(&self) -> bool {
+        self.phase == Phase::Running || self.restarting
+    }
 }
 
 /// Phases of a container's life.
@@ -117,7 +148,7 @@ impl Phase {
 /// A container at one moment.
 #[derive(Clone, Debug)]
 pub struct ContainerView {
-    /// What does not change.
+    /// What it is.
     pub record: Arc<ContainerRecord>,
     /// Where it is in its life.
     pub state: State,

@@ -28,7 +28,7 @@ impl Engine {
                 }
             }
             let _busy = container.busy.lock().await;
-            let record = &container.record;
+            let record = &container.record();
             match container.phase() {
                 Phase::Running => return Err(RemoveError::Running(record.config.name.clone())),
                 Phase::Removed => return Ok(()),
@@ -62,7 +62,7 @@ impl Engine {
             return;
         }
         self.volumes_started(container, true).await;
-        let (engine, id) = (self.clone(), container.record.id.clone());
+        let (engine, id) = (self.clone(), container.id.clone());
         let names = container.volume_names();
         let work = move || engine.0.volumes.release(names, &id);
         if let Err(error) = tokio::task::spawn_blocking(work).await {

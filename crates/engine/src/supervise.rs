@@ -75,12 +75,12 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
         .collect();
     let mut running = Vec::new();
     for container in engine.0.all() {
-        if let Some(state) = held.get(container.record.id.as_str())
+        if let Some(state) = held.get(container.id.as_str())
             && state.status == Status::Running
         {
-            running.push(((*state).clone(), stop_rule(&container.record)));
+            running.push(((*state).clone(), stop_rule(&container.record())));
         }
-        match held.remove(container.record.id.as_str()) {
+        match held.remove(container.id.as_str()) {
             Some(state) => take(engine, &container, state).await,
             None if container.phase() == Phase::Running => {
                 let exit = Exit {
@@ -139,7 +139,7 @@ pub(crate) async fn take(engine: &Engine, container: &Arc<Container>, held: &Con
             health::watch(engine, container);
             if container.has_volumes() {
                 let names = container.volume_names();
-                engine.0.volumes.adopt(names, &container.record.id);
+                engine.0.volumes.adopt(names, &container.id);
             }
         }
         Status::Exited(exit) => {
@@ -181,6 +181,7 @@ impl Engine {
                     oom_killed: exit.oom_killed,
                     error: exit.error.clone(),
                     health: state.health.take(),
+                    ..State::default()
                 };
             }
             ends
@@ -203,10 +204,10 @@ impl Engine {
             if container.phase() == Phase::Exited
                 && let Err(error) = container.write().await
             {
-                tracing::error!(container = container.record.id, %error, "its end is not written down");
+                tracing::error!(container = container.id, %error, "its end is not written down");
                 return;
             }
-            engine.acknowledge(&container.record.id).await;
+            engine.acknowledge(&container.id).await;
             if container.phase() == Phase::Exited && container.has_volumes() {
                 engine.volumes_started(&container, true).await;
             }
@@ -305,7 +306,7 @@ impl Engine {
     pub async fn stop_with_host(&self) {
         let all = self.0.all().into_iter();
         let running = all.filter(|c| c.phase() == Phase::Running);
-        let graces = running.map(|c| stop_rule(&c.record).grace_ms);
+        let graces = running.map(|c| stop_rule(&c.record()).grace_ms);
         let grace = Duration::from_millis(graces.max().unwrap_or(0));
         if let Err(error) = self.0.supervisor().stop_all().await {
             tracing::error!(%error, "the supervisor cannot be asked to stop containers");

@@ -236,7 +236,7 @@ impl Engine {
     /// more. None without a container or a health check.
     pub fn watch_health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
         let container = self.0.get(&self.0.task_index(task)?)?;
-        container.record.process.probe.as_ref()?;
+        container.record().process.probe.as_ref()?;
         let states = container.state.subscribe();
         let changes =
             futures_util::stream::unfold((states, None), |(mut states, last)| async move {

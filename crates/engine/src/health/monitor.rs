@@ -15,7 +15,7 @@ const KILL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A container that has just been started, or was found running, is watched from now on if it has a check, once.
 pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
-    let Some(probe) = container.record.process.probe.clone() else {
+    let Some(probe) = container.record().process.probe.clone() else {
         return;
     };
     container.state.send_if_modified(|state| {
@@ -81,7 +81,7 @@ async fn run(engine: &Engine, container: &Container, probe: &Probe) -> Option<Pr
     let supervisor = engine.0.supervisor();
     let mut program = None;
     let ran = tokio::time::timeout(probe.timeout(), async {
-        let started = supervisor.start_exec(&container.record.id, spec).await?;
+        let started = supervisor.start_exec(&container.id, spec).await?;
         program.insert(started).wait().await
     });
     let (exit_code, output) = match ran.await {

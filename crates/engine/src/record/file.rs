@@ -15,7 +15,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Version of a line. Format 1 were rows of a database, see [`super::released`]. Fields may be added to a format;
 /// a line of a later one is not read, and its container is left alone.
@@ -140,19 +140,32 @@ impl RecordFile {
         }
     }
 
-    /// Adds the line that `line` gives once it is this one's turn, so that the newest comes last. A file that was lost
-    /// is there again then. May block.
-    pub(crate) fn add(&self, line: impl FnOnce() -> Vec<u8>, durably: bool) -> io::Result<()> {
-        let _turn = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Waits for those who write. A line is made afterwards, so that the newest comes last.
+    pub(crate) fn turn(&self) -> Turn<'_> {
+        Turn {
+            path: &self.path,
+            _held: self.writing.lock().unwrap_or_else(PoisonError::into_inner),
+        }
+    }
+}
+
+/// The right to write to a container's file.
+pub(crate) struct Turn<'a> {
+    path: &'a Path,
+    _held: MutexGuard<'a, ()>,
+}
+
+impl Turn<'_> {
+    /// Adds a line. A file that was lost is there again then. May block.
+    pub(crate) fn add(&self, line: &[u8], durably: bool) -> io::Result<()> {
         let mut options = OpenOptions::new();
         options.append(true).create(true).mode(MODE);
-        let mut file = options.open(&self.path)?;
+        let mut file = options.open(self.path)?;
         let before = file.metadata()?.len();
-        let line = line();
         if before > MAX_BYTES {
-            return replace(&self.path, &line);
+            return replace(self.path, line);
         }
-        if let Err(error) = file.write_all(&line) {
+        if let Err(error) = file.write_all(line) {
             // Half a line does no harm, but takes the room that the next one needs.
             file.set_len(before)?;
             return Err(error);
@@ -161,7 +174,7 @@ impl RecordFile {
             file.sync_data()?;
         }
         if before == 0 && durably {
-            sync_directory(&self.path)?;
+            sync_directory(self.path)?;
         }
         Ok(())
     }
@@ -268,7 +281,7 @@ mod tests {
         let path = directory.path().join(NAME);
         let file = RecordFile::new(directory.path());
         let record = ContainerRecord::default();
-        let add = |run| file.add(|| line(&record, &state(run)), true).unwrap();
+        let add = |run| file.turn().add(&line(&record, &state(run)), true).unwrap();
         let read = || std::fs::read(&path).unwrap();
         add(1);
         std::fs::write(&path, &read()[..20]).unwrap();

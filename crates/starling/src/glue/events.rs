@@ -2,7 +2,7 @@
 
 use super::host::unix_nanos;
 use api::events::{EventHub, event, of_network, of_node, of_payload, of_service, of_task};
-use engine::{ContainerAction, ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
+use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
 use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
@@ -27,19 +27,12 @@ fn container(happened: &ContainerEvent) -> api_types::events::Event {
     let mut attributes = record.process.labels.clone();
     attributes.insert("image".into(), record.config.image.clone());
     attributes.insert("name".into(), record.config.name.clone());
-    match happened.action {
-        ContainerAction::Kill { signal } => {
-            attributes.insert("signal".into(), signal.to_string());
-        }
-        ContainerAction::Die { exit_code } => {
-            attributes.insert("exitCode".into(), exit_code.to_string());
-        }
-        _ => {}
-    }
+    let more = happened.action.attributes().into_iter();
+    attributes.extend(more.map(|(name, value)| (name.into(), value)));
     let at = i64::try_from(happened.time).unwrap_or(i64::MAX);
     event(
         "container",
-        happened.action.name(),
+        &happened.action.name(),
         &record.id,
         attributes,
         "local",

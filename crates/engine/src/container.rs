@@ -1,0 +1,154 @@
+//! One container in memory: its record and its state, and how both get to the disk.
+
+use crate::inject::Injected;
+use crate::paths::Paths;
+use crate::record::file::{self, RecordFile};
+use crate::record::{ContainerRecord, ContainerView, Phase, State};
+use crate::volumes;
+use images::LayerHold;
+use std::io;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use tokio::sync::watch;
+
+/// One container.
+pub(crate) struct Container {
+    pub(crate) id: String,
+    record: RwLock<Arc<ContainerRecord>>,
+    /// Held from reading the record until its successor is in its place.
+    changing: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) state: watch::Sender<State>,
+    /// Where both are written down.
+    file: RecordFile,
+    /// Held by whoever starts, stops or removes it, or writes its end down.
+    pub(crate) busy: tokio::sync::Mutex<()>,
+    /// Keeps the layers of its root.
+    pub(crate) layers: Option<LayerHold>,
+    /// Secrets and configs until it starts; none when they have yet to come.
+    pub(crate) injected: Mutex<Option<Injected>>,
+    /// Somebody looks after its health.
+    pub(crate) monitored: AtomicBool,
+}
+
+impl Container {
+    pub(crate) fn new(
+        record: ContainerRecord,
+        state: State,
+        layers: Option<LayerHold>,
+        paths: &Paths,
+    ) -> Self {
+        Container {
+            file: RecordFile::new(&paths.container(&record.id)),
+            id: record.id.clone(),
+            record: RwLock::new(Arc::new(record)),
+            changing: Arc::default(),
+            state: watch::Sender::new(state),
+            busy: tokio::sync::Mutex::new(()),
+            layers,
+            injected: Mutex::new(None),
+            monitored: AtomicBool::new(false),
+        }
+    }
+
+    /// What it is now.
+    pub(crate) fn record(&self) -> Arc<ContainerRecord> {
+        Arc::clone(&self.record.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Changes its record. Nobody sees the change before it is on disk, and nobody at all if it does not get there.
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut ContainerRecord),
+    ) -> Result<(), String> {
+        let changing = Arc::clone(&self.changing).lock_owned().await;
+        let mut record = ContainerRecord::clone(&self.record());
+        edit(&mut record);
+        let container = Arc::clone(self);
+        blocking(move || {
+            let _changing = changing;
+            let turn = container.file.turn();
+            let line = file::line(&record, &container.state.borrow());
+            turn.add(&line, true)?;
+            let place = container.record.write();
+            *place.unwrap_or_else(PoisonError::into_inner) = Arc::new(record);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Keeps its secrets and configs in memory until it starts.
+    pub(crate) fn inject(&self, injected: Injected) {
+        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        *place = Some(injected);
+    }
+
+    /// Its secrets and configs: kept here only until it runs.
+    pub(crate) fn injected(&self) -> Option<Injected> {
+        let place = self.injected.lock();
+        place.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// It runs, or will never run: nobody needs them any more.
+    pub(crate) fn forget_injected(&self) {
+        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        *place = None;
+    }
+
+    /// Names of its volumes.
+    pub(crate) fn volume_names(&self) -> impl Iterator<Item = String> + use<> {
+        let names: Vec<String> = volumes::of(&self.record().config)
+            .map(|(_, volume)| volume.name.clone())
+            .collect();
+        names.into_iter()
+    }
+
+    pub(crate) fn has_volumes(&self) -> bool {
+        volumes::of(&self.record().config).next().is_some()
+    }
+
+    pub(crate) fn view(&self) -> ContainerView {
+        ContainerView {
+            record: self.record(),
+            state: self.state.borrow().clone(),
+        }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.state.borrow().phase
+    }
+
+    /// Writes it down as it is now; returns when it is on disk.
+    pub(crate) async fn write(self: &Arc<Self>) -> Result<(), String> {
+        let container = Arc::clone(self);
+        blocking(move || container.add(true)).await
+    }
+
+    /// Writes it down some time soon: for what is found out again after a crash.
+    pub(crate) fn write_later(self: &Arc<Self>) {
+        let container = Arc::clone(self);
+        tokio::task::spawn_blocking(move || match container.add(false) {
+            // It was removed meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                let id = &container.id;
+                tracing::error!(container = id, %error, "a change of this container is not written down");
+            }
+            Ok(()) => {}
+        });
+    }
+
+    fn add(&self, durably: bool) -> io::Result<()> {
+        let turn = self.file.turn();
+        let line = file::line(&self.record(), &self.state.borrow());
+        turn.add(&line, durably)
+    }
+}
+
+/// Work with files, on a thread that may wait.
+pub(crate) async fn blocking(
+    work: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> Result<(), String> {
+    let done = tokio::task::spawn_blocking(work).await;
+    let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
+    done.map_err(|error| error.to_string())
+}
