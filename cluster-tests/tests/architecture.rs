@@ -9,7 +9,8 @@ use support::{list, members, metadata, root, sources, text};
 
 /// Which of our crates each crate may use. An arrow that is not here is a decision: make it, then write it down.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("model", &[]),
+    ("notation", &[]),
+    ("model", &["notation"]),
     ("store", &["model"]),
     ("orchestrator", &["model", "store"]),
     ("allocator", &["model", "store"]),
@@ -30,22 +31,32 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("agent", &["model", "wire"]),
     ("rooted", &[]),
-    ("sandbox", &["rooted"]),
-    ("registry", &[]),
-    ("images", &["rooted", "registry"]),
+    ("sandbox", &["notation", "rooted"]),
+    ("registry", &["notation"]),
+    ("images", &["notation", "rooted", "registry"]),
     ("network", &["model"]),
-    ("engine", &["rooted", "model", "sandbox", "images"]),
-    ("api-types", &[]),
+    (
+        "engine",
+        &["notation", "rooted", "model", "sandbox", "images"],
+    ),
+    ("api-types", &["notation"]),
     ("api", &["api-types", "model", "images", "engine"]),
-    ("cli", &["api-types"]),
+    ("cli", &["notation", "api-types"]),
 ];
 
 /// These two wire everything together, and may use every crate.
 const FREE: &[&str] = &["starling", "cluster-tests"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
-const PURE: &[&str] = &["model", "store", "orchestrator", "allocator", "scheduler"];
-const ALLOWED_IN_PURE: &[&str] = &["thiserror", "ipnet"];
+const PURE: &[&str] = &[
+    "notation",
+    "model",
+    "store",
+    "orchestrator",
+    "allocator",
+    "scheduler",
+];
+const ALLOWED_IN_PURE: &[&str] = &["thiserror", "ipnet", "serde_json"];
 /// What of the standard library would make a pure crate impure. `HashMap` has an order of its own in each process.
 const IMPURE: &[&str] = &[
     "std::fs",

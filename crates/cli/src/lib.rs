@@ -34,7 +34,6 @@ pub mod tasks;
 pub mod template;
 pub mod text;
 pub mod times;
-pub mod units;
 mod usage;
 pub mod volume;
 pub mod wait;
@@ -47,6 +46,7 @@ use session::Session;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+pub use notation::units;
 pub use usage::usage_error;
 
 /// The exit code of a command that failed, as Docker's.

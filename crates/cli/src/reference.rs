@@ -1,10 +1,6 @@
 //! Names of images as people write them and as they like to see them.
 
-/// The registry that a name without one means.
-const DEFAULT_DOMAIN: &str = "docker.io";
-/// Where that registry keeps the images without an owner.
-const OFFICIAL_PREFIX: &str = "library/";
-const DEFAULT_TAG: &str = "latest";
+use notation::reference::{DEFAULT_TAG, Malformed, Parts, familiar_name, split_domain};
 
 /// The parts of an image's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,44 +16,23 @@ pub struct Reference {
 impl Reference {
     /// Reads `[registry/]name[:tag][@algorithm:hex]`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("invalid reference format: {text:?} {why}");
-        let (rest, digest) = match text.split_once('@') {
-            Some((rest, digest)) if digest.contains(':') => (rest, Some(digest.to_owned())),
-            Some(_) => {
-                return Err(wrong(
-                    "has no algorithm in its digest, expected for instance name@sha256:...",
-                ));
+        let parts = Parts::parse(text).map_err(|malformed| match malformed {
+            Malformed::Format => {
+                format!("{malformed}: {text:?} is not [REGISTRY/]NAME[:TAG][@sha256:DIGEST]")
             }
-            None => (text, None),
-        };
-        let last = rest.rfind('/').map_or(0, |at| at + 1);
-        let (name, tag) = match rest[last..].find(':') {
-            Some(colon) => (
-                &rest[..last + colon],
-                Some(rest[last + colon + 1..].to_owned()),
-            ),
-            None => (rest, None),
-        };
-        let name = familiar(name);
-        check_name(&name).map_err(|why| wrong(&why))?;
-        if let Some(tag) = &tag
-            && (tag.is_empty()
-                || tag.len() > 128
-                || !tag
-                    .bytes()
-                    .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-')))
-        {
-            return Err(wrong(
-                "has a bad tag: letters, digits, dots, dashes and underscores, at most 128",
-            ));
-        }
-        Ok(Reference { name, tag, digest })
+            _ => malformed.to_string(),
+        })?;
+        Ok(Reference {
+            name: familiar_name(&parts.domain, &parts.path),
+            tag: parts.tag,
+            digest: parts.digest,
+        })
     }
 
     /// The registry, unless it is the default one.
     pub fn domain(&self) -> Option<&str> {
         let (first, _) = self.name.split_once('/')?;
-        is_domain(first).then_some(first)
+        (split_domain(&self.name).0 == first).then_some(first)
     }
 
     /// With `latest` when there is neither tag nor digest.
@@ -80,45 +55,6 @@ impl std::fmt::Display for Reference {
         }
         Ok(())
     }
-}
-
-fn familiar(name: &str) -> String {
-    match name.split_once('/') {
-        Some((domain, rest)) if domain == DEFAULT_DOMAIN || domain == "index.docker.io" => rest
-            .strip_prefix(OFFICIAL_PREFIX)
-            .unwrap_or(rest)
-            .to_owned(),
-        _ => name.to_owned(),
-    }
-}
-
-/// Whether the first part of a name is a registry.
-fn is_domain(part: &str) -> bool {
-    part.contains(['.', ':']) || part == "localhost" || part.bytes().any(|b| b.is_ascii_uppercase())
-}
-
-fn check_name(name: &str) -> Result<(), String> {
-    if name.is_empty() {
-        return Err("has no name".to_owned());
-    }
-    let parts: Vec<&str> = name.split('/').collect();
-    let has_domain = parts.len() > 1 && is_domain(parts[0]);
-    let path = if has_domain { &parts[1..] } else { &parts[..] };
-    for part in path {
-        if part.bytes().any(|b| b.is_ascii_uppercase()) {
-            return Err("must be lowercase".to_owned());
-        }
-        let allowed =
-            |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'_' | b'.' | b'-');
-        let edge = |b: Option<&u8>| b.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
-        if !part.bytes().all(allowed)
-            || !edge(part.as_bytes().first())
-            || !edge(part.as_bytes().last())
-        {
-            return Err("may only have small letters, digits and, between them, dots, dashes and underscores".to_owned());
-        }
-    }
-    Ok(())
 }
 
 /// A service's image for tables: without the digest when there is a tag.

@@ -44,7 +44,6 @@ pub mod signal;
 mod spec;
 mod supervise;
 pub mod task;
-mod template;
 mod volumes;
 
 pub use config::{

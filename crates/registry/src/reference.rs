@@ -3,28 +3,20 @@
 //! The grammar is that of the distribution project (`[domain[:port]/]path[:tag][@digest]`); the familiar form leaves out
 //! `docker.io/` and `library/`. A reference that was parsed is always the normalized one.
 
-mod grammar;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 use std::str::FromStr;
 
+use notation::reference::{Malformed, Parts, familiar_name, is_digest, is_tag};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::digest::{Digest, DigestError};
 
-/// The registry of a name that names none.
-pub const DEFAULT_DOMAIN: &str = "docker.io";
-/// The tag of a name that has neither tag nor digest.
-pub const DEFAULT_TAG: &str = "latest";
-/// What the index of Docker Hub was called once; still accepted.
-const LEGACY_DEFAULT_DOMAIN: &str = "index.docker.io";
-/// The namespace of Docker Hub's official images, which familiar names leave out.
-const OFFICIAL_PREFIX: &str = "library/";
-/// The longest repository path, in bytes (the distribution project's limit).
-const MAX_PATH: usize = 255;
+pub use notation::reference::{DEFAULT_DOMAIN, DEFAULT_TAG};
+
 /// An image ID in full, in hex digits.
 const ID_HEX: usize = 64;
 
@@ -32,16 +24,16 @@ const ID_HEX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReferenceError {
     /// It does not follow the grammar.
-    #[error("invalid reference format")]
+    #[error("{}", Malformed::Format)]
     Format,
     /// The repository has an upper-case letter.
-    #[error("invalid reference format: repository name ({0}) must be lowercase")]
+    #[error("{}", Malformed::Uppercase(.0.clone()))]
     Uppercase(String),
     /// 64 hex digits are an image ID, not a name.
     #[error("invalid repository name ({0}), cannot specify 64-byte hexadecimal strings")]
     IsId(String),
     /// The path is longer than 255 bytes.
-    #[error("repository name must not be more than {MAX_PATH} characters")]
+    #[error("{}", Malformed::TooLong)]
     TooLong,
     /// The tag does not follow the grammar.
     #[error("invalid tag format")]
@@ -75,34 +67,20 @@ impl Reference {
         if is_full_id(text) {
             return Err(ReferenceError::IsId(text.to_owned()));
         }
-        let (domain, remainder) = split_domain(text);
-        let repository = remainder.split(':').next().unwrap_or_default();
-        if repository.chars().any(char::is_uppercase) {
-            return Err(ReferenceError::Uppercase(repository.to_owned()));
-        }
-        let (rest, digest) = match remainder.split_once('@') {
-            Some((rest, digest)) => (rest, Some(digest)),
-            None => (remainder.as_str(), None),
-        };
-        let (path, tag) = match rest.split_once(':') {
-            Some((path, tag)) => (path, Some(tag)),
-            None => (rest, None),
-        };
-        if !grammar::is_domain(&domain)
-            || !grammar::is_path(path)
-            || tag.is_some_and(|tag| !grammar::is_tag(tag))
-            || digest.is_some_and(|digest| !grammar::is_digest(digest))
-        {
+        let parts = Parts::parse(text).map_err(|malformed| match malformed {
+            Malformed::Format => ReferenceError::Format,
+            Malformed::Uppercase(name) => ReferenceError::Uppercase(name),
+            Malformed::TooLong => ReferenceError::TooLong,
+        })?;
+        let digest = parts.digest.as_deref();
+        if digest.is_some_and(|digest| !is_digest(digest)) {
             return Err(ReferenceError::Format);
         }
-        if path.len() > MAX_PATH {
-            return Err(ReferenceError::TooLong);
-        }
         Ok(Self {
-            domain,
-            path: path.to_owned(),
-            tag: tag.map(str::to_owned),
             digest: digest.map(Digest::parse).transpose()?,
+            domain: parts.domain,
+            path: parts.path,
+            tag: parts.tag,
         })
     }
 
@@ -133,13 +111,7 @@ impl Reference {
 
     /// The name as a user writes it, without tag and digest: `busybox`, `localhost:5000/app`.
     pub fn familiar_name(&self) -> String {
-        if self.domain != DEFAULT_DOMAIN {
-            return self.name();
-        }
-        match self.path.strip_prefix(OFFICIAL_PREFIX) {
-            Some(official) if !official.contains('/') => official.to_owned(),
-            _ => self.path.clone(),
-        }
+        familiar_name(&self.domain, &self.path)
     }
 
     /// The reference as a user writes it, with its tag and its digest.
@@ -158,7 +130,7 @@ impl Reference {
 
     /// The same repository with this tag and no digest.
     pub fn with_tag(&self, tag: &str) -> Result<Self, ReferenceError> {
-        if !grammar::is_tag(tag) {
+        if !is_tag(tag) {
             return Err(ReferenceError::Tag);
         }
         Ok(Self {
@@ -251,29 +223,4 @@ impl AnyReference {
 
 fn is_full_id(text: &str) -> bool {
     text.len() == ID_HEX && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
-}
-
-/// Splits off the registry. The first element is one if it has a dot or a colon, is `localhost`, or has an upper-case letter
-/// (which no namespace of Docker Hub can have).
-fn split_domain(text: &str) -> (String, String) {
-    let official = |name: &str| {
-        (
-            DEFAULT_DOMAIN.to_owned(),
-            format!("{OFFICIAL_PREFIX}{name}"),
-        )
-    };
-    let Some((first, rest)) = text.split_once('/') else {
-        return official(text);
-    };
-    match first {
-        DEFAULT_DOMAIN | LEGACY_DEFAULT_DOMAIN if rest.contains('/') => {
-            (DEFAULT_DOMAIN.to_owned(), rest.to_owned())
-        }
-        DEFAULT_DOMAIN | LEGACY_DEFAULT_DOMAIN => official(rest),
-        "localhost" => (first.to_owned(), rest.to_owned()),
-        _ if first.contains(['.', ':']) || first.chars().any(char::is_uppercase) => {
-            (first.to_owned(), rest.to_owned())
-        }
-        _ => (DEFAULT_DOMAIN.to_owned(), text.to_owned()),
-    }
 }

@@ -119,56 +119,9 @@ pub fn generic_resource(text: &str) -> Result<GenericResource, String> {
     })
 }
 
-/// The limits that Docker knows, by the names of `setrlimit`.
-const ULIMITS: &[&str] = &[
-    "core",
-    "cpu",
-    "data",
-    "fsize",
-    "locks",
-    "memlock",
-    "msgqueue",
-    "nice",
-    "nofile",
-    "nproc",
-    "rss",
-    "rtprio",
-    "rttime",
-    "sigpending",
-    "stack",
-];
-
 /// `nofile=1024:2048`; one number is both; -1 is no limit.
 pub fn ulimit(text: &str) -> Result<Ulimit, String> {
-    let wrong = || format!("invalid ulimit argument: {text} (write for example nofile=1024:2048)");
-    let (name, limits) = text
-        .split_once('=')
-        .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(wrong)?;
-    if !ULIMITS.contains(&name) {
-        return Err(format!(
-            "invalid ulimit type: {name} (must be one of {})",
-            ULIMITS.join(", ")
-        ));
-    }
-    if limits.matches(':').count() > 1 {
-        return Err(format!(
-            "too many limit value arguments - {limits}, can only have up to two, `soft[:hard]`"
-        ));
-    }
-    let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let number = |text: &str| {
-        text.parse::<i64>()
-            .ok()
-            .filter(|limit| *limit >= -1)
-            .ok_or_else(wrong)
-    };
-    let (soft, hard) = (number(soft)?, number(hard)?);
-    if hard != -1 && (soft > hard || soft == -1) {
-        return Err(format!(
-            "ulimit soft limit must be less than or equal to hard limit: {soft} > {hard}"
-        ));
-    }
+    let (name, soft, hard) = notation::ulimit::parse(text)?;
     Ok(Ulimit {
         name: name.to_owned(),
         hard,

@@ -4,7 +4,8 @@ pub mod env_file;
 pub mod lists;
 pub mod mount;
 pub mod network;
-pub mod words;
+
+pub use notation::words;
 
 /// Cuts a line at its commas, as a spreadsheet does: a field in quotes may have commas, two quotes in it are one.
 pub fn csv(line: &str) -> Result<Vec<String>, String> {

@@ -1,21 +1,15 @@
-//! The part of Go's text/template that people use in `--format`: fields, pipelines, `if`, `range`, `with`, variables and the
-//! functions that Docker adds.
+//! Templates of `--format`.
 
-mod eval;
-mod functions;
-mod lexer;
-mod parser;
+mod empty;
 
 use crate::error::{Error, Result};
-use serde_json::Value;
+use notation::template::{Dialect, Found, Map, Value, docker};
 
-pub use functions::print;
+pub use notation::template::print;
 
 /// A template, ready to be used any number of times.
 #[derive(Debug, Clone)]
-pub struct Template {
-    nodes: Vec<parser::Node>,
-}
+pub struct Template(notation::template::Template);
 
 /// What a field that is not there means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,19 +23,106 @@ pub enum Missing {
 impl Template {
     /// Reads a template.
     pub fn parse(text: &str) -> Result<Self> {
-        let tokens = lexer::lex(text).map_err(Error::Template)?;
-        let nodes = parser::parse(tokens).map_err(Error::Template)?;
-        Ok(Template { nodes })
+        notation::template::Template::parse(text, docker::FUNCTIONS)
+            .map(Template)
+            .map_err(Error::Template)
     }
 
     /// Fills it in.
     pub fn render(&self, data: &Value, missing: Missing) -> Result<String> {
-        eval::render(&self.nodes, data, missing).map_err(Error::Template)
+        let times = missing == Missing::Empty && has_times(data);
+        let dialect = Format {
+            missing,
+            headings: false,
+            times,
+        };
+        self.0.render(data, &dialect).map_err(Error::Template)
     }
 
     /// Fills it in with the headings of a table: functions that change values leave headings alone.
     pub fn render_headings(&self, headings: &Value) -> Result<String> {
-        eval::render_headings(&self.nodes, headings).map_err(Error::Template)
+        let dialect = Format {
+            missing: Missing::Error,
+            headings: true,
+            times: false,
+        };
+        self.0.render(headings, &dialect).map_err(Error::Template)
+    }
+}
+
+struct Format {
+    missing: Missing,
+    /// For the headings of a table, which functions leave as they are.
+    headings: bool,
+    /// Docker's client knows some fields of these data as points in time, not as text.
+    times: bool,
+}
+
+impl Dialect for Format {
+    fn call(&self, name: &str, arguments: &[Value]) -> std::result::Result<Value, String> {
+        if self.headings && name != "pad" {
+            // The text comes first: `truncate .ID 5`.
+            return Ok(arguments.first().cloned().unwrap_or_default());
+        }
+        docker::call(name, arguments)
+    }
+
+    fn missing(&self, map: &Map<String, Value>, name: &str) -> std::result::Result<Found, String> {
+        match (go_field(map, name), self.missing) {
+            (Some(value), _) => Ok(value.into()),
+            (None, Missing::Error) => Err(format!(
+                "can't evaluate field {name}: there is no such field, try --format json to see all of them"
+            )),
+            (None, Missing::Empty) => Ok(Found {
+                value: Value::Null,
+                absent: Some(name.to_owned()),
+            }),
+        }
+    }
+
+    fn print(&self, found: &Found, field: Option<&str>) -> std::result::Result<String, String> {
+        if let (Some(name), Missing::Empty) = (&found.absent, self.missing) {
+            return empty::print(name);
+        }
+        let time = field
+            .filter(|_| self.times)
+            .and_then(|name| print_time(name, &found.value));
+        Ok(time.unwrap_or_else(|| print(&found.value)))
+    }
+}
+
+/// Objects of the cluster and networks; what Docker's client shows of containers, images and volumes has times as text.
+fn has_times(data: &Value) -> bool {
+    data.get("Version").is_some_and(Value::is_object) || data.get("IPAM").is_some()
+}
+
+/// Fields that are points in time, in services, tasks, nodes, secrets, configs and networks.
+const TIMES: &[&str] = &[
+    "CreatedAt",
+    "UpdatedAt",
+    "StartedAt",
+    "CompletedAt",
+    "LastExecution",
+    "Timestamp",
+    "Created",
+];
+
+/// A point in time as Go prints it, when the field is one.
+fn print_time(name: &str, value: &Value) -> Option<String> {
+    let text = value.as_str().filter(|_| TIMES.contains(&name))?;
+    text.parse().ok().map(crate::image::go_time)
+}
+
+/// Templates for Docker name the fields of Go's types, which begin with a capital: `.Scope` of an event, which is `scope` in JSON,
+/// or `.ID` of an image, which is `Id`.
+fn go_field(map: &serde_json::Map<String, Value>, name: &str) -> Option<Value> {
+    if !name.starts_with(|first: char| first.is_ascii_uppercase()) {
+        return None;
+    }
+    let mut same = map.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name));
+    match (same.next(), same.next()) {
+        (Some((_, value)), None) => Some(value.clone()),
+        _ => None,
     }
 }
 

@@ -3,10 +3,10 @@
 use super::{NodeContext, Payloads};
 use crate::error::CreateError;
 use crate::inject::{Injected, InjectedFile, InjectedVariable};
-use crate::template::{self, Value};
 use model::PayloadId;
 use model::assignment::AssignedTask;
 use model::payload::{FileTarget, Payload, PayloadKind, TEMPLATING_GOLANG};
+use notation::template::{Value, service};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,7 +121,8 @@ impl Source<'_> {
                 let Ok(text) = std::str::from_utf8(data) else {
                     return invalid(format!("{} is no text", what()));
                 };
-                let expanded = template::expand(text, &self.context, &|f, a| self.function(f, a));
+                let expanded =
+                    service::expand_payload(text, &self.context, |f, a| self.function(f, a));
                 match expanded {
                     Ok(text) => Ok(Arc::from(text.into_bytes())),
                     Err(why) => invalid(format!("{} cannot be expanded: {why}", what())),
@@ -132,18 +133,12 @@ impl Source<'_> {
     }
 
     /// Docker's functions of payloads: `env`, `secret`, `config`. What they give is not expanded again.
-    fn function(&self, name: &str, args: &[Value]) -> Option<Result<Value, String>> {
-        if !matches!(name, "env" | "secret" | "config") {
-            return None;
-        }
-        let [Value::Text(wanted)] = args else {
-            return Some(Err(format!("{name} wants one name")));
-        };
-        Some(match name {
-            "env" => Ok(Value::text(self.variable(wanted))),
+    fn function(&self, name: &str, wanted: &str) -> Result<String, String> {
+        match name {
+            "env" => Ok(self.variable(wanted)),
             "secret" => self.secret(wanted),
             _ => self.config(wanted),
-        })
+        }
     }
 
     fn variable(&self, name: &str) -> String {
@@ -152,14 +147,14 @@ impl Source<'_> {
         found.map_or(String::new(), |(_, value)| value.to_owned())
     }
 
-    fn secret(&self, target: &str) -> Result<Value, String> {
+    fn secret(&self, target: &str) -> Result<String, String> {
         let secrets = &self.task.spec.container.secrets;
         let found = secrets.iter().find(|secret| secret.file.name == target);
         let found = found.ok_or_else(|| format!("secret target {target} not found"))?;
         self.text(PayloadKind::Secret, &found.id, &found.name)
     }
 
-    fn config(&self, target: &str) -> Result<Value, String> {
+    fn config(&self, target: &str) -> Result<String, String> {
         let configs = &self.task.spec.container.configs;
         let named = |file: &FileTarget| file.name == target;
         let found = configs.iter().find(|c| c.file.as_ref().is_some_and(named));
@@ -167,11 +162,11 @@ impl Source<'_> {
         self.text(PayloadKind::Config, &found.id, &found.name)
     }
 
-    fn text(&self, kind: PayloadKind, id: &PayloadId, name: &str) -> Result<Value, String> {
+    fn text(&self, kind: PayloadKind, id: &PayloadId, name: &str) -> Result<String, String> {
         let payload = self.payload(kind, id, name).map_err(|e| e.to_string())?;
         let text = std::str::from_utf8(&payload.spec.data.0);
         let text = text.map_err(|_| format!("{} {name} is no text", kind.name()))?;
-        Ok(Value::text(text))
+        Ok(text.to_owned())
     }
 }
 

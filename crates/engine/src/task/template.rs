@@ -1,56 +1,36 @@
 //! Docker's placeholders in a service's host name, environment, mounts and payloads: what they see.
 
 use super::NodeContext;
-use crate::template::{self, Value};
-use model::Labels;
 use model::assignment::AssignedTask;
+use notation::template::{Value, service};
 
 /// Replaces the placeholders of a text.
 ///
 /// # Errors
 /// When one is not known, or the template is not well-formed.
 pub(crate) fn expand(text: &str, context: &Value) -> Result<String, String> {
-    template::expand(text, context, &template::no_functions)
-        .map_err(|why| format!("invalid template in {text:?}: {why}"))
+    service::expand(text, context).map_err(|why| format!("invalid template in {text:?}: {why}"))
 }
 
 /// What a task's templates see.
 pub(crate) fn context(task: &AssignedTask, node: &NodeContext) -> Value {
-    let platform = Value::map([
-        ("Architecture", Value::text(&node.platform.architecture)),
-        ("OS", Value::text(&node.platform.os)),
-    ]);
-    Value::map([
-        (
-            "Service",
-            Value::map([
-                ("ID", Value::text(task.service.as_str())),
-                ("Name", Value::text(&*task.service_name)),
-                ("Labels", labels(&task.service_labels)),
-            ]),
-        ),
-        (
-            "Node",
-            Value::map([
-                ("ID", Value::text(node.id.as_str())),
-                ("Hostname", Value::text(&node.hostname)),
-                ("Platform", platform),
-            ]),
-        ),
-        (
-            "Task",
-            Value::map([
-                ("ID", Value::text(task.id.as_str())),
-                ("Name", Value::text(super::convert::task_name(task, node))),
-                ("Slot", Value::text(super::convert::slot(task, node))),
-            ]),
-        ),
-    ])
-}
-
-fn labels(labels: &Labels) -> Value {
-    let labels = labels.iter();
-    Value::Map(labels.map(|(k, v)| (k.clone(), Value::text(v))).collect())
+    serde_json::json!({
+        "Service": {
+            "ID": task.service.as_str(),
+            "Name": &*task.service_name,
+            "Labels": task.service_labels,
+        },
+        "Node": {
+            "ID": node.id.as_str(),
+            "Hostname": node.hostname,
+            "Platform": {"Architecture": node.platform.architecture, "OS": node.platform.os},
+        },
+        "Task": {
+            "ID": task.id.as_str(),
+            "Name": super::convert::task_name(task, node),
+            "Slot": super::convert::slot(task, node),
+        },
+    })
 }
 
 #[cfg(test)]

@@ -241,7 +241,7 @@ mod tests {
                 "HEALTHCHECK FOO",
                 "Unknown type \"FOO\" in HEALTHCHECK (try CMD)",
             ),
-            ("LABEL a=\"b", "a quote is not closed"),
+            ("LABEL a=\"b", "expecting closing quote"),
         ] {
             let error = apply(ImageConfig::default(), &[change.to_owned()])
                 .unwrap_err()

@@ -49,25 +49,6 @@ pub const CAPABILITIES: [&str; 41] = [
     "WAKE_ALARM",
 ];
 
-/// Resource limits as Docker names them (`go-units`).
-pub const ULIMITS: [&str; 15] = [
-    "core",
-    "cpu",
-    "data",
-    "fsize",
-    "locks",
-    "memlock",
-    "msgqueue",
-    "nice",
-    "nofile",
-    "nproc",
-    "rss",
-    "rtprio",
-    "rttime",
-    "sigpending",
-    "stack",
-];
-
 /// Names with or without `CAP_`, in any case, and `ALL`.
 pub(super) fn capabilities(names: &[String]) -> Result<(), Invalid> {
     for name in names {
@@ -82,19 +63,7 @@ pub(super) fn capabilities(names: &[String]) -> Result<(), Invalid> {
 
 pub(super) fn ulimits(limits: &[Ulimit]) -> Result<(), Invalid> {
     for Ulimit { name, soft, hard } in limits {
-        if !ULIMITS.contains(&name.as_str()) {
-            return invalid(format!("invalid ulimit type: {name}"));
-        }
-        if *soft < -1 || *hard < -1 {
-            return invalid(format!(
-                "invalid ulimit {name}={soft}:{hard}: use -1 for unlimited"
-            ));
-        }
-        if *hard != -1 && (*soft > *hard || *soft == -1) {
-            return invalid(format!(
-                "ulimit soft limit must be less than or equal to hard limit: {soft} > {hard}"
-            ));
-        }
+        notation::ulimit::check(name, *soft, *hard).or_else(invalid)?;
     }
     match first_duplicate(limits.iter().map(|l| &l.name)) {
         Some(name) => invalid(format!("ulimit {name} is given twice")),

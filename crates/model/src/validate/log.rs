@@ -123,27 +123,8 @@ fn size(text: &str) -> Result<u64, Invalid> {
     if text == "-1" {
         return Ok(u64::MAX);
     }
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match text[number.len()..].to_ascii_lowercase().as_str() {
-        "" | "b" => Some(0),
-        "k" | "kb" | "kib" => Some(10),
-        "m" | "mb" | "mib" => Some(20),
-        "g" | "gb" | "gib" => Some(30),
-        "t" | "tb" | "tib" => Some(40),
-        _ => None,
-    };
-    let bytes = unit.and_then(|shift| {
-        let number: f64 = number.trim_end().parse().ok()?;
-        Some(number * 2_f64.powi(shift))
-    });
-    match bytes {
-        // Infinity and what is not a number are not below the bound.
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "it is positive and below 2^63"
-        )]
-        Some(bytes) if bytes >= 1.0 && bytes < 2_f64.powi(63) => Ok(bytes as u64),
+    match notation::units::parse_bytes(text) {
+        Ok(bytes @ 1..) => Ok(bytes.unsigned_abs()),
         _ => invalid(format!(
             "invalid value {text:?} of log opt 'max-size': use a size such as 10m, or -1 for no bound"
         )),

@@ -17,7 +17,7 @@ mod task;
 mod template;
 
 pub use cluster::{MIN_CERT_EXPIRY, cluster, node, token};
-pub use limits::{CAPABILITIES, ULIMITS};
+pub use limits::CAPABILITIES;
 pub use log::{LogRotation, MAX_LOG_FILES, log_rotation, unbuilt_log};
 pub use name::{MAX_NAME_LEN, payload_name, service_name};
 pub use network::network;

@@ -2,9 +2,6 @@
 
 use super::StreamName;
 
-const NANOS_PER_SECOND: u64 = 1_000_000_000;
-const SECONDS_PER_DAY: u64 = 86_400;
-
 /// Appends one entry. `time` is in Go's RFC3339Nano, as [`rfc3339_nano`] makes it.
 pub(super) fn append_entry(out: &mut Vec<u8>, log: &[u8], stream: StreamName, time: &str) {
     out.extend_from_slice(b"{\"log\":\"");
@@ -60,40 +57,7 @@ fn control(byte: u8) -> [u8; 6] {
 
 /// UTC, with as many digits of the fraction as are not zero.
 pub(super) fn rfc3339_nano(nanos_since_1970: u64) -> String {
-    let seconds = nanos_since_1970 / NANOS_PER_SECOND;
-    let (year, month, day) = civil_date(seconds / SECONDS_PER_DAY);
-    let of_day = seconds % SECONDS_PER_DAY;
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    let mut text = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
-    let fraction = nanos_since_1970 % NANOS_PER_SECOND;
-    if fraction != 0 {
-        let digits = format!("{fraction:09}");
-        text.push('.');
-        text.push_str(digits.trim_end_matches('0'));
-    }
-    text.push('Z');
-    text
-}
-
-/// Year, month and day of the Gregorian calendar. Counts years from March, so that the leap day is
-/// the last.
-fn civil_date(days_since_1970: u64) -> (u64, u64, u64) {
-    /// From 0000-03-01 to 1970-01-01.
-    const DAYS_TO_1970: u64 = 719_468;
-    const DAYS_IN_400_YEARS: u64 = 146_097;
-    let days = days_since_1970 + DAYS_TO_1970;
-    let (era, day_of_era) = (days / DAYS_IN_400_YEARS, days % DAYS_IN_400_YEARS);
-    let leap_days = day_of_era / 1_460 - day_of_era / 36_524 + day_of_era / 146_096;
-    let year_of_era = (day_of_era - leap_days) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+    notation::time::format_nanos(i64::try_from(nanos_since_1970).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]

@@ -72,25 +72,8 @@ pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
 /// A time as Go writes it, such as 90s or 1m30s.
 pub(super) fn duration(name: &str, text: &str) -> anyhow::Result<Duration> {
     let wrong = || anyhow!("{name}: '{text}' is no time: write for example 90s or 1m30s");
-    let mut rest = text.trim();
-    let mut seconds = 0.0;
-    if rest.is_empty() {
-        return Err(wrong());
-    }
-    while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(wrong)?;
-        let (number, after) = rest.split_at(digits);
-        let units = [("ms", 0.001), ("h", 3600.0), ("m", 60.0), ("s", 1.0)];
-        let (unit, factor) = units
-            .into_iter()
-            .find(|(unit, _)| after.starts_with(unit))
-            .ok_or_else(wrong)?;
-        seconds += number.parse::<f64>().map_err(|_| wrong())? * factor;
-        rest = &after[unit.len()..];
-    }
-    Duration::try_from_secs_f64(seconds).map_err(|_| wrong())
+    let nanos = notation::units::parse_positive_duration(text.trim()).map_err(|_| wrong())?;
+    Ok(Duration::from_nanos(nanos.unsigned_abs()))
 }
 
 /// Name servers.
@@ -181,11 +164,8 @@ pub(super) fn ulimits(given: BTreeMap<String, Value>) -> anyhow::Result<Vec<Ulim
             )
         };
         let (soft, hard) = match &value {
-            Value::String(text) => {
-                let (soft, hard) = text.split_once(':').unwrap_or((text, text));
-                (soft.parse().ok(), hard.parse().ok())
-            }
-            Value::Object(fields) => {
+            Value::String(text) => notation::ulimit::limits(text).unzip(),
+Value::Object(fields) => {
                 let (mut soft, mut hard) = (None, None);
                 for (field, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
                     // Go does not look at the case of letters.

@@ -43,9 +43,10 @@ pub(super) enum Base {
     Group(Pipeline),
 }
 
-pub(super) fn parse(tokens: Vec<Token>) -> Result<Vec<Node>, String> {
+pub(super) fn parse(tokens: &[Token], functions: &[&str]) -> Result<Vec<Node>, String> {
     let mut parser = Parser {
-        tokens: tokens.into_iter().peekable(),
+        tokens: tokens.iter().cloned().peekable(),
+        functions,
         depth: 0,
     };
     let (nodes, end) = parser.nodes()?;
@@ -58,12 +59,14 @@ pub(super) fn parse(tokens: Vec<Token>) -> Result<Vec<Node>, String> {
 /// Deeper templates are refused: nobody writes them, and they would use up the stack.
 const MAX_DEPTH: usize = 100;
 
-struct Parser {
-    tokens: std::iter::Peekable<std::vec::IntoIter<Token>>,
+struct Parser<'a> {
+    tokens: std::iter::Peekable<std::iter::Cloned<std::slice::Iter<'a, Token>>>,
+    /// Those beyond Go's own.
+    functions: &'a [&'a str],
     depth: usize,
 }
 
-impl Parser {
+impl Parser<'_> {
     /// Nodes up to `{{end}}` or `{{else}}`, and which of them it was; none at the end of the template.
     fn nodes(&mut self) -> Result<(Vec<Node>, Option<String>), String> {
         self.deeper()?;
@@ -89,7 +92,7 @@ impl Parser {
                         nodes.push(Node::Print(pipeline));
                     }
                 },
-                other => return Err(format!("unexpected {other:?}")),
+                _ => return Err("unexpected word outside of an action".to_owned()),
             }
         }
         self.depth -= 1;
@@ -127,12 +130,12 @@ impl Parser {
     /// What follows `else`: another condition, or plain nodes.
     fn otherwise(&mut self, word: &str) -> Result<Vec<Node>, String> {
         if let Some(Token::Word(next)) = self.tokens.peek()
-            && next == word
-            && word != "range"
+            && matches!(next.as_str(), "if" | "with")
         {
+            let next = next.clone();
             self.tokens.next();
             self.deeper()?;
-            let node = self.control(word)?;
+            let node = self.control(&next)?;
             self.depth -= 1;
             return Ok(vec![node]);
         }
@@ -148,7 +151,8 @@ impl Parser {
     fn close(&mut self) -> Result<(), String> {
         match self.tokens.next() {
             Some(Token::Close) => Ok(()),
-            other => Err(format!("unexpected {other:?} in command")),
+            Some(Token::Symbol(symbol)) => Err(format!("unexpected {symbol:?} in command")),
+            _ => Err("unexpected word where }} belongs".to_owned()),
         }
     }
 
@@ -160,6 +164,9 @@ impl Parser {
             let command = self.command()?;
             if command.is_empty() {
                 return Err("missing value for command".to_owned());
+            }
+            if command[0] == Operand::Literal(Value::Null) {
+                return Err("nil is not a command".to_owned());
             }
             pipeline.commands.push(command);
             if self.tokens.next_if_eq(&Token::Symbol("|")).is_none() {
@@ -223,7 +230,11 @@ impl Parser {
                 Some(Token::Word(name)) => {
                     let name = name.clone();
                     self.tokens.next();
-                    if !functions::is_known(&name) {
+                    if !functions::NAMES
+                        .iter()
+                        .chain(self.functions)
+                        .any(|known| *known == name)
+                    {
                         return Err(format!("function {name:?} not defined"));
                     }
                     Operand::Function(name)

@@ -2,7 +2,7 @@
 
 /// The longest tag, in bytes.
 const MAX_TAG: usize = 128;
-/// The fewest hex digits of a digest in the grammar; [`crate::Digest::parse`] then checks the exact length.
+/// The fewest hex digits of a digest in the grammar; whoever knows the algorithm checks the exact length.
 const MIN_DIGEST_HEX: usize = 32;
 
 fn is_lower_alphanumeric(byte: u8) -> bool {
@@ -60,7 +60,7 @@ fn is_path_component(text: &str) -> bool {
 }
 
 /// `[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}`
-pub(super) fn is_tag(text: &str) -> bool {
+pub fn is_tag(text: &str) -> bool {
     let is_word = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_';
     text.len() <= MAX_TAG
         && text.as_bytes().first().is_some_and(is_word)
@@ -68,7 +68,7 @@ pub(super) fn is_tag(text: &str) -> bool {
 }
 
 /// An algorithm of words that begin with a letter, a colon, and at least 32 hex digits.
-pub(super) fn is_digest(text: &str) -> bool {
+pub fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else {
         return false;
     };

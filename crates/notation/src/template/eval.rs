@@ -1,77 +1,37 @@
 //! Fills a template in.
 
-use super::Missing;
-use super::functions::{self, Context};
 use super::parser::{Base, Node, Operand, Pipeline};
+use super::{Dialect, Found, functions};
 use serde_json::Value;
 
-/// A value and, when it is not there at all, the name that was looked for.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Found {
-    pub(super) value: Value,
-    pub(super) absent: Option<String>,
-}
+/// Bytes that a template may make: payloads are at most 1000 KiB, and what they quote is smaller still.
+const MAX_OUTPUT: usize = 16 << 20;
 
-impl From<Value> for Found {
-    fn from(value: Value) -> Self {
-        Found {
-            value,
-            absent: None,
-        }
-    }
-}
-
-pub(super) fn render(nodes: &[Node], data: &Value, missing: Missing) -> Result<String, String> {
-    run(
-        nodes,
-        data,
-        Context {
-            missing,
-            headings: false,
-            times: missing == Missing::Empty && has_times(data),
-        },
-    )
-}
-
-pub(super) fn render_headings(nodes: &[Node], headings: &Value) -> Result<String, String> {
-    run(
-        nodes,
-        headings,
-        Context {
-            missing: Missing::Error,
-            headings: true,
-            times: false,
-        },
-    )
-}
-
-/// Objects of the cluster and networks; what Docker's client shows of containers, images and volumes has times as text.
-fn has_times(data: &Value) -> bool {
-    data.get("Version").is_some_and(Value::is_object) || data.get("IPAM").is_some()
-}
-
-fn run(nodes: &[Node], data: &Value, context: Context) -> Result<String, String> {
+pub(super) fn run(nodes: &[Node], data: &Value, dialect: &dyn Dialect) -> Result<String, String> {
     let mut state = State {
         out: String::new(),
         variables: vec![(String::new(), data.clone().into())],
-        context,
+        dialect,
     };
     state.nodes(nodes, data)?;
     Ok(state.out)
 }
 
-struct State {
+struct State<'a> {
     out: String,
     /// Innermost last; the first is `$`.
     variables: Vec<(String, Found)>,
-    context: Context,
+    dialect: &'a dyn Dialect,
 }
 
-impl State {
+impl State<'_> {
     fn nodes(&mut self, nodes: &[Node], dot: &Value) -> Result<(), String> {
         let scope = self.variables.len();
         for node in nodes {
             self.node(node, dot)?;
+            if self.out.len() > MAX_OUTPUT {
+                return Err(format!("the result is larger than {MAX_OUTPUT} bytes"));
+            }
         }
         self.variables.truncate(scope);
         Ok(())
@@ -83,11 +43,7 @@ impl State {
             Node::Print(pipeline) => {
                 let found = self.pipeline(pipeline, dot)?;
                 if pipeline.variables.is_empty() {
-                    let time = self.time(pipeline, &found);
-                    let text = match time {
-                        Some(text) => text,
-                        None => functions::print_found(&found, self.context)?,
-                    };
+                    let text = self.dialect.print(&found, last_field(pipeline))?;
                     self.out.push_str(&text);
                 }
             }
@@ -119,15 +75,12 @@ impl State {
         Ok(())
     }
 
-    /// What `{{.CreatedAt}}` prints when that is a point in time.
-    fn time(&self, pipeline: &Pipeline, found: &Found) -> Option<String> {
-        match pipeline.commands.as_slice() {
-            [command] if self.context.times => match command.as_slice() {
-                [Operand::Fields(_, names)] => functions::print_time(names.last()?, &found.value),
-                _ => None,
-            },
-            _ => None,
+    fn call(&self, name: &str, arguments: Vec<Found>) -> Result<Found, String> {
+        if functions::NAMES.contains(&name) {
+            return functions::call(name, arguments);
         }
+        let values: Vec<Value> = arguments.into_iter().map(|found| found.value).collect();
+        self.dialect.call(name, &values).map(Found::from)
     }
 
     fn range(
@@ -152,7 +105,7 @@ impl State {
             other => {
                 return Err(format!(
                     "range can't iterate over {}",
-                    functions::print(&other)
+                    functions::kind(&other)
                 ));
             }
         };
@@ -216,7 +169,7 @@ impl State {
                     .map(|operand| self.operand(operand, dot))
                     .collect::<Result<Vec<_>, _>>()?;
                 arguments.extend(piped);
-                functions::call(name, arguments, self.context)
+                self.call(name, arguments)
             }
             operand => {
                 let found = self.operand(operand, dot)?;
@@ -242,7 +195,7 @@ impl State {
         match operand {
             Operand::Literal(value) => Ok(value.clone().into()),
             Operand::Dot => Ok(dot.clone().into()),
-            Operand::Function(name) => functions::call(name, Vec::new(), self.context),
+            Operand::Function(name) => self.call(name, Vec::new()),
             Operand::Fields(base, names) => {
                 let start = match base.as_ref() {
                     Base::Dot => dot.clone().into(),
@@ -264,15 +217,9 @@ impl State {
 
     fn field(&self, found: Found, name: &str) -> Result<Found, String> {
         match found.value {
-            Value::Object(mut map) => match map.remove(name).or_else(|| go_field(&map, name)) {
+            Value::Object(mut map) => match map.remove(name) {
                 Some(value) => Ok(value.into()),
-                None if self.context.missing == Missing::Error => Err(format!(
-                    "can't evaluate field {name}: there is no such field, try --format json to see all of them"
-                )),
-                None => Ok(Found {
-                    value: Value::Null,
-                    absent: Some(name.to_owned()),
-                }),
+                None => self.dialect.missing(&map, name),
             },
             Value::Null => Ok(Found {
                 value: Value::Null,
@@ -283,21 +230,19 @@ impl State {
             }),
             other => Err(format!(
                 "can't evaluate field {name} in {}",
-                functions::print(&other)
+                functions::kind(&other)
             )),
         }
     }
 }
 
-/// Templates for Docker name the fields of Go's types, which begin with a capital: `.Scope` of an event, which is `scope` in JSON,
-/// or `.ID` of an image, which is `Id`.
-fn go_field(map: &serde_json::Map<String, Value>, name: &str) -> Option<Value> {
-    if !name.starts_with(|first: char| first.is_ascii_uppercase()) {
-        return None;
-    }
-    let mut same = map.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name));
-    match (same.next(), same.next()) {
-        (Some((_, value)), None) => Some(value.clone()),
+/// `B` of `{{.A.B}}`.
+fn last_field(pipeline: &Pipeline) -> Option<&str> {
+    match pipeline.commands.as_slice() {
+        [command] => match command.as_slice() {
+            [Operand::Fields(_, names)] => names.last().map(String::as_str),
+            _ => None,
+        },
         _ => None,
     }
 }

@@ -78,7 +78,7 @@ fn action(inside: &str, tokens: &mut Vec<Token>) -> Result<(usize, bool), String
             .next()
             .ok_or("unclosed action: }} is missing")?;
         if next.is_whitespace() {
-            at += next.len_utf8();
+            at = inside.len() - inside[at..].trim_start().len();
             continue;
         }
         let joined = at > 0
@@ -159,24 +159,40 @@ fn word(text: &str) -> &str {
     &text[..end]
 }
 
-/// Go's quoted strings look like JSON's for everything that a command line has.
+/// A string in double quotes, with Go's escapes.
 fn quoted(rest: &str, tokens: &mut Vec<Token>) -> Result<usize, String> {
-    let mut escaped = false;
-    for (at, c) in rest.char_indices().skip(1) {
+    let mut text = String::new();
+    let mut chars = rest[1..].chars();
+    while let Some(c) = chars.next() {
         match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
             '"' => {
-                let text: String = serde_json::from_str(&rest[..=at])
-                    .map_err(|_| format!("bad string {}", &rest[..=at]))?;
                 tokens.push(Token::Literal(Value::String(text)));
-                return Ok(at + 1);
+                return Ok(rest.len() - chars.as_str().len());
             }
-            '\n' => break,
-            _ => {}
+            '\\' => text.push(escaped(&mut chars).ok_or("invalid escape in quoted string")?),
+            c => text.push(c),
         }
     }
     Err("unterminated quoted string".to_owned())
+}
+
+/// What stands behind a backslash.
+fn escaped(chars: &mut std::str::Chars) -> Option<char> {
+    let (digits, radix) = match chars.next()? {
+        'n' => return Some('\n'),
+        't' => return Some('\t'),
+        'r' => return Some('\r'),
+        'b' => return Some('\x08'),
+        'f' => return Some('\x0c'),
+        c @ ('"' | '\\' | '\'' | '/') => return Some(c),
+        '0' => (2, 8),
+        'x' => (2, 16),
+        'u' => (4, 16),
+        'U' => (8, 16),
+        _ => return None,
+    };
+    let digits: String = chars.take(digits).collect();
+    char::from_u32(u32::from_str_radix(&digits, radix).ok()?)
 }
 
 fn number(rest: &str, tokens: &mut Vec<Token>) -> Result<usize, String> {

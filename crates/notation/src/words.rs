@@ -2,6 +2,15 @@
 
 /// The words of `text`; quotes and backslashes keep blanks together, `#` begins a comment.
 pub fn split(text: &str) -> Result<Vec<String>, String> {
+    words(text, true)
+}
+
+/// As [`split`], for the arguments of a Dockerfile's instruction, where `#` is a letter like any other.
+pub fn split_arguments(text: &str) -> Result<Vec<String>, String> {
+    words(text, false)
+}
+
+fn words(text: &str, comments: bool) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = text.chars();
@@ -33,7 +42,7 @@ pub fn split(text: &str) -> Result<Vec<String>, String> {
             '\\' => word
                 .get_or_insert_default()
                 .push(chars.next().ok_or("EOF found after escape character")?),
-            '#' if word.is_none() => {
+            '#' if comments && word.is_none() => {
                 chars.by_ref().find(|c| *c == '\n');
             }
             c if c.is_ascii_whitespace() => words.extend(word.take()),
