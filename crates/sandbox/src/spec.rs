@@ -75,6 +75,9 @@ pub struct ContainerSpec {
     /// nothing masked, and no system call filter except a custom one.
     #[serde(default)]
     pub privileged: bool,
+    /// Its users are others on the host.
+    #[serde(default)]
+    pub remap: Option<crate::Remap>,
     /// SELinux label of the program; refused where SELinux is not active.
     #[serde(default)]
     pub selinux_label: Option<String>,
@@ -432,6 +435,7 @@ impl ContainerSpec {
             groups: Vec::new(),
             devices: Vec::new(),
             privileged: false,
+            remap: None,
             selinux_label: None,
             apparmor_profile: None,
             files: Vec::new(),

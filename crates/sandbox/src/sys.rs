@@ -105,9 +105,12 @@ pub(crate) struct MountAttributes {
     pub(crate) propagation: u64,
     /// Also of the mounts below.
     pub(crate) recursive: bool,
+    /// The user namespace whose ids the files have on disk.
+    pub(crate) users: Option<RawFd>,
 }
 
 const MOUNT_ATTR_RDONLY: u64 = 1;
+const MOUNT_ATTR_IDMAP: u64 = 1 << 20;
 
 /// `struct mount_attr` of mount_setattr(2).
 #[repr(C)]
@@ -125,10 +128,10 @@ pub(crate) fn mount_setattr(mount: BorrowedFd<'_>, change: MountAttributes) -> i
             MOUNT_ATTR_RDONLY
         } else {
             0
-        },
+        } | change.users.map_or(0, |_| MOUNT_ATTR_IDMAP),
         clear: 0,
         propagation: change.propagation,
-        user_namespace: 0,
+        user_namespace: change.users.unwrap_or(0) as u64,
     };
     let recursive = if change.recursive {
         libc::AT_RECURSIVE

@@ -7,6 +7,7 @@ use super::apparmor::AppArmor;
 use super::error::{Context, SetupError};
 use super::labels::Labels;
 use super::process::{self, Birth, ChildStreams, Given, Program};
+use super::userns::Users;
 use super::{Host, Plan, RootId};
 use crate::cgroup;
 use crate::spec::ExecSpec;
@@ -59,6 +60,7 @@ fn join(
     process::prepare(host, spec)?;
     cgroup::join(&host.layout, &plan.group).map_err(|error| SetupError::new(error.to_string()))?;
     let labels = Labels::choose(spec, &AppArmor::new())?;
+    let users = Users::of(host, plan)?;
     let first = given.extra.take();
     let first = first.ok_or_else(|| SetupError::new("the container's process is not known"))?;
     // SAFETY: takes no pointers.
@@ -89,6 +91,7 @@ fn join(
             &exec.user
         },
         labels,
+        users,
         birth: Birth::Sibling(known, tell),
     };
     process::become_program(host, plan, program, given)

@@ -12,6 +12,7 @@ use rustix::mount::{MountAttrFlags, UnmountFlags};
 
 use super::error::{Context, SetupError};
 use super::root::{Kind, Root, attach, clone_mount, new_mount, stat};
+use super::userns::Users;
 use crate::kernel;
 use crate::spec::{ContainerSpec, InjectedFile};
 use crate::sys::{self, MountAttributes};
@@ -55,11 +56,16 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
 }
 
 /// Writes the files and mounts each at its target. `dev` is the container's own `/dev`.
-pub(super) fn mount(root: &Root, dev: &OwnedFd, files: &[InjectedFile]) -> Result<(), SetupError> {
+pub(super) fn mount(
+    root: &Root,
+    dev: &OwnedFd,
+    files: &[InjectedFile],
+    users: &Users<'_>,
+) -> Result<(), SetupError> {
     if files.is_empty() {
         return Ok(());
     }
-    let memory = write(files).context(|| "cannot keep secrets and configs in memory")?;
+    let memory = write(files, users).context(|| "cannot keep secrets and configs in memory")?;
     // Only what is attached can be cloned.
     let place = || -> rustix::io::Result<()> {
         rustix::fs::mkdirat(dev, PLACE, Mode::from_raw_mode(0o700))?;
@@ -81,7 +87,7 @@ pub(super) fn mount(root: &Root, dev: &OwnedFd, files: &[InjectedFile]) -> Resul
 }
 
 /// A detached, read-only tmpfs with the files, each named by its number.
-fn write(files: &[InjectedFile]) -> std::io::Result<OwnedFd> {
+fn write(files: &[InjectedFile], users: &Users<'_>) -> std::io::Result<OwnedFd> {
     let pages: usize = files
         .iter()
         .map(|file| file.data.len().div_ceil(PAGE).max(1))
@@ -109,7 +115,10 @@ fn write(files: &[InjectedFile]) -> std::io::Result<OwnedFd> {
         let fd = rustix::fs::openat(&memory, number.to_string(), flags, mode)?;
         let mut fd = std::fs::File::from(fd);
         fd.write_all(&file.data)?;
-        let (uid, gid) = (Uid::from_raw(file.uid), Gid::from_raw(file.gid));
+        let (uid, gid) = (
+            Uid::from_raw(users.uid(file.uid)),
+            Gid::from_raw(users.gid(file.gid)),
+        );
         rustix::fs::fchown(&fd, Some(uid), Some(gid))?;
         rustix::fs::fchmod(&fd, Mode::from_raw_mode(file.mode))?;
     }

@@ -11,6 +11,7 @@ use rustix::mount::MountAttrFlags;
 
 use super::error::{Context, SetupError};
 use super::root::{Root, attach, clone_mount, new_mount, stat};
+use super::userns::Users;
 use crate::cgroup::Layout;
 use crate::spec::ContainerSpec;
 use crate::sys::{self, MountAttributes};
@@ -18,7 +19,7 @@ use crate::sys::{self, MountAttributes};
 /// Size of `/dev` itself, which holds only nodes.
 const DEV_SIZE: &str = "65536k";
 /// The group `tty` of every distribution, as Docker assumes.
-const TTY_GROUP: &str = "5";
+const TTY_GROUP: u32 = 5;
 
 const NOSUID: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID;
 const NODEV: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NODEV;
@@ -85,6 +86,7 @@ pub(super) fn mount_all(
     root: &Root,
     spec: &ContainerSpec,
     layout: &Layout,
+    users: &Users<'_>,
 ) -> Result<Mounted, SetupError> {
     let kernel_own = match spec.privileged {
         true => NOSUID | NODEV | NOEXEC,
@@ -99,11 +101,12 @@ pub(super) fn mount_all(
         NOSUID | MountAttrFlags::MOUNT_ATTR_STRICTATIME,
     )?;
     let null = fill_dev(&dev).context(|| "cannot make the devices in /dev")?;
+    let tty_group = users.gid(TTY_GROUP).to_string();
     let pts = [
         ("newinstance", ""),
         ("ptmxmode", "0666"),
         ("mode", "0620"),
-        ("gid", TTY_GROUP),
+        ("gid", tty_group.as_str()),
     ];
     mount(root, "/dev/pts", "devpts", &pts, NOSUID | NOEXEC)?;
     let size = spec.shm_size.to_string();

@@ -23,6 +23,7 @@ mod propagation;
 mod refusal;
 mod root;
 mod user;
+mod userns;
 
 use std::convert::Infallible;
 use std::os::fd::{AsFd, OwnedFd};
@@ -40,6 +41,7 @@ use error::{Context, SetupError};
 use init::Init;
 use labels::Labels;
 use root::{Kind, Root};
+use userns::Users;
 
 use process::{Birth, Given, Program};
 pub(crate) use process::{ChildStreams, REPORT_EXEC, REPORT_FAILURE, REPORT_PID};
@@ -51,6 +53,7 @@ pub(crate) struct Host {
     pub(crate) open_files: libc::rlimit,
     /// The filter for Docker's default capabilities, compiled once.
     pub(crate) default_filter: Filter,
+    pub(crate) users: userns::Namespaces,
 }
 
 /// A container as it was checked: what its processes get.
@@ -87,6 +90,7 @@ pub(crate) fn validate(
     devices::validate(spec)?;
     files::validate(spec)?;
     labels::validate(spec)?;
+    userns::validate(spec)?;
     let asked = capabilities::resolve(&spec.cap_add, &spec.cap_drop, available)?;
     let capabilities = match spec.privileged {
         true => available,
@@ -161,7 +165,8 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
     }
     let init = spec.init.then(Init::prepare).transpose()?;
     let socket = given.extra.take();
-    if let Some(terminal) = build_root(host, spec, &devices, socket)? {
+    let users = Users::of(host, plan)?;
+    if let Some(terminal) = build_root(host, spec, &users, &devices, socket)? {
         console::take(&terminal)?;
     }
     let program = Program {
@@ -170,6 +175,7 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
         cwd: &spec.cwd,
         user: &spec.user,
         labels,
+        users,
         birth: init.map_or(Birth::Here, Birth::Init),
     };
     process::become_program(host, plan, program, given)
@@ -204,18 +210,21 @@ fn set_hostname(name: &str) -> Result<(), SetupError> {
 fn build_root(
     host: &Host,
     spec: &ContainerSpec,
+    users: &Users<'_>,
     devices: &[Node],
     socket: Option<OwnedFd>,
 ) -> Result<Option<OwnedFd>, SetupError> {
     let prepared = mounts::prepare(spec)?;
     root::separate_from_host()?;
-    let root = Root::mount(&spec.rootfs)?;
-    let mounted = filesystems::mount_all(&root, spec, &host.layout)?;
+    users.map_layers(&spec.rootfs)?;
+    users.create_as_root()?;
+    let root = Root::mount(&spec.rootfs).map_err(|error| users.explain(error))?;
+    let mounted = filesystems::mount_all(&root, spec, &host.layout, users)?;
     for mount in prepared {
-        mount.attach(&root)?;
+        mount.for_users(users)?.attach(&root)?;
     }
     devices::make(&root, devices)?;
-    files::mount(&root, &mounted.dev, &spec.files)?;
+    files::mount(&root, &mounted.dev, &spec.files, users)?;
     let terminal = socket.map(|socket| console::make(&root, socket.as_fd()));
     let terminal = terminal.transpose()?;
     limits::apply_sysctls(spec, &mounted.proc)?;

@@ -9,6 +9,7 @@ use rustix::mount::{MountAttrFlags, OpenTreeFlags};
 use super::error::{Context, SetupError};
 use super::propagation;
 use super::root::{Kind, Root, attach, new_mount, stat};
+use super::userns::Users;
 use crate::spec::{ContainerSpec, Mount, Propagation, ReadOnlyRecursion};
 use crate::sys::{self, MountAttributes};
 
@@ -21,6 +22,7 @@ pub(super) struct Prepared {
 enum Source {
     /// A detached copy of the host's mount.
     Bind {
+        source: PathBuf,
         mount: OwnedFd,
         kind: Kind,
         options: BindOptions,
@@ -116,6 +118,7 @@ fn bind(source: &Path, target: &Path, options: BindOptions) -> Result<Prepared, 
     Ok(Prepared {
         target: target.to_owned(),
         source: Source::Bind {
+            source: source.to_owned(),
             mount,
             kind,
             options,
@@ -177,6 +180,24 @@ fn propagation_flag(propagation: Propagation) -> (u64, bool) {
 }
 
 impl Prepared {
+    /// Gives it the owners that the container is to see.
+    pub(super) fn for_users(mut self, users: &Users<'_>) -> Result<Prepared, SetupError> {
+        match &mut self.source {
+            Source::Bind { mount, source, .. } if users.owns(source) => users.map(mount.as_fd())?,
+            Source::Bind { .. } => {}
+            Source::Tmpfs(tmpfs) => {
+                for (key, value) in &mut tmpfs.data {
+                    match (key.as_str(), value.parse()) {
+                        ("uid", Ok(id)) => *value = users.uid(id).to_string(),
+                        ("gid", Ok(id)) => *value = users.gid(id).to_string(),
+                        _ => {}
+                    }
+                }
+            }
+        }
+        Ok(self)
+    }
+
     /// Mounts it inside the root.
     pub(super) fn attach(self, root: &Root) -> Result<(), SetupError> {
         let path = self.target.clone();
@@ -196,6 +217,7 @@ impl Prepared {
                 mount,
                 kind,
                 options,
+                ..
             } => {
                 let target = root.target(&self.target, kind)?;
                 check_target(root, target.as_fd())?;

@@ -13,6 +13,7 @@ use super::error::{Context, SetupError};
 use super::init::Init;
 use super::labels::Labels;
 use super::user::{self, User};
+use super::userns::Users;
 use super::{FilterChoice, Host, Plan, RootId, limits, program};
 use crate::seccomp;
 use crate::spec::ContainerSpec;
@@ -53,6 +54,7 @@ pub(super) struct Program<'a> {
     pub(super) cwd: &'a str,
     pub(super) user: &'a str,
     pub(super) labels: Labels<'a>,
+    pub(super) users: Users<'a>,
     pub(super) birth: Birth,
 }
 
@@ -188,7 +190,8 @@ pub(super) fn become_program(
     let user = user::resolve(program.user, &spec.groups)?;
     let env = program::environment(spec, program.env, &user.home);
     program::enter_directory(program.cwd)?;
-    own_streams(&user);
+    own_streams(program.users.uid(user.uid));
+    program.users.enter(&user)?;
     drop_privileges(host, plan, &user)?;
     let path = program::find(&program.args[0], &env)?;
     let RootId(device, inode) = RootId::own()?;
@@ -244,8 +247,8 @@ fn be_born(known: OwnedFd, tell: OwnedFd, report: &mut File) -> Result<(), Setup
 
 /// Gives the standard streams to the program's user, as runc does: it could not open
 /// `/dev/stdout` otherwise. Not the host's `/dev/null`.
-fn own_streams(user: &User) {
-    if user.uid == 0 {
+fn own_streams(uid: u32) {
+    if uid == 0 {
         return;
     }
     for number in 0..=2 {
@@ -257,7 +260,7 @@ fn own_streams(user: &User) {
         let pipe = FileType::from_raw_mode(status.st_mode) == FileType::Fifo;
         if pipe || rustix::termios::isatty(stream) {
             // It works without, too.
-            let _ = rustix::fs::fchown(stream, Some(Uid::from_raw(user.uid)), None);
+            let _ = rustix::fs::fchown(stream, Some(Uid::from_raw(uid)), None);
         }
     }
 }

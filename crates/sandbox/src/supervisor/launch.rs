@@ -83,6 +83,7 @@ impl Launcher {
         check_absolute(spec.log.path())?;
         let group = Group::new(&spec.cgroup_parent, &spec.id)?;
         let (capabilities, filter) = container::validate(&spec, self.available)?;
+        self.host.users.provide(&spec)?;
         Ok(Plan {
             spec,
             group,

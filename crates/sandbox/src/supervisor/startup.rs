@@ -233,6 +233,7 @@ fn launcher() -> Result<Launcher, StartupError> {
     let host = Host {
         layout,
         open_files: raise_open_files(),
+        users: Default::default(),
         default_filter: seccomp::compile(capabilities::DEFAULT),
     };
     Ok(Launcher::new(host, device_program, available))
