@@ -20,7 +20,7 @@ pub struct TaskSpec {
     pub placement: Option<Placement>,
     /// Networks in the order sent: the host's own, or those of the cluster by id.
     pub networks: Vec<NetworkAttachment>,
-    /// Log driver as sent; only `json-file` exists.
+    /// Log driver as sent; the host's default when absent.
     pub log_driver: Option<Driver>,
     /// Counter of `service update --force`: changing it makes the spec unequal, and so replaces all tasks.
     pub force_update: u64,

@@ -3,13 +3,13 @@
 use crate::config::LogConfig;
 use crate::error::CreateError;
 use model::Driver;
-use model::validate::log_rotation;
+use model::validate::log_settings;
 
 /// Rotation of the container's log: each option that the task does not name is the host's.
 pub(super) fn log(driver: Option<&Driver>, mut log: LogConfig) -> Result<LogConfig, CreateError> {
     if let Some(driver) = driver {
         let rotation =
-            log_rotation(driver).map_err(|invalid| CreateError::Invalid(invalid.to_string()))?;
+            log_settings(driver).map_err(|invalid| CreateError::Invalid(invalid.to_string()))?;
         log.max_size = rotation.max_size.unwrap_or(log.max_size);
         log.max_files = rotation.max_files.unwrap_or(log.max_files);
     }

@@ -1,6 +1,6 @@
 //! The cluster, its nodes, its join tokens.
 
-use super::{Invalid, invalid, log_rotation, name};
+use super::{Invalid, invalid, log_settings, name};
 use crate::cluster::{CLUSTER_NAME, ClusterSpec, NetworkDefaults};
 use crate::{Labels, NodeSpec};
 use ipnet::IpNet;
@@ -36,7 +36,7 @@ pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
     networks(&spec.networks)?;
     labels("the cluster", &spec.labels)?;
     match &spec.log_driver {
-        Some(driver) => log_rotation(driver).map(|_| ()),
+        Some(driver) => log_settings(driver).map(|_| ()),
         None => Ok(()),
     }
 }

@@ -1,133 +1,195 @@
-//! The options of the `json-file` log driver.
+//! Log drivers and their options.
 
+use super::syslog::{self, LogAddress, LogFormat};
 use super::{Invalid, invalid};
 use crate::Driver;
 
 /// Most files that a container's log may be kept in: opening a log looks at each of them.
 pub const MAX_LOG_FILES: u32 = 1000;
 
-/// When a container's log is rotated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogRotation {
+/// The log drivers that there are.
+pub const LOG_DRIVERS: [&str; 5] = ["journald", "json-file", "local", "none", "syslog"];
+/// Further ones that Docker has on Linux.
+const OTHER_DRIVERS: [&str; 5] = ["awslogs", "fluentd", "gcplogs", "gelf", "splunk"];
+
+/// Options of all drivers. The cache is the file of those that pass lines on; as in Docker, the others take its options, so
+/// that one default of the daemon fits all.
+const COMMON_OPTIONS: [&str; 11] = [
+    "tag",
+    "labels",
+    "labels-regex",
+    "env",
+    "env-regex",
+    "mode",
+    "max-buffer-size",
+    "cache-disabled",
+    "cache-max-size",
+    "cache-max-file",
+    "cache-compress",
+];
+const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
+const SYSLOG_OPTIONS: [&str; 3] = ["syslog-address", "syslog-facility", "syslog-format"];
+
+/// Where systemd's journal listens.
+const JOURNAL: &str = "/run/systemd/journal/socket";
+/// Docker's `max-buffer-size`, in bytes.
+const DEFAULT_BUFFER: u64 = 1 << 20;
+/// Docker's bytes of a file, and files, with the driver `local`.
+const LOCAL_ROTATION: (u64, u32) = (20 << 20, 5);
+
+/// What a driver and its options mean.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogSettings {
     /// Bytes of one file; [`u64::MAX`] never rotates. None leaves it to the engine.
     pub max_size: Option<u64>,
     /// Files, the one that is written included; 1 to [`MAX_LOG_FILES`]. None leaves it to the engine.
     pub max_files: Option<u32>,
+    /// Rotated files are compressed.
+    pub compress: bool,
+    /// Clients cannot read the log.
+    pub unreadable: bool,
+    /// Who gets each line.
+    pub receiver: Option<(LogAddress, LogFormat)>,
+    /// Bytes that are kept for a stalled receiver; none keeps all that the files hold.
+    pub buffer: Option<u64>,
 }
 
-/// Drivers that Docker has on Linux beside `json-file`. None is built yet.
-const OTHER_DRIVERS: [&str; 9] = [
-    "awslogs", "fluentd", "gcplogs", "gelf", "journald", "local", "none", "splunk", "syslog",
-];
-
-/// Options that Docker takes for `json-file` and that are not built yet: the driver's own, and `max-buffer-size` of all
-/// drivers.
-const OTHER_OPTIONS: [&str; 6] = [
-    "env",
-    "env-regex",
-    "labels",
-    "labels-regex",
-    "max-buffer-size",
-    "tag",
-];
-
-/// Options of Docker's cache for drivers whose logs cannot be read back. With `json-file` they do nothing there, either.
-const CACHE_OPTIONS: [&str; 4] = [
-    "cache-compress",
-    "cache-disabled",
-    "cache-max-file",
-    "cache-max-size",
-];
-
-/// The first thing that is asked for, that Docker has, and that is not built yet: the name of a driver, or `log opt
-/// 'tag'`.
+/// The first thing that is asked for, that Docker has, and that is not built yet: the name of a driver, or `syslog over
+/// TLS`.
 pub fn unbuilt_log(driver: &Driver) -> Option<String> {
     if OTHER_DRIVERS.contains(&driver.name.as_str()) {
         return Some(driver.name.clone());
     }
-    let is_unbuilt = |(option, value): &(&String, &String)| match option.as_str() {
-        // Without compression, and with a container that waits for its log, is how it is done here.
-        "compress" => is_true(value) == Some(true),
-        "mode" => value.as_str() == "non-blocking",
-        option => OTHER_OPTIONS.contains(&option),
+    let is_tls = |(option, value): (&String, &String)| {
+        option.starts_with("syslog-tls-")
+            || (option == "syslog-address" && value.starts_with("tcp+tls:"))
     };
-    let (option, _) = driver.options.iter().find(is_unbuilt)?;
-    Some(format!("log opt '{option}'"))
+    driver
+        .options
+        .iter()
+        .any(is_tls)
+        .then(|| "syslog over TLS".into())
 }
 
-/// Reads the driver's options. Only the driver `json-file` exists.
+/// Reads a driver's options, but for templates and regular expressions. Without a name it is a host's default, which may be
+/// any.
 ///
 /// # Errors
-/// In Docker's words where it has some: another driver, an option that is unknown or not built yet, or a value that is
-/// none.
-pub fn log_rotation(driver: &Driver) -> Result<LogRotation, Invalid> {
-    let name = &driver.name;
-    if !matches!(name.as_str(), "" | "json-file") {
-        let known = OTHER_DRIVERS.contains(&name.as_str());
-        let why = if known { ": it is not built yet" } else { "" };
+/// In Docker's words where it has some: a driver or an option that is unknown or not built yet, or a value that is none.
+pub fn log_settings(driver: &Driver) -> Result<LogSettings, Invalid> {
+    let name = driver.name.as_str();
+    if name == "none" {
+        return Ok(LogSettings {
+            unreadable: true,
+            ..LogSettings::default()
+        });
+    }
+    check_names(driver)?;
+    let syslog = syslog::receiver(driver)?;
+    let receiver = match name {
+        "syslog" => Some(syslog),
+        "journald" => Some((LogAddress::Unix(JOURNAL.into()), LogFormat::Journal)),
+        _ => None,
+    };
+    let prefix = if receiver.is_some() { "cache-" } else { "" };
+    let local = (name == "local").then_some(LOCAL_ROTATION);
+    Ok(LogSettings {
+        max_size: value(driver, &format!("{prefix}max-size"), size)?.or(local.map(|local| local.0)),
+        max_files: value(driver, &format!("{prefix}max-file"), files)?
+            .or(local.map(|local| local.1)),
+        compress: value(driver, &format!("{prefix}compress"), truth)?.unwrap_or(local.is_some()),
+        unreadable: value(driver, "cache-disabled", truth)? == Some(true) && name == "syslog",
+        buffer: buffer(driver)?,
+        receiver,
+    })
+}
+
+fn check_names(driver: &Driver) -> Result<(), Invalid> {
+    let drivers = || LOG_DRIVERS.join(", ");
+    if let Some(what) = unbuilt_log(driver) {
         return invalid(format!(
-            "logger: no log driver named '{name}' is registered{why} (there is json-file)"
+            "logger: {what} is not built yet (there are {})",
+            drivers()
         ));
     }
-    if let Some(option) = unbuilt_log(driver) {
-        return invalid(format!(
-            "{option} for json-file log driver is not built yet (there are max-size and max-file)"
-        ));
-    }
-    let mut rotation = LogRotation::default();
-    for (option, value) in &driver.options {
-        match option.as_str() {
-            "max-size" => rotation.max_size = Some(size(value)?),
-            "max-file" => rotation.max_files = Some(files(value)?),
-            "compress" if is_true(value).is_some() => {}
-            "compress" => {
-                return invalid(format!(
-                    "invalid value {value:?} of log opt 'compress': use true or false"
-                ));
-            }
-            "mode" if matches!(value.as_str(), "" | "blocking") => {}
-            "mode" => {
-                return invalid(format!("logger: logging mode not supported: {value}"));
-            }
-            option if CACHE_OPTIONS.contains(&option) => {}
-            _ => {
-                return invalid(format!(
-                    "unknown log opt '{option}' for json-file log driver (there are max-size and max-file)"
-                ));
-            }
+    let (name, mut known) = match driver.name.as_str() {
+        "" => ("json-file", [FILE_OPTIONS, SYSLOG_OPTIONS].concat()),
+        name @ ("json-file" | "local") => (name, FILE_OPTIONS.to_vec()),
+        name @ "syslog" => (name, SYSLOG_OPTIONS.to_vec()),
+        name @ "journald" => (name, Vec::new()),
+        name => {
+            return invalid(format!(
+                "logger: no log driver named '{name}' is registered (there are {})",
+                drivers()
+            ));
         }
+    };
+    known.extend(COMMON_OPTIONS);
+    match driver
+        .options
+        .keys()
+        .find(|option| !known.contains(&option.as_str()))
+    {
+        Some(option) => invalid(format!(
+            "unknown log opt '{option}' for {name} log driver (there are {})",
+            known.join(", ")
+        )),
+        None => Ok(()),
     }
-    Ok(rotation)
+}
+
+fn buffer(driver: &Driver) -> Result<Option<u64>, Invalid> {
+    let bytes = value(driver, "max-buffer-size", size)?;
+    match driver.options.get("mode").map_or("", String::as_str) {
+        "non-blocking" => Ok(Some(bytes.unwrap_or(DEFAULT_BUFFER))),
+        "" | "blocking" if bytes.is_none() => Ok(None),
+        "" | "blocking" => {
+            invalid("logger: max-buffer-size option is only supported with 'mode=non-blocking'")
+        }
+        mode => invalid(format!("logger: logging mode not supported: {mode}")),
+    }
+}
+
+/// `read` fails with what to use instead.
+fn value<T>(
+    driver: &Driver,
+    option: &str,
+    read: fn(&str) -> Result<T, String>,
+) -> Result<Option<T>, Invalid> {
+    let Some(text) = driver.options.get(option) else {
+        return Ok(None);
+    };
+    read(text).map(Some).or_else(|better| {
+        invalid(format!(
+            "invalid value {text:?} of log opt '{option}': use {better}"
+        ))
+    })
 }
 
 /// A truth value as Go's `strconv.ParseBool` reads it.
-fn is_true(text: &str) -> Option<bool> {
+fn truth(text: &str) -> Result<bool, String> {
     match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err("true or false".into()),
     }
 }
 
-fn files(text: &str) -> Result<u32, Invalid> {
+fn files(text: &str) -> Result<u32, String> {
     match text.parse() {
         Ok(files @ 1..=MAX_LOG_FILES) => Ok(files),
-        _ => invalid(format!(
-            "invalid value {text:?} of log opt 'max-file': use a number from 1 to {MAX_LOG_FILES}"
-        )),
+        _ => Err(format!("a number from 1 to {MAX_LOG_FILES}")),
     }
 }
 
 /// A number with a unit of 1024 as Docker's `go-units` reads it: `100`, `10m`, `1.5g`, `20MB`; -1 is no bound.
-fn size(text: &str) -> Result<u64, Invalid> {
+fn size(text: &str) -> Result<u64, String> {
     if text == "-1" {
         return Ok(u64::MAX);
     }
     match notation::units::parse_bytes(text) {
         Ok(bytes @ 1..) => Ok(bytes.unsigned_abs()),
-        _ => invalid(format!(
-            "invalid value {text:?} of log opt 'max-size': use a size such as 10m, or -1 for no bound"
-        )),
+        _ => Err("a size such as 10m, or -1 for no bound".into()),
     }
 }
 
@@ -135,13 +197,17 @@ fn size(text: &str) -> Result<u64, Invalid> {
 mod tests {
     use super::*;
 
-    fn read(options: &[(&str, &str)]) -> Result<LogRotation, String> {
+    fn read(options: &[(&str, &str)]) -> Result<LogSettings, String> {
+        of("json-file", options)
+    }
+
+    fn of(name: &str, options: &[(&str, &str)]) -> Result<LogSettings, String> {
         let options = options.iter().map(|(k, v)| (k.to_string(), v.to_string()));
         let driver = Driver {
-            name: "json-file".into(),
+            name: name.into(),
             options: options.collect(),
         };
-        log_rotation(&driver).map_err(|invalid| invalid.to_string())
+        log_settings(&driver).map_err(|invalid| invalid.to_string())
     }
 
     #[test]
@@ -168,7 +234,7 @@ mod tests {
 
     #[test]
     fn files_have_bounds() {
-        assert_eq!(read(&[]).unwrap(), LogRotation::default());
+        assert_eq!(read(&[]).unwrap(), LogSettings::default());
         assert_eq!(read(&[("max-file", "7")]).unwrap().max_files, Some(7));
         for text in ["0", "-1", "1001", "many", ""] {
             let said = read(&[("max-file", text)]).unwrap_err();
@@ -187,42 +253,59 @@ mod tests {
             name: name.into(),
             ..Driver::default()
         };
-        let said = log_rotation(&other("sislog")).unwrap_err().to_string();
+        let said = log_settings(&other("sislog")).unwrap_err().to_string();
         assert!(said.contains("no log driver named 'sislog'"), "{said}");
         assert!(!said.contains("not built yet"), "{said}");
-        let said = log_rotation(&other("syslog")).unwrap_err().to_string();
+        let said = log_settings(&other("gelf")).unwrap_err().to_string();
         assert!(said.contains("not built yet"), "{said}");
     }
 
-    /// All that moby's `daemon/logger` takes for this driver.
     #[test]
-    fn no_option_of_docker_is_unknown() {
-        for (option, value) in [
-            ("labels", "com.example.tier"),
-            ("labels-regex", "^com"),
-            ("env", "TIER"),
-            ("env-regex", "^T"),
-            ("tag", "{{.Name}}"),
-            ("compress", "true"),
-            ("mode", "non-blocking"),
-            ("max-buffer-size", "4m"),
+    fn each_driver_has_its_options() {
+        let local = of("local", &[("max-file", "2"), ("cache-max-size", "1")]).unwrap();
+        assert_eq!(
+            (local.max_size, local.max_files, local.compress),
+            (Some(20 << 20), Some(2), true)
+        );
+        let syslog = of(
+            "syslog",
+            &[("cache-max-size", "1k"), ("mode", "non-blocking")],
+        )
+        .unwrap();
+        assert_eq!(
+            (syslog.max_size, syslog.buffer),
+            (Some(1024), Some(1 << 20))
+        );
+        assert_eq!(
+            syslog.receiver.unwrap().0,
+            LogAddress::Unix("/dev/log".into())
+        );
+        assert!(
+            of("syslog", &[("cache-disabled", "true")])
+                .unwrap()
+                .unreadable
+        );
+        assert!(of("", &[("syslog-facility", "local7")]).is_ok());
+        for (name, option, value, said) in [
+            (
+                "journald",
+                "max-size",
+                "1m",
+                "unknown log opt 'max-size' for journald",
+            ),
+            ("local", "compress", "yes", "true or false"),
+            ("local", "mode", "fast", "not supported: fast"),
+            ("local", "max-buffer-size", "1m", "mode=non-blocking"),
+            ("syslog", "syslog-facility", "24", "0 to 23"),
+            (
+                "syslog",
+                "syslog-address",
+                "tcp+tls://logs",
+                "TLS is not built yet",
+            ),
         ] {
-            let said = read(&[(option, value)]).unwrap_err();
-            let named = said.contains(&format!("log opt '{option}'"));
-            assert!(named && said.contains("not built yet"), "{said}");
-        }
-        // What they ask for is how it is.
-        for (option, value) in [
-            ("compress", "false"),
-            ("mode", "blocking"),
-            ("cache-disabled", "true"),
-            ("cache-max-size", "20m"),
-        ] {
-            assert_eq!(read(&[(option, value)]), Ok(LogRotation::default()));
-        }
-        for (option, value) in [("compress", "yes"), ("mode", "fast")] {
-            let said = read(&[(option, value)]).unwrap_err();
-            assert!(said.contains(value) && !said.contains("unknown"), "{said}");
+            let refusal = of(name, &[(option, value)]).unwrap_err();
+            assert!(refusal.contains(said), "{refusal}");
         }
     }
 }

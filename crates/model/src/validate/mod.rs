@@ -13,16 +13,18 @@ mod name;
 mod network;
 mod payload;
 mod service;
+mod syslog;
 mod task;
 mod template;
 
 pub use cluster::{MIN_CERT_EXPIRY, cluster, node, token};
 pub use limits::CAPABILITIES;
-pub use log::{LogRotation, MAX_LOG_FILES, log_rotation, unbuilt_log};
+pub use log::{LOG_DRIVERS, LogSettings, MAX_LOG_FILES, log_settings, unbuilt_log};
 pub use name::{MAX_NAME_LEN, payload_name, service_name};
 pub use network::network;
 pub use payload::payload;
 pub use service::{MAX_REPLICAS, service};
+pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
 
 /// What is wrong with a request, in words for the user.

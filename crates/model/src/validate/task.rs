@@ -1,6 +1,6 @@
 //! The template of tasks: resources, restart, placement, logs.
 
-use super::{Invalid, container, first_duplicate, invalid, log_rotation};
+use super::{Invalid, container, first_duplicate, invalid, log_settings};
 use crate::constraint;
 use crate::task::{GenericResource, GenericValue, Placement, TaskSpec};
 
@@ -25,7 +25,7 @@ pub(super) fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     generic(spec.generic_reservations())?;
     spec.placement.as_ref().map_or(Ok(()), placement)?;
     match &spec.log_driver {
-        Some(driver) => log_rotation(driver).map(|_| ()),
+        Some(driver) => log_settings(driver).map(|_| ()),
         None => Ok(()),
     }
 }

@@ -4,7 +4,7 @@ use anyhow::{anyhow, bail};
 use engine::{LogConfig, UlimitConfig};
 use model::Driver;
 use model::task::{GenericResource, GenericValue};
-use model::validate::log_rotation;
+use model::validate::log_settings;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -148,7 +148,7 @@ pub(super) fn log(
         options: built,
         ..Driver::default()
     };
-    let rotation = log_rotation(&driver).map_err(|invalid| anyhow!("log-opts: {invalid}"))?;
+    let rotation = log_settings(&driver).map_err(|invalid| anyhow!("log-opts: {invalid}"))?;
     log.max_size = rotation.max_size.unwrap_or(log.max_size);
     log.max_files = rotation.max_files.unwrap_or(log.max_files);
     Ok(log)

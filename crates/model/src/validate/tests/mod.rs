@@ -273,7 +273,7 @@ fn resources_and_placement() {
         t.log_driver = driver("json-file", &[("max-size", "10m"), ("max-file", "3")])
     });
     check_task("no log driver named", |t| {
-        t.log_driver = driver("syslog", &[])
+        t.log_driver = driver("sislog", &[])
     });
     check_task("unknown log opt", |t| {
         t.log_driver = driver("", &[("colour", "red")])
