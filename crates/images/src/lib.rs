@@ -32,7 +32,7 @@ mod pull;
 mod record;
 mod save;
 mod store;
-mod tarball;
+pub mod tarball;
 mod tee;
 mod timestamp;
 mod types;

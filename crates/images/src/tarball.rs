@@ -11,7 +11,7 @@ mod tests;
 
 use std::io::{self, Read};
 
-pub(crate) use header::EntryKind;
+pub use header::EntryKind;
 use header::Header;
 use pax::Records;
 
@@ -22,48 +22,64 @@ const MAX_EXTENSION: u64 = 1 << 20;
 
 /// One member of a tar. Its data is read from the [`TarReader`].
 #[derive(Debug, Clone)]
-pub(crate) struct Entry {
-    pub(crate) name: Vec<u8>,
-    pub(crate) kind: EntryKind,
+pub struct Entry {
+    /// As it stands in the tar.
+    pub name: Vec<u8>,
+    /// What it is.
+    pub kind: EntryKind,
     /// Target of a symbolic or hard link.
-    pub(crate) link: Vec<u8>,
+    pub link: Vec<u8>,
     /// Permission bits with setuid, setgid and sticky.
-    pub(crate) mode: u32,
-    pub(crate) uid: u64,
-    pub(crate) gid: u64,
+    pub mode: u32,
+    /// Its owner.
+    pub uid: u64,
+    /// Its group.
+    pub gid: u64,
     /// Seconds and nanoseconds since 1970 UTC.
-    pub(crate) mtime: (i64, u32),
+    pub mtime: (i64, u32),
     /// Bytes of the file when it is unpacked.
-    pub(crate) size: u64,
+    pub size: u64,
     /// Major and minor number of a device.
-    pub(crate) device: (u32, u32),
-    pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub device: (u32, u32),
+    /// Extended attributes: names and values.
+    pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Where the data goes in a sparse file: offsets and lengths. None for a file without holes.
-    pub(crate) sparse: Option<Vec<Chunk>>,
+    pub sparse: Option<Vec<Chunk>>,
 }
 
 /// A run of data in a sparse file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Chunk {
-    pub(crate) offset: u64,
-    pub(crate) length: u64,
+pub struct Chunk {
+    /// Where it begins in the file.
+    pub offset: u64,
+    /// Bytes.
+    pub length: u64,
 }
 
 impl Entry {
     /// The name for messages.
-    pub(crate) fn display_name(&self) -> String {
+    pub fn display_name(&self) -> String {
         String::from_utf8_lossy(&self.name).into_owned()
     }
 }
 
 /// Reads the members of a tar one after another. As a [`Read`] it gives the data of the last one.
-pub(crate) struct TarReader<R> {
+pub struct TarReader<R> {
     inner: R,
     /// Bytes of data of the current member that were not read yet.
     remaining: u64,
     /// Bytes that fill its last block.
     padding: u64,
     globals: Records,
+}
+
+/// Begins to read a tar that may be compressed.
+///
+/// # Errors
+/// When it cannot be read, or is some other kind of archive.
+pub fn open(stream: impl Read) -> io::Result<TarReader<impl Read>> {
+    let plain = crate::compression::decompress(stream)?;
+    plain.map(TarReader::new).map_err(|other| corrupt(other.0))
 }
 
 /// What precedes a member and describes it.
@@ -91,7 +107,7 @@ impl<R: Read> TarReader<R> {
     }
 
     /// The next member; none at the end. What was not read of the data of the one before is skipped.
-    pub(crate) fn next_entry(&mut self) -> io::Result<Option<Entry>> {
+    pub fn next_entry(&mut self) -> io::Result<Option<Entry>> {
         let mut extensions = Extensions {
             records: self.globals.clone(),
             ..Extensions::default()
