@@ -55,6 +55,7 @@ pub(crate) fn build(
         path: record.log_path.clone(),
         max_size: config.log.max_size,
         max_files: config.log.max_files,
+        attrs: [].into(),
     };
     let mut spec = ContainerSpec::new(&record.id, rootfs, process.args(), "", log);
     spec.env = environment(&process.env, injected.env);

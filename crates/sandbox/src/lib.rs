@@ -25,11 +25,13 @@ mod stopping;
 mod supervisor;
 mod sys;
 
+pub use cgroup::meter;
 pub use client::{
     ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
     SupervisorConfig,
 };
 pub use container::apparmor::Confinement;
+pub use container::view::{Owners, View};
 pub use kernel::{acts_old, takes_single_layers};
 pub use orphans::{OrphanError, kill_orphans};
 pub use places::SHUTDOWN_MARK;

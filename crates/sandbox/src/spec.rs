@@ -2,6 +2,7 @@
 //! JSON over the supervisor's socket; unknown fields are ignored, so that an older supervisor
 //! that outlived a daemon's upgrade still understands a newer daemon.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -365,6 +366,9 @@ pub enum LogFile {
         /// Files that are kept, the current one included; at least 1.
         #[serde(default = "default_max_files")]
         max_files: u32,
+        /// Are written into each entry, for programs that collect these files.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        attrs: BTreeMap<String, String>,
     },
 }
 
@@ -383,6 +387,7 @@ impl LogFile {
             path: path.into(),
             max_size: DEFAULT_LOG_MAX_SIZE,
             max_files: DEFAULT_LOG_MAX_FILES,
+            attrs: [].into(),
         }
     }
 
@@ -482,6 +487,7 @@ mod tests {
             path: "/log".into(),
             max_size: 1,
             max_files: 1,
+            attrs: [].into(),
         };
         let mut spec = ContainerSpec::new("c1", rootfs, vec!["sh".into()], "", log);
         spec.env = vec!["PASSWORD=hunter2".into()];

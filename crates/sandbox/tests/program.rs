@@ -175,6 +175,7 @@ async fn logs_are_complete_and_rotated() {
         path: path.clone(),
         max_size: 512 << 10,
         max_files: 5,
+        attrs: [].into(),
     };
     host.output(&spec).await;
     let mut all = Vec::new();

@@ -58,7 +58,7 @@ impl Group {
     }
 
     /// Its directories, in each hierarchy that is used.
-    fn paths(&self, layout: &Layout) -> BTreeSet<PathBuf> {
+    pub(super) fn paths(&self, layout: &Layout) -> BTreeSet<PathBuf> {
         let roots = layout.v1().map(|(_, root)| root).chain(layout.v2_root());
         roots.map(|root| self.path(root)).collect()
     }
@@ -165,7 +165,7 @@ fn remove_tree(path: &Path) -> io::Result<()> {
     std::fs::remove_dir(path)
 }
 
-fn processes(path: &Path) -> Vec<i32> {
+pub(super) fn processes(path: &Path) -> Vec<i32> {
     let text = std::fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
     // A 0 stands for a process outside our PID namespace: kill(0) would hit ourselves.
     let pids = text.lines().filter_map(|line| line.parse().ok());

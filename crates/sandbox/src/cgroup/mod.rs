@@ -5,6 +5,7 @@
 pub(crate) mod devices;
 mod group;
 mod layout;
+pub mod meter;
 mod v1;
 mod v2;
 mod values;

@@ -24,6 +24,7 @@ mod refusal;
 mod root;
 mod user;
 mod userns;
+pub(crate) mod view;
 
 use std::convert::Infallible;
 use std::os::fd::{AsFd, OwnedFd};

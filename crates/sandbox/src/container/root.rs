@@ -22,8 +22,9 @@ use crate::sys::{self, MountAttributes};
 /// fsconfig(2) takes values up to 255 bytes.
 const MAX_FSCONFIG_VALUE: usize = 255;
 /// As Docker: an index ties a writable layer to its lower ones as they were, while images' layers are shared and copied.
-/// Some kernels make one by default.
-const NO_INDEX: (&str, &str) = ("index", "off");
+/// With the other two it would only refer to what was renamed or got another owner, and a commit could not take it as it is.
+/// Some kernels have them on by default.
+const TURNED_OFF: [&str; 3] = ["index", "redirect_dir", "metacopy"];
 /// Links that lead to something that is not there yet and is created: deeper is a loop.
 const MAX_DANGLING_LINKS: u32 = 8;
 
@@ -222,8 +223,9 @@ fn overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> Result<OwnedFd, Setu
 fn overlay_by_context(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<OwnedFd> {
     let context = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     rustix::mount::fsconfig_set_string(context.as_fd(), "source", "overlay")?;
-    let (key, value) = NO_INDEX;
-    rustix::mount::fsconfig_set_string(context.as_fd(), key, value)?;
+    for feature in TURNED_OFF {
+        rustix::mount::fsconfig_set_string(context.as_fd(), feature, "off")?;
+    }
     let mut kept = Vec::new();
     let layers = lower.iter().map(|path| ("lowerdir+", path.as_path()));
     for (key, path) in layers.chain([("upperdir", upper), ("workdir", work)]) {
@@ -253,9 +255,9 @@ fn overlay_by_mount(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<
         .iter()
         .map(|path| name(path))
         .collect::<io::Result<_>>()?;
-    let (key, value) = NO_INDEX;
+    let off = TURNED_OFF.map(|feature| format!("{feature}=off")).join(",");
     let options = format!(
-        "{key}={value},lowerdir={},upperdir={},workdir={}",
+        "{off},lowerdir={},upperdir={},workdir={}",
         layers.join(":"),
         name(upper)?,
         name(work)?

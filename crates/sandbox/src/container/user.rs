@@ -31,7 +31,7 @@ pub(super) fn resolve(user: &str, groups: &[String]) -> Result<User, SetupError>
 
 /// An absent file is an empty one. The image may have put something else than a file there: it must
 /// not make us wait.
-fn read(path: &str) -> io::Result<String> {
+pub(super) fn read(path: &str) -> io::Result<String> {
     let file = std::fs::OpenOptions::new()
         .read(true)
         .custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY)
@@ -78,7 +78,7 @@ fn group_entries(text: &str) -> impl Iterator<Item = (&str, u32, &str)> {
     })
 }
 
-fn lookup(user: &str, passwd: &str, group: &str) -> Result<User, String> {
+pub(super) fn lookup(user: &str, passwd: &str, group: &str) -> Result<User, String> {
     let (name, group_name) = match user.split_once(':') {
         Some((name, group)) => (name, group),
         None => (user, ""),

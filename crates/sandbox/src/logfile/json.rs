@@ -3,12 +3,20 @@
 use super::StreamName;
 
 /// Appends one entry. `time` is in Go's RFC3339Nano, as [`rfc3339_nano`] makes it.
-pub(super) fn append_entry(out: &mut Vec<u8>, log: &[u8], stream: StreamName, time: &str) {
+pub(super) fn append_entry(
+    out: &mut Vec<u8>,
+    log: &[u8],
+    stream: StreamName,
+    attrs: &str,
+    time: &str,
+) {
     out.extend_from_slice(b"{\"log\":\"");
     append_escaped(out, log);
     out.extend_from_slice(b"\",\"stream\":\"");
     out.extend_from_slice(stream.as_str().as_bytes());
-    out.extend_from_slice(b"\",\"time\":\"");
+    out.extend_from_slice(b"\",");
+    out.extend_from_slice(attrs.as_bytes());
+    out.extend_from_slice(b"\"time\":\"");
     out.extend_from_slice(time.as_bytes());
     out.extend_from_slice(b"\"}\n");
 }
@@ -66,7 +74,7 @@ mod tests {
 
     fn check(log: &[u8]) -> String {
         let mut out = Vec::new();
-        append_entry(&mut out, log, StreamName::Stderr, "T");
+        append_entry(&mut out, log, StreamName::Stderr, "", "T");
         let text = String::from_utf8(out).unwrap();
         let parsed: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(parsed["log"], String::from_utf8_lossy(log).as_ref());

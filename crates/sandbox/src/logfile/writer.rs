@@ -1,7 +1,7 @@
 //! The file: appending and rotation. A full disk loses log entries, never the container.
 
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ pub(crate) struct LogWriter {
     size: u64,
     max_size: u64,
     max_files: u32,
+    /// As they stand in each entry.
+    attrs: String,
     /// Bytes of entries that could not be written.
     lost: u64,
 }
@@ -32,6 +34,7 @@ impl LogWriter {
             path,
             max_size,
             max_files,
+            attrs,
         } = log;
         let file = open(path)?;
         Ok(LogWriter {
@@ -40,6 +43,10 @@ impl LogWriter {
             file,
             max_size: *max_size,
             max_files: (*max_files).max(1),
+            attrs: match attrs.is_empty() {
+                true => String::new(),
+                false => format!("\"attrs\":{},", serde_json::to_string(attrs)?),
+            },
             lost: 0,
         })
     }
@@ -67,7 +74,7 @@ impl LogWriter {
                 buffer.clear();
                 self.rotate();
             }
-            append_entry(buffer, line, name, &time);
+            append_entry(buffer, line, name, &self.attrs, &time);
         };
         match bytes {
             Some(bytes) => splitter.push(bytes, &mut entry),
@@ -113,19 +120,33 @@ impl LogWriter {
             (self.file, self.size) = (file, 0);
             return Ok(());
         }
-        for number in (1..self.max_files).rev() {
-            let older = match number {
-                1 => self.path.clone(),
-                _ => numbered(&self.path, number - 1),
+        // The daemon is putting a compressed file in the place of a rotated one: the next entry tries again.
+        let directory = File::open(self.path.parent().unwrap_or(&self.path))?;
+        if matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Ok(());
+        }
+        for ending in [".gz", ""] {
+            let name = |number| {
+                let mut name = numbered(&self.path, number).into_os_string();
+                name.push(ending);
+                name
             };
-            match std::fs::rename(older, numbered(&self.path, number)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
+            unless_missing(std::fs::remove_file(name(self.max_files - 1)))?;
+            for number in (2..self.max_files).rev() {
+                unless_missing(std::fs::rename(name(number - 1), name(number)))?;
             }
         }
+        unless_missing(std::fs::rename(&self.path, numbered(&self.path, 1)))?;
         self.file = open(&self.path)?;
         self.size = 0;
         Ok(())
+    }
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
 }
 
@@ -177,6 +198,7 @@ mod tests {
             path: path.clone(),
             max_size: 250,
             max_files: 3,
+            attrs: [].into(),
         };
         write_lines(&log, 0..6);
         // A writer that comes later continues.
@@ -188,6 +210,13 @@ mod tests {
         );
         assert_eq!(lines(&numbered(&path, 2)).len(), 4);
         assert!(!numbered(&path, 3).exists());
+        // What the daemon has compressed takes the same way.
+        let compressed = |number| directory.path().join(format!("c-json.log.{number}.gz"));
+        std::fs::rename(numbered(&path, 1), compressed(1)).unwrap();
+        write_lines(&log, 14..18);
+        assert!(compressed(2).exists() && !numbered(&path, 2).exists());
+        write_lines(&log, 18..22);
+        assert!(!compressed(2).exists() && numbered(&path, 2).exists());
     }
 
     #[test]
@@ -198,6 +227,7 @@ mod tests {
             path: path.clone(),
             max_size: 1,
             max_files: 1,
+            attrs: [].into(),
         };
         write_lines(&log, 0..1);
         let mut reader = File::open(&path).unwrap();
