@@ -14,6 +14,7 @@ mod zero;
 
 pub mod container;
 pub mod events;
+pub mod exec;
 pub mod files;
 pub mod filters;
 pub mod image;
