@@ -84,6 +84,7 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
             Some(state) => take(engine, &container, state).await,
             None if container.phase() == Phase::Running => {
                 let exit = Exit {
+                    run: container.state.borrow().run,
                     exit_code: EXIT_UNKNOWN,
                     oom_killed: false,
                     finished_at: clock::now(),
@@ -102,7 +103,7 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
             "the supervisor holds a container without a record: it is ended"
         );
         match state.status {
-            Status::Exited(_) => supervisor.acknowledge(id).await?,
+            Status::Exited(_) => supervisor.acknowledge(id, state.run).await?,
             // Its end is reported, and acknowledged then.
             Status::Running | Status::Starting => supervisor.kill_all(id).await?,
         }
@@ -157,7 +158,7 @@ impl Engine {
     async fn reported(&self, id: &str, exit: Exit) {
         match self.0.get(id) {
             Some(container) => self.exited(&container, exit),
-            None => self.acknowledge(id).await,
+            None => self.acknowledge(id, exit.run).await,
         }
     }
 
@@ -207,7 +208,7 @@ impl Engine {
                 tracing::error!(container = container.id, %error, "its end is not written down");
                 return;
             }
-            engine.acknowledge(&container.id).await;
+            engine.acknowledge(&container.id, exit.run).await;
             if container.phase() == Phase::Exited && container.has_volumes() {
                 engine.volumes_started(&container, true).await;
             }
@@ -215,8 +216,8 @@ impl Engine {
     }
 
     /// A supervisor that is lost meanwhile reports the end again.
-    async fn acknowledge(&self, id: &str) {
-        if let Err(error) = self.0.supervisor().acknowledge(id).await {
+    async fn acknowledge(&self, id: &str, run: u64) {
+        if let Err(error) = self.0.supervisor().acknowledge(id, run).await {
             tracing::debug!(container = id, %error, "not acknowledged");
         }
     }

@@ -111,6 +111,7 @@ pub(crate) fn settle(records: &Records, layout: &Layout) -> io::Result<Vec<Conta
             wait_and_remove(&group, layout, deadline);
         }
         state.status = Status::Exited(Exit {
+            run: state.run,
             exit_code: KILLED,
             oom_killed,
             finished_at: sys::now(),

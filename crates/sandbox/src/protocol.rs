@@ -9,6 +9,7 @@
 //! | 1 | 0.1.0 | start, list, signals, acknowledgements, programs that join |
 //! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: containers end without a daemon |
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
+//! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw` |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -21,7 +22,7 @@ use crate::stopping::StopRule;
 /// The oldest protocol that both sides still speak.
 pub(crate) const OLDEST_PROTOCOL: u32 = 1;
 /// The newest one.
-pub(crate) const NEWEST_PROTOCOL: u32 = 3;
+pub(crate) const NEWEST_PROTOCOL: u32 = 4;
 /// What the supervisor can do for programs that join a container; 0 when it does not say. A container is only
 /// started under a supervisor of the daemon's own program, so its spec needs no level.
 pub(crate) const FEATURE_LEVEL: u32 = 1;
@@ -53,7 +54,17 @@ pub(crate) enum Request {
     KillAll {
         id: String,
     },
+    /// Does nothing to a later run.
     Acknowledge {
+        id: String,
+        #[serde(default = "crate::state::first_run")]
+        run: u64,
+    },
+    /// Answered with [`Reply::NotYet`] until all processes stand still.
+    Freeze {
+        id: String,
+    },
+    Thaw {
         id: String,
     },
     Shutdown,
@@ -142,6 +153,7 @@ pub(crate) enum ServerFrame {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Done,
+    NotYet,
     Started {
         pid: i32,
         start_time: u64,
@@ -175,6 +187,13 @@ pub(crate) enum RefusalKind {
 }
 
 impl Refusal {
+    pub(crate) fn not_running(id: &str) -> Self {
+        Refusal::new(
+            RefusalKind::NotRunning,
+            format!("container {id} is not running"),
+        )
+    }
+
     pub(crate) fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Refusal {
             kind,

@@ -100,6 +100,8 @@ mod tests {
     fn state(id: &str) -> ContainerState {
         ContainerState {
             id: id.into(),
+            run: 1,
+            frozen: false,
             pid: 7,
             start_time: 8,
             status: Status::Running,

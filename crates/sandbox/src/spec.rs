@@ -25,6 +25,9 @@ pub const MAX_EXEC_OUTPUT: usize = 1 << 20;
 pub struct ContainerSpec {
     /// Name of the container: 64 hexadecimal digits; also the name of its cgroups.
     pub id: String,
+    /// Which of its runs this is, from 1. A later one takes the place of one that has ended.
+    #[serde(default = "crate::state::first_run")]
+    pub run: u64,
     /// Where its root file system comes from.
     pub rootfs: Rootfs,
     /// Program and arguments; the first is looked up in the container's `PATH`.
@@ -423,6 +426,7 @@ impl ContainerSpec {
         ContainerSpec {
             hostname: id.chars().take(12).collect(),
             id,
+            run: crate::state::first_run(),
             rootfs,
             args,
             env: Vec::new(),

@@ -4,11 +4,22 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+/// Under supervisors that do not number runs, a container has only this one.
+pub(crate) fn first_run() -> u64 {
+    1
+}
+
 /// One container as the supervisor knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerState {
     /// Name of the container.
     pub id: String,
+    /// Which of its runs this is.
+    #[serde(default = "first_run")]
+    pub run: u64,
+    /// Whether it is paused.
+    #[serde(default)]
+    pub frozen: bool,
     /// Process id of its init, in the supervisor's PID namespace; 0 while it is being set up.
     pub pid: i32,
     /// Start time of that process in clock ticks since boot (field 22 of `/proc/PID/stat`): pid and
@@ -38,6 +49,9 @@ pub enum Status {
 /// How a container ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
+    /// Which of its runs ended.
+    #[serde(default = "first_run")]
+    pub run: u64,
     /// The program's exit status, or 128 plus the signal that killed it.
     pub exit_code: i32,
     /// Whether the kernel killed one of its processes for want of memory.

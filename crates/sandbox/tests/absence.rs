@@ -144,14 +144,14 @@ async fn a_daemon_can_ask_for_that_too() {
     assert_eq!(output(&stays), "ready\nasked\n");
     host.supervisor.kill_all(&stays.id).await.unwrap();
     host.exit(&stays.id).await;
-    host.supervisor.acknowledge(&stays.id).await.unwrap();
+    host.supervisor.acknowledge(&stays.id, 1).await.unwrap();
     let late = host.shell("true");
     let refused = host.start_error(&late).await.to_string();
     assert!(refused.contains("shuts down"), "{refused}");
     assert_eq!(host.exit(&obeys.id).await.error, STOPPED_WITH_HOST);
     let held = host.supervisor.list().await.unwrap();
     assert!(matches!(held[0].status, Status::Exited(_)), "{held:?}");
-    host.supervisor.acknowledge(&obeys.id).await.unwrap();
+    host.supervisor.acknowledge(&obeys.id, 1).await.unwrap();
 }
 
 /// A supervisor is not lost by connecting to it a second time.

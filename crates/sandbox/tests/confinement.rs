@@ -38,7 +38,7 @@ async fn devices_are_allowed_as_asked() {
     let mut spec = host.shell("ls -l /data/fuse | cut -c 1");
     spec.devices = vec![device("/dev/fuse", "/data/fuse", "rw")];
     assert_eq!(host.output(&spec).await, "c\n");
-    host.supervisor.acknowledge(&spec.id).await.unwrap();
+    host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
     host.reconnect().await;
     host.run(&spec).await;
     assert_eq!(common::output(&spec), "c\nc\n");

@@ -40,7 +40,11 @@ async fn containers_outlive_their_daemon() {
 
     let error = host.supervisor.shutdown().await.unwrap_err();
     assert_eq!(error.to_string(), "1 containers run: stop them first");
-    let error = host.supervisor.acknowledge(&forever.id).await.unwrap_err();
+    let error = host
+        .supervisor
+        .acknowledge(&forever.id, 1)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("has not ended"), "{error}");
 }
 
@@ -110,9 +114,9 @@ async fn exits_are_replayed_until_they_are_acknowledged() {
         assert_eq!(listed.len(), 1);
         assert_eq!(listed[0].status, Status::Exited(first.clone()));
     }
-    host.supervisor.acknowledge(&spec.id).await.unwrap();
+    host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
     host.supervisor
-        .acknowledge(&spec.id)
+        .acknowledge(&spec.id, 1)
         .await
         .expect("twice is no error");
     host.reconnect().await;
@@ -297,7 +301,7 @@ async fn fifty_containers_start_fast_and_cost_little() {
     let mut host = Host::new().await;
     let warm = host.shell("true");
     host.run(&warm).await;
-    host.supervisor.acknowledge(&warm.id).await.unwrap();
+    host.supervisor.acknowledge(&warm.id, 1).await.unwrap();
     let pid = host.supervisor.pid();
     let before = memory(pid);
     let descriptors = || {
@@ -359,7 +363,7 @@ async fn fifty_containers_start_fast_and_cost_little() {
     }
     for spec in serial.iter().chain(&parallel) {
         assert_eq!(host.exit(&spec.id).await.exit_code, 137);
-        host.supervisor.acknowledge(&spec.id).await.unwrap();
+        host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
     }
     assert_eq!(descriptors(), open_before, "no descriptor is left");
     let records = std::fs::read_dir(host.exec_root().join("containers")).unwrap();

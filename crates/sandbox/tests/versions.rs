@@ -67,11 +67,11 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
         .await
         .unwrap();
     assert_eq!(host.exit(&first.id).await.exit_code, 5);
-    host.supervisor.acknowledge(&first.id).await.unwrap();
+    host.supervisor.acknowledge(&first.id, 1).await.unwrap();
     assert!(runs(old), "it has another one");
     host.supervisor.kill_all(&second.id).await.unwrap();
     assert_eq!(host.exit(&second.id).await.exit_code, 137);
-    host.supervisor.acknowledge(&second.id).await.unwrap();
+    host.supervisor.acknowledge(&second.id, 1).await.unwrap();
     eventually("the old supervisor ends", || !runs(old)).await;
     assert_eq!(host.exec(&third, "echo here").await, (0, "here\n".into()));
 
@@ -80,7 +80,7 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
     assert_eq!(host.supervisor.pid(), new);
     host.supervisor.kill_all(&third.id).await.unwrap();
     host.exit(&third.id).await;
-    host.supervisor.acknowledge(&third.id).await.unwrap();
+    host.supervisor.acknowledge(&third.id, 1).await.unwrap();
 }
 
 /// The file that [`upgraded`] made.
@@ -115,7 +115,7 @@ async fn one_that_dies_beside_the_other_loses_only_its_own() {
     host.reconnect_with(&upgraded_again(&host)).await;
     assert_eq!(host.exit(&first.id).await.exit_code, 137);
     assert!(runs(second_pid));
-    host.supervisor.acknowledge(&first.id).await.unwrap();
+    host.supervisor.acknowledge(&first.id, 1).await.unwrap();
     host.supervisor.kill_all(&second.id).await.unwrap();
 }
 
@@ -200,10 +200,10 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     host.reconnect_with(&config).await;
     assert_eq!(host.exit(&task.id).await.exit_code, 5);
     assert_eq!(output(&other), "ready\n");
-    host.supervisor.acknowledge(&task.id).await.unwrap();
+    host.supervisor.acknowledge(&task.id, 1).await.unwrap();
     host.supervisor.kill_all(&other.id).await.unwrap();
     host.exit(&other.id).await;
-    host.supervisor.acknowledge(&other.id).await.unwrap();
+    host.supervisor.acknowledge(&other.id, 1).await.unwrap();
     eventually("the old supervisor ends", || !runs(old_pid)).await;
     host.supervisor.kill_all(&new.id).await.unwrap();
     host.exit(&new.id).await;

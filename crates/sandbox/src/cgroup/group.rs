@@ -97,6 +97,8 @@ impl Group {
                 }
             }
         }
+        // What v1 has frozen dies only when it goes on. A group that is gone needs nothing.
+        let _ = self.thaw(layout);
         Ok(())
     }
 

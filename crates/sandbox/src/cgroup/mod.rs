@@ -3,6 +3,7 @@
 //! wherever a v2 hierarchy is mounted, even a bare one beside v1, a group there for `cgroup.kill`.
 
 pub(crate) mod devices;
+mod freezer;
 mod group;
 mod layout;
 pub mod meter;
@@ -42,6 +43,8 @@ pub(crate) enum CgroupError {
         "no cgroup hierarchy can restrict devices: mount cgroup2 or the v1 controller \"devices\""
     )]
     NoDevices,
+    #[error("no cgroup hierarchy can freeze: mount cgroup2 or the v1 controller \"freezer\"")]
+    NoFreezer,
     #[error("cannot load the program that restricts devices: {0}")]
     DeviceProgram(#[source] std::io::Error),
     #[error(

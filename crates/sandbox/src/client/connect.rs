@@ -356,7 +356,7 @@ mod tests {
         let too_late = r#"{"Hello":{"protocol":8,"newest":9,"pid":7}}"#;
         let refused = check(too_late).await.unwrap_err();
         assert!(
-            refused.contains("it speaks versions 8 to 9, this daemon 1 to 3"),
+            refused.contains("it speaks versions 8 to 9, this daemon 1 to 4"),
             "{refused}"
         );
     }

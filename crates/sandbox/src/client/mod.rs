@@ -16,6 +16,7 @@
 mod connect;
 mod error;
 mod exec;
+mod freezing;
 mod keeping;
 mod link;
 
@@ -39,6 +40,8 @@ use crate::stopping::StopRule;
 
 /// The first protocol whose supervisors stop containers by themselves.
 const STOPS_ALONE: u32 = 2;
+/// The first one that knows pauses and streams.
+const INTERACTS: u32 = 4;
 
 /// A container whose program has been executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,6 +134,10 @@ impl Supervisor {
     /// waiting, or whose connection breaks, may have started it all the same: [`Supervisor::list`]
     /// tells.
     pub async fn start(&self, spec: ContainerSpec) -> Result<Started, StartError> {
+        if spec.run > 1 && self.0.holders().contains_key(&spec.id) {
+            // It is refused while the earlier run lasts, and so is the start then.
+            let _ = self.acknowledge(&spec.id, spec.run - 1).await;
+        }
         if self.0.holders().contains_key(&spec.id) {
             let text = format!("container {} is there already", spec.id);
             return Err(StartError::AlreadyExists(text));
@@ -151,9 +158,12 @@ impl Supervisor {
     }
 
     /// The exit was recorded durably by the daemon: forget the container. Refused while it runs;
-    /// an unknown id is no error.
-    pub async fn acknowledge(&self, id: &str) -> Result<(), ClientError> {
-        let request = Request::Acknowledge { id: id.to_owned() };
+    /// an unknown id is no error, and a later run stays.
+    pub async fn acknowledge(&self, id: &str, run: u64) -> Result<(), ClientError> {
+        let request = Request::Acknowledge {
+            id: id.to_owned(),
+            run,
+        };
         self.link_of(id).done(request).await?;
         self.0.let_go(id).await;
         Ok(())
@@ -222,6 +232,18 @@ impl Supervisor {
             }
         }
         Ok(())
+    }
+
+    /// For what earlier supervisors do not know: they would end the connection.
+    fn modern_link_of(&self, id: &str) -> Result<&Link, ClientError> {
+        let link = self.link_of(id);
+        if link.hello.protocol < INTERACTS {
+            return Err(ClientError::Conflict(format!(
+                "container {id} was started by an earlier version of Starling, which cannot do this: start it anew (a service's \
+                 with service update --force)"
+            )));
+        }
+        Ok(link)
     }
 
     /// To the supervisor that holds the container.

@@ -171,6 +171,7 @@ impl Server {
                 // SAFETY: takes no pointers. The process is our child and not reaped yet, so the pid is its own.
                 unsafe { libc::kill(container.state.pid, rule.signal) };
             }
+            container.thaw_to_end(&self.launcher.host.layout);
             let kill = (now + rule.grace(), Target::Own(*number));
             self.absence.kills.insert(kill);
         }

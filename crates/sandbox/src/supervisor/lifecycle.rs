@@ -36,6 +36,12 @@ impl Server {
             let text = "this host shuts down: nothing is started any more";
             return Err(Refusal::new(RefusalKind::SetupFailed, text));
         }
+        if let Ok((number, earlier)) = self.find(&spec.id)
+            && earlier.live.is_none()
+            && earlier.state.run < spec.run
+        {
+            self.forget(number);
+        }
         if self.by_id.contains_key(&spec.id) {
             let text = format!("container {} is there already", spec.id);
             return Err(Refusal::new(RefusalKind::AlreadyExists, text));
@@ -54,6 +60,8 @@ impl Server {
         })?;
         let mut state = ContainerState {
             id: spec.id.clone(),
+            run: spec.run,
+            frozen: false,
             pid: 0,
             start_time: 0,
             status: Status::Starting,
@@ -65,6 +73,8 @@ impl Server {
         self.records
             .write(&state)
             .map_err(|error| failed(format!("cannot write the container's record: {error}")))?;
+        // What is left of an earlier run's group is replaced now.
+        self.removals.retain(|(group, _)| *group != plan.group);
         let launched = match self.launcher.launch(&plan) {
             Ok(launched) => launched,
             Err(text) => {
@@ -288,7 +298,9 @@ impl Server {
             let (id, lost) = (&container.state.id, live.log.lost());
             eprintln!("{lost} bytes of the log of container {id} could not be written");
         }
+        container.state.frozen = false;
         let exit = Exit {
+            run: container.state.run,
             exit_code: sys::exit_code(status),
             oom_killed,
             finished_at: sys::now(),

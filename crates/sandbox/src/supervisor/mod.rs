@@ -19,6 +19,7 @@ mod absence;
 mod connection;
 mod container;
 mod exec;
+mod freezing;
 mod idle;
 mod keeping;
 mod launch;

@@ -335,7 +335,9 @@ impl Server {
             )),
             Request::Signal { id, signal } => self.signal(&id, signal),
             Request::KillAll { id } => self.kill_all(&id),
-            Request::Acknowledge { id } => self.acknowledge(&id),
+            Request::Acknowledge { id, run } => self.acknowledge(&id, run),
+            Request::Freeze { id } => self.set_frozen(&id, true),
+            Request::Thaw { id } => self.set_frozen(&id, false),
             Request::Shutdown => self.shutdown(asker),
             Request::Exec { id, exec } => {
                 self.queue_exec(QueuedExec { asker, id, exec });
@@ -402,6 +404,7 @@ impl Server {
         let Some(live) = &mut container.live else {
             return Ok(Reply::Done);
         };
+        let ends = [live.plan.spec.stop.signal, libc::SIGKILL].contains(&signal);
         if signal == live.plan.spec.stop.signal {
             if live.stopped.is_some() && signal != libc::SIGKILL {
                 // It has had that; many programs take the second one for "end at once".
@@ -410,7 +413,11 @@ impl Server {
             live.asked_to_stop = true;
         }
         // SAFETY: takes no pointers. The process is our child and not reaped yet, so the pid is its own.
-        match sys::check(unsafe { libc::kill(container.state.pid, signal) }) {
+        let sent = sys::check(unsafe { libc::kill(container.state.pid, signal) });
+        if ends {
+            container.thaw_to_end(&self.launcher.host.layout);
+        }
+        match sent {
             Ok(_) => Ok(Reply::Done),
             Err(error) => Err(Refusal::new(
                 RefusalKind::Conflict,
@@ -433,10 +440,13 @@ impl Server {
         }
     }
 
-    fn acknowledge(&mut self, id: &str) -> Answer {
+    fn acknowledge(&mut self, id: &str, run: u64) -> Answer {
         let Ok((number, container)) = self.find(id) else {
             return Ok(Reply::Done);
         };
+        if container.state.run > run {
+            return Ok(Reply::Done);
+        }
         if container.live.is_some() {
             let text = format!("container {id} has not ended");
             return Err(Refusal::new(RefusalKind::Conflict, text));

@@ -1,0 +1,44 @@
+//! Containers that are paused.
+
+use super::container::Container;
+use super::server::{Answer, Server};
+use crate::cgroup::{CgroupError, Group, Layout};
+use crate::protocol::{Refusal, RefusalKind, Reply};
+use crate::state::Status;
+
+impl Container {
+    pub(super) fn thaw(&mut self, layout: &Layout) -> Result<(), CgroupError> {
+        if self.state.frozen {
+            Group::from_name(&self.state.cgroup).thaw(layout)?;
+            self.state.frozen = false;
+        }
+        Ok(())
+    }
+
+    /// It was told to end, which it cannot while it is frozen.
+    pub(super) fn thaw_to_end(&mut self, layout: &Layout) {
+        if let Err(error) = self.thaw(layout) {
+            eprintln!("container {} stays frozen: {error}", self.state.id);
+        }
+    }
+}
+
+impl Server {
+    pub(super) fn set_frozen(&mut self, id: &str, frozen: bool) -> Answer {
+        let (number, _) = self.find(id)?;
+        let container = self.containers.get_mut(&number);
+        let Some(container) = container.filter(|c| c.state.status == Status::Running) else {
+            return Err(Refusal::not_running(id));
+        };
+        let layout = &self.launcher.host.layout;
+        let refused = |error: CgroupError| Refusal::new(RefusalKind::Conflict, error.to_string());
+        if !frozen {
+            container.thaw(layout).map_err(refused)?;
+            return Ok(Reply::Done);
+        }
+        let group = Group::from_name(&container.state.cgroup);
+        let still = group.freeze(layout).map_err(refused)?;
+        container.state.frozen = true;
+        Ok(if still { Reply::Done } else { Reply::NotYet })
+    }
+}
