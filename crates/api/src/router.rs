@@ -4,8 +4,9 @@ use crate::body::{self, Body, RequestBody};
 use crate::peer::Peer;
 use crate::query::Query;
 use crate::routes::{
-    containers, doctor, events, images, login, logs, missing, networks, nodes, payloads,
-    service_actions, service_update, services, swarm, system, tasks, volumes,
+    container_files, container_logs, container_usage, containers, doctor, events, images, login,
+    logs, missing, networks, nodes, payloads, service_actions, service_update, services, swarm,
+    system, tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, query};
@@ -152,7 +153,14 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["version"]) => Ok(system::version(&call)),
         ("GET", ["info"]) => system::info(call).await,
         ("POST", ["auth"]) => login::login(call).await,
-        ("GET", ["containers", id, "logs"]) => crate::routes::container_logs::read(&call, id),
+        ("GET", ["containers", id, "logs"]) => container_logs::read(&call, id),
+        ("GET", ["containers", id, "top"]) => container_usage::top(call, id).await,
+        ("GET", ["containers", id, "stats"]) => container_usage::stats(call, id).await,
+        ("GET", ["containers", id, "changes"]) => container_files::changes(call, id).await,
+        ("GET", ["containers", id, "export"]) => container_files::export(call, id).await,
+        ("HEAD", ["containers", id, "archive"]) => container_files::stat(call, id).await,
+        ("GET", ["containers", id, "archive"]) => container_files::copy_out(call, id).await,
+        ("PUT", ["containers", id, "archive"]) => container_files::copy_in(call, id).await,
         ("GET", ["events"]) => events::stream(call),
         ("GET", ["containers", "json"]) => containers::list(call).await,
         ("GET", ["containers", id, "json"]) => containers::inspect(call, id).await,

@@ -11,3 +11,15 @@ pub(crate) fn now() -> u64 {
         u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
     })
 }
+
+/// `Jan  2 15:04:05` in UTC, as syslog has it.
+pub(crate) fn stamp(seconds: i64) -> String {
+    const MONTHS: [&str; 12] = [
+        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+    ];
+    let (_, month, day, hour, minute, second) = notation::time::civil(seconds);
+    format!(
+        "{} {day:2} {hour:02}:{minute:02}:{second:02}",
+        MONTHS[month as usize - 1]
+    )
+}

@@ -23,6 +23,7 @@
 mod clock;
 mod config;
 mod container;
+pub mod contents;
 mod create;
 mod engine;
 mod error;
@@ -44,6 +45,7 @@ pub mod signal;
 mod spec;
 mod supervise;
 pub mod task;
+pub mod usage;
 mod volumes;
 
 pub use config::{

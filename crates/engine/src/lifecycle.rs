@@ -101,7 +101,10 @@ impl Engine {
     }
 
     /// Where its volumes are on the host, by their targets.
-    async fn mount_volumes(&self, container: &Container) -> Result<spec::Sources, StartError> {
+    pub(crate) async fn mount_volumes(
+        &self,
+        container: &Container,
+    ) -> Result<spec::Sources, StartError> {
         if !container.has_volumes() {
             return Ok(spec::Sources::new());
         }
@@ -140,7 +143,10 @@ impl Engine {
         }
     }
 
-    fn lower(&self, container: &Container) -> Result<Vec<std::path::PathBuf>, StartError> {
+    pub(crate) fn lower(
+        &self,
+        container: &Container,
+    ) -> Result<Vec<std::path::PathBuf>, StartError> {
         if let Some(layers) = &container.layers {
             return Ok(layers.lower.clone());
         }

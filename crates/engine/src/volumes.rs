@@ -14,6 +14,7 @@ mod device;
 mod store;
 mod subpath;
 
+pub(crate) use copy::KEPT_ATTRIBUTES;
 pub(crate) use store::Store;
 
 use crate::clock;

@@ -1,6 +1,8 @@
 //! Handlers, one file per area of the API.
 
+pub(crate) mod container_files;
 pub(crate) mod container_logs;
+pub(crate) mod container_usage;
 pub(crate) mod containers;
 pub(crate) mod doctor;
 pub(crate) mod events;

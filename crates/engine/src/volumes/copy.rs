@@ -13,7 +13,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 /// Extended attributes that belong to a file wherever it is.
-const KEPT_ATTRIBUTES: [&[u8]; 3] = [b"user.", b"security.capability", b"system.posix_acl_"];
+pub(crate) const KEPT_ATTRIBUTES: [&[u8]; 3] =
+    [b"user.", b"security.capability", b"system.posix_acl_"];
 /// Directories within directories that are followed: far above what images have.
 const MAX_DEPTH: usize = 256;
 

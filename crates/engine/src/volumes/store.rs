@@ -279,7 +279,7 @@ impl Store {
             }
             // Of what is mounted nothing is freed.
             let bytes = match view.volume.options.is_empty() {
-                true => size(&view.volume.mountpoint),
+                true => crate::contents::size_below(&view.volume.mountpoint),
                 false => 0,
             };
             // Somebody may have taken it meanwhile.
@@ -594,17 +594,4 @@ fn clear(directory: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Bytes of all files below.
-fn size(path: &Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(path) else {
-        return 0;
-    };
-    let sizes = entries.flatten().map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => size(&entry.path()),
-        Ok(metadata) if metadata.is_file() => metadata.len(),
-        _ => 0,
-    });
-    sizes.sum()
 }

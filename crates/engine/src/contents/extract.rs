@@ -1,0 +1,304 @@
+//! Unpacking a client's tar into a container that may be running, and swapping what is written to for links. Unlike a
+//! layer, which nobody else touches, nothing is changed by its name here: only by a descriptor whose kind was checked.
+
+use super::FilesError;
+use super::walk::{MAX_DEPTH, Node, is_of_the_kernel, too_deep};
+use crate::volumes::KEPT_ATTRIBUTES;
+use images::tarball::{Chunk, Entry, EntryKind};
+use rooted::Directory;
+use rustix::fs::{
+    AtFlags, CWD, FileType, Gid, Mode, OFlags, StatVfsMountFlags, StatxFlags, Timespec, Timestamps,
+    Uid, XattrFlags,
+};
+use rustix::io::Errno;
+use sandbox::Owners;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
+
+/// Bytes that are written at once: they stay in the processor's cache.
+const BUFFER: usize = 256 << 10;
+
+/// Where and how a tar is unpacked.
+pub(super) struct Extraction<'a> {
+    pub(super) root: &'a OwnedFd,
+    pub(super) into: Directory,
+    pub(super) owners: Owners,
+    /// Gets all files, whatever the tar says.
+    pub(super) owner: Option<(u32, u32)>,
+    /// No directory takes the place of something else, nor the other way round.
+    pub(super) keep_kinds: bool,
+}
+
+impl Extraction<'_> {
+    pub(super) fn run(&self, tar: impl Read) -> Result<(), FilesError> {
+        self.check_writable(&self.into.fd)?;
+        let mut tar = images::tarball::open(tar).map_err(damaged)?;
+        let (mut buffer, mut directories) = (vec![0; BUFFER], Vec::new());
+        // Tars are grouped by directory.
+        let mut last: Option<(Vec<u8>, Directory)> = None;
+        while let Some(entry) = tar.next_entry().map_err(damaged)? {
+            let path = below(&entry.name)?;
+            // `./` is the target, which stays as it is.
+            let Some((above, name)) = rooted::split(&path) else {
+                continue;
+            };
+            let about = |error: FilesError| error.about(&entry.display_name());
+            let parent = match last.take() {
+                Some((path, parent)) if path == above => parent,
+                _ => self.parent(above).map_err(about)?,
+            };
+            let mut fill = |file: &File| fill(file, &entry, &mut tar, &mut buffer);
+            self.apply(&parent.fd, name, &entry, &mut fill)
+                .map_err(about)?;
+            if entry.kind == EntryKind::Directory {
+                directories.push((parent.join(name), times(&entry)));
+            }
+            last = Some((above.to_vec(), parent));
+        }
+        for (path, times) in directories {
+            // One that has gone meanwhile needs no time.
+            if let Ok(directory) = rooted::open_real(self.root, &path, OFlags::DIRECTORY) {
+                rustix::fs::futimens(directory, &times)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_writable(&self, place: &OwnedFd) -> Result<(), FilesError> {
+        if is_of_the_kernel(place)? {
+            return Err(FilesError::of_the_kernel());
+        }
+        if !rustix::fs::fstatvfs(place)?
+            .f_flag
+            .contains(StatVfsMountFlags::RDONLY)
+        {
+            return Ok(());
+        }
+        let what = match is_same_mount(place, self.root)? {
+            true => "container rootfs",
+            false => "mounted volume",
+        };
+        Err(FilesError::Invalid(format!("{what} is marked read-only")))
+    }
+
+    /// The directory at `path` below the target; it is made when it is missing.
+    fn parent(&self, path: &[u8]) -> Result<Directory, FilesError> {
+        let mut refusal = Ok(());
+        let entered = rooted::enter(self.root, &self.into.join(path), |here, name, _| {
+            refusal = self.check_writable(here);
+            match refusal {
+                Ok(()) => make_directory(here, name, 0o755),
+                Err(_) => Err(Errno::ROFS),
+            }
+        });
+        refusal?;
+        let directory = entered?;
+        self.check_writable(&directory.fd)?;
+        Ok(directory)
+    }
+
+    fn apply(
+        &self,
+        parent: &OwnedFd,
+        name: &[u8],
+        entry: &Entry,
+        fill: &mut impl FnMut(&File) -> Result<(), FilesError>,
+    ) -> Result<(), FilesError> {
+        if let Some(old) = Node::at(parent, name)? {
+            match (old.kind(), entry.kind) {
+                (FileType::Directory, EntryKind::Directory) => {
+                    self.check_writable(&old.fd)?;
+                    return self.set_attributes(&old, entry);
+                }
+                // A file that is mounted by itself, as `/etc/hosts` is, can only get another content.
+                (FileType::RegularFile, EntryKind::File) if !is_same_mount(&old.fd, parent)? => {
+                    self.check_writable(&old.fd)?;
+                    return fill(&File::create(old.handle())?);
+                }
+                (FileType::Directory, _) if self.keep_kinds => {
+                    return Err(other_kind("directory", entry, "non-directory"));
+                }
+                (_, EntryKind::Directory) if self.keep_kinds => {
+                    return Err(other_kind("non-directory", entry, "directory"));
+                }
+                _ => remove(parent, name, &old, 0)?,
+            }
+        }
+        let node = match entry.kind {
+            EntryKind::HardLink => return self.link(parent, name, entry),
+            EntryKind::File => make_file(parent, name, fill)?,
+            EntryKind::Directory => make(parent, name, FileType::Directory, entry)?,
+            EntryKind::Symlink => make(parent, name, FileType::Symlink, entry)?,
+            EntryKind::Fifo => make(parent, name, FileType::Fifo, entry)?,
+            EntryKind::CharDevice => make(parent, name, FileType::CharacterDevice, entry)?,
+            EntryKind::BlockDevice => make(parent, name, FileType::BlockDevice, entry)?,
+        };
+        self.set_attributes(&node, entry)
+    }
+
+    fn link(&self, parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), FilesError> {
+        let target = self.into.join(&below(&entry.link)?);
+        let (above, target) = rooted::split(&target).ok_or(Errno::ISDIR)?;
+        let above = rooted::open(self.root, above, rooted::DIRECTORY, rooted::Links::InRoot)?;
+        Ok(rustix::fs::linkat(
+            above,
+            target,
+            parent,
+            name,
+            AtFlags::empty(),
+        )?)
+    }
+
+    /// The owner comes first: its change clears setuid and capabilities.
+    fn set_attributes(&self, node: &Node, entry: &Entry) -> Result<(), FilesError> {
+        let (uid, gid) = self.owner.map_or((entry.uid, entry.gid), |(uid, gid)| {
+            (uid.into(), gid.into())
+        });
+        let (uid, gid) = self.owners.outside(uid, gid).ok_or(Errno::OVERFLOW)?;
+        let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
+        rustix::fs::chownat(&node.fd, "", uid, gid, AtFlags::EMPTY_PATH)?;
+        let handle = node.handle();
+        if !node.kind().is_symlink() {
+            rustix::fs::chmod(&handle, Mode::from_raw_mode(entry.mode))?;
+        }
+        let takes_attributes = node.kind().is_file() || node.kind().is_dir();
+        for (key, value) in &entry.xattrs {
+            if takes_attributes && KEPT_ATTRIBUTES.iter().any(|kept| key.starts_with(kept)) {
+                match rustix::fs::setxattr(&handle, key.as_slice(), value, XattrFlags::empty()) {
+                    Err(Errno::OPNOTSUPP) => {}
+                    set => set?,
+                }
+            }
+        }
+        // The handle of a link leads to the link, and no further.
+        Ok(rustix::fs::utimensat(
+            CWD,
+            &handle,
+            &times(entry),
+            AtFlags::empty(),
+        )?)
+    }
+}
+
+fn make_file(
+    parent: &OwnedFd,
+    name: &[u8],
+    fill: &mut impl FnMut(&File) -> Result<(), FilesError>,
+) -> Result<Node, FilesError> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::openat(
+        parent,
+        name,
+        flags,
+        Mode::from_raw_mode(0o600),
+    )?);
+    if let Err(error) = fill(&file) {
+        // Half a file would pass for a whole one. The first error is the one to tell.
+        let _ = rustix::fs::unlinkat(parent, name, AtFlags::empty());
+        return Err(error);
+    }
+    Ok(Node::new(file.into())?)
+}
+
+/// Makes what cannot be opened in the same step.
+fn make(parent: &OwnedFd, name: &[u8], kind: FileType, entry: &Entry) -> io::Result<Node> {
+    let device = rustix::fs::makedev(entry.device.0, entry.device.1);
+    match kind {
+        FileType::Directory => make_directory(parent, name, 0o700)?,
+        FileType::Symlink => rustix::fs::symlinkat(entry.link.as_slice(), parent, name)?,
+        _ => rustix::fs::mknodat(parent, name, kind, Mode::empty(), device)?,
+    }
+    let node = Node::at(parent, name)?.filter(|node| node.kind() == kind);
+    node.ok_or_else(|| io::Error::other("the container has replaced it meanwhile"))
+}
+
+/// Another copy may be making the same one.
+fn make_directory(parent: &OwnedFd, name: &[u8], mode: u32) -> rustix::io::Result<()> {
+    match rustix::fs::mkdirat(parent, name, Mode::from_raw_mode(mode)) {
+        Err(Errno::EXIST) => Ok(()),
+        made => made,
+    }
+}
+
+fn fill(
+    file: &File,
+    entry: &Entry,
+    data: &mut impl Read,
+    buffer: &mut [u8],
+) -> Result<(), FilesError> {
+    let whole = [Chunk {
+        offset: 0,
+        length: entry.size,
+    }];
+    for chunk in entry.sparse.as_deref().unwrap_or(&whole) {
+        let mut done = 0;
+        while done < chunk.length {
+            let count = buffer
+                .len()
+                .min(usize::try_from(chunk.length - done).unwrap_or(usize::MAX));
+            data.read_exact(&mut buffer[..count]).map_err(damaged)?;
+            file.write_all_at(&buffer[..count], chunk.offset + done)?;
+            done += count as u64;
+        }
+    }
+    if entry.sparse.is_some() {
+        file.set_len(entry.size)?;
+    }
+    Ok(())
+}
+
+/// Stops at mount points. The kernel would not: it lets us remove those of another namespace, and unmounts what is there.
+fn remove(parent: &OwnedFd, name: &[u8], node: &Node, depth: usize) -> io::Result<()> {
+    if !is_same_mount(&node.fd, parent)? {
+        return Err(Errno::BUSY.into());
+    }
+    if !node.kind().is_dir() {
+        return Ok(rustix::fs::unlinkat(parent, name, AtFlags::empty())?);
+    }
+    if depth == MAX_DEPTH {
+        return Err(too_deep());
+    }
+    for name in node.names()? {
+        if let Some(inner) = Node::at(&node.fd, &name)? {
+            remove(&node.fd, &name, &inner, depth + 1)?;
+        }
+    }
+    Ok(rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)?)
+}
+
+fn is_same_mount(one: &OwnedFd, other: &OwnedFd) -> io::Result<bool> {
+    let stat = |fd| rustix::fs::statx(fd, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID);
+    Ok(stat(one)?.stx_mnt_id == stat(other)?.stx_mnt_id)
+}
+
+/// A name of the tar as a path below the target.
+fn below(name: &[u8]) -> Result<Vec<u8>, FilesError> {
+    rooted::clean(name).ok_or_else(|| {
+        let name = String::from_utf8_lossy(name);
+        FilesError::Invalid(format!(
+            "{name:?} of the archive is outside of the directory that it is copied to"
+        ))
+    })
+}
+
+fn other_kind(old: &str, entry: &Entry, new: &str) -> FilesError {
+    let name = entry.display_name();
+    FilesError::Invalid(format!("cannot overwrite {old} {name:?} with {new}"))
+}
+
+fn damaged(error: io::Error) -> FilesError {
+    FilesError::Invalid(format!("the archive cannot be read as a tar: {error}"))
+}
+
+fn times(entry: &Entry) -> Timestamps {
+    let time = Timespec {
+        tv_sec: entry.mtime.0,
+        tv_nsec: entry.mtime.1.into(),
+    };
+    Timestamps {
+        last_access: time,
+        last_modification: time,
+    }
+}

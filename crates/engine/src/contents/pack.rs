@@ -1,0 +1,211 @@
+//! Files as a tar that is made while it is read: a slow reader holds no thread, and contents go straight into its buffer.
+
+use super::walk::{Node, is_of_the_kernel};
+use rustix::fs::FileType;
+use rustix::io::Errno;
+use sandbox::Owners;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io::{self, Read};
+use tar::{EntryType, Header};
+
+/// Tars are made of blocks of this many bytes.
+const BLOCK: u64 = 512;
+/// The kernel's bound of an attribute's value, and of the list of their names, in bytes.
+const MAX_ATTRIBUTE: usize = 64 << 10;
+
+/// What goes into a tar, by its name there.
+pub(super) enum Member {
+    File(Vec<u8>, Node),
+    /// An empty file that is nowhere: a whiteout.
+    Mark(Vec<u8>),
+}
+
+type Record = (Vec<u8>, Vec<u8>);
+
+/// A tar of some members.
+pub(super) struct Tar {
+    /// None behind the last.
+    members: Option<Box<dyn Iterator<Item = io::Result<Member>> + Send>>,
+    owners: Owners,
+    /// Beginnings of the names of extended attributes that are packed.
+    attributes: &'static [&'static [u8]],
+    /// The first name of each file that has several.
+    first_names: BTreeMap<(u64, u64), Vec<u8>>,
+    /// What comes next, in this order: headers, a file, zeros.
+    headers: VecDeque<u8>,
+    content: Option<io::Take<File>>,
+    zeros: u64,
+    scratch: Vec<u8>,
+}
+
+impl Tar {
+    pub(super) fn new(
+        members: impl Iterator<Item = io::Result<Member>> + Send + 'static,
+        owners: Owners,
+        attributes: &'static [&'static [u8]],
+    ) -> Tar {
+        Tar {
+            members: Some(Box::new(members)),
+            owners,
+            attributes,
+            first_names: BTreeMap::new(),
+            headers: VecDeque::new(),
+            content: None,
+            zeros: 0,
+            scratch: vec![0; MAX_ATTRIBUTE],
+        }
+    }
+
+    fn begin(&mut self, mut name: Vec<u8>, node: &Node) -> io::Result<()> {
+        let mut header = blank(match node.kind() {
+            FileType::RegularFile if is_of_the_kernel(&node.fd)? => return Ok(()),
+            FileType::RegularFile => EntryType::Regular,
+            FileType::Directory => EntryType::Directory,
+            FileType::Symlink => EntryType::Symlink,
+            FileType::Fifo => EntryType::Fifo,
+            FileType::CharacterDevice => EntryType::Char,
+            FileType::BlockDevice => EntryType::Block,
+            // Tars have none, and without its program a socket is nothing.
+            FileType::Socket | FileType::Unknown => return Ok(()),
+        });
+        let stat = &node.stat;
+        let (uid, gid) = self.owners.inside(stat.st_uid, stat.st_gid);
+        header.set_mode(stat.st_mode & 0o7777);
+        header.set_uid(uid.into());
+        header.set_gid(gid.into());
+        header.set_mtime(u64::try_from(stat.st_mtime).unwrap_or(0));
+        header.set_device_major(rustix::fs::major(stat.st_rdev))?;
+        header.set_device_minor(rustix::fs::minor(stat.st_rdev))?;
+        let (mut link, mut records) = (Vec::new(), Vec::new());
+        if node.kind().is_dir() {
+            name.push(b'/');
+            records = self.attributes_of(node)?;
+        } else if node.kind().is_symlink() {
+            link = rustix::fs::readlinkat(&node.fd, "", Vec::new())?.into_bytes();
+        } else if let Some(first) = self.earlier_name(&name, node) {
+            header.set_entry_type(EntryType::Link);
+            link = first;
+        } else if node.kind().is_file() {
+            header.set_size(node.size());
+            records = self.attributes_of(node)?;
+            self.content = Some(File::open(node.handle())?.take(node.size()));
+            self.zeros = padding(node.size());
+        }
+        self.push(header, &name, &link, records);
+        Ok(())
+    }
+
+    fn earlier_name(&mut self, name: &[u8], node: &Node) -> Option<Vec<u8>> {
+        if node.stat.st_nlink < 2 {
+            return None;
+        }
+        let first = self.first_names.entry(node.identity());
+        let first = first.or_insert_with(|| name.to_vec());
+        (first != name).then(|| first.clone())
+    }
+
+    fn attributes_of(&mut self, node: &Node) -> io::Result<Vec<Record>> {
+        let handle = node.handle();
+        let names = match rustix::fs::listxattr(&handle, &mut self.scratch[..]) {
+            Err(Errno::OPNOTSUPP) => Vec::new(),
+            length => self.scratch[..length?].to_vec(),
+        };
+        let mut records = Vec::new();
+        for name in names.split(|byte| *byte == 0) {
+            // A record's key ends at the first `=`.
+            if name.contains(&b'=') || !self.attributes.iter().any(|kept| name.starts_with(kept)) {
+                continue;
+            }
+            match rustix::fs::getxattr(&handle, name, &mut self.scratch[..]) {
+                Err(Errno::NODATA) => {}
+                length => records.push((
+                    [b"SCHILY.xattr.", name].concat(),
+                    self.scratch[..length?].to_vec(),
+                )),
+            }
+        }
+        Ok(records)
+    }
+
+    /// Names are written as they are: the library would take `./` and `/` away, by which clients know what was meant.
+    fn push(&mut self, mut header: Header, name: &[u8], link: &[u8], mut records: Vec<Record>) {
+        let fields = header.as_old_mut();
+        for (field, key, value) in [
+            (&mut fields.name, "path", name),
+            (&mut fields.linkname, "linkpath", link),
+        ] {
+            let length = value.len().min(field.len());
+            field[..length].copy_from_slice(&value[..length]);
+            if length < value.len() {
+                records.push((key.into(), value.to_vec()));
+            }
+        }
+        if !records.is_empty() {
+            let mut text: Vec<u8> = records.iter().flat_map(record).collect();
+            let mut extension = blank(EntryType::XHeader);
+            extension.set_size(text.len() as u64);
+            self.push(extension, b"PaxHeader", b"", Vec::new());
+            text.extend((0..padding(text.len() as u64)).map(|_| 0));
+            self.headers.extend(text);
+        }
+        header.set_cksum();
+        self.headers.extend(header.as_bytes());
+    }
+}
+
+impl Read for Tar {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while !buffer.is_empty() {
+            if !self.headers.is_empty() {
+                return self.headers.read(buffer);
+            }
+            if let Some(content) = &mut self.content {
+                match content.read(buffer)? {
+                    // A file that has shrunk since its header is filled up.
+                    0 => self.zeros += content.limit(),
+                    count => return Ok(count),
+                }
+                self.content = None;
+            }
+            if self.zeros > 0 {
+                let count = io::repeat(0).take(self.zeros).read(buffer)?;
+                self.zeros -= count as u64;
+                return Ok(count);
+            }
+            let Some(members) = &mut self.members else {
+                break;
+            };
+            match members.next().transpose()? {
+                Some(Member::File(name, node)) => self.begin(name, &node)?,
+                Some(Member::Mark(name)) => {
+                    self.push(blank(EntryType::Regular), &name, b"", Vec::new())
+                }
+                None => (self.members, self.zeros) = (None, 2 * BLOCK),
+            }
+        }
+        Ok(0)
+    }
+}
+
+fn blank(kind: EntryType) -> Header {
+    let mut header = Header::new_ustar();
+    header.set_entry_type(kind);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(0);
+    header
+}
+
+fn padding(size: u64) -> u64 {
+    size.next_multiple_of(BLOCK) - size
+}
+
+/// `<length> <key>=<value>\n`, where the length counts its own digits.
+fn record((key, value): &Record) -> Vec<u8> {
+    let rest = key.len() + value.len() + " =\n".len();
+    let digits = |number: usize| number.to_string().len();
+    let length = rest + digits(rest + digits(rest));
+    [format!("{length} ").as_bytes(), key, b"=", value, b"\n"].concat()
+}

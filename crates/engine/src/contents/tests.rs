@@ -1,0 +1,121 @@
+use super::archive::{Asked, tree};
+use super::changes::Layers;
+use super::extract::Extraction;
+use super::pack::Tar;
+use super::walk::Node;
+use crate::volumes::KEPT_ATTRIBUTES;
+use rustix::fs::XattrFlags;
+use sandbox::Owners;
+use std::fs;
+use std::io::Read;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+fn pack(root: &Path, path: &str) -> Tar {
+    let root = Node::of_host(root).unwrap();
+    let (node, stat) = Asked::new("c", path).unwrap().find(&root.fd).unwrap();
+    Tar::new(
+        tree(stat.name.as_bytes(), node).unwrap(),
+        Owners::default(),
+        &KEPT_ATTRIBUTES,
+    )
+}
+
+fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
+    let root = &Node::of_host(root)?.fd;
+    let into = Asked::new("c", "/")?.directory(root)?;
+    Extraction {
+        root,
+        into,
+        owners: Owners::default(),
+        owner: None,
+        keep_kinds: false,
+    }
+    .run(tar)
+}
+
+fn two() -> [tempfile::TempDir; 2] {
+    [(); 2].map(|()| tempfile::tempdir().unwrap())
+}
+
+#[test]
+fn attributes_of_any_length_and_long_links_survive() {
+    let [from, to] = two();
+    // The length of a record gets a third digit among these.
+    let lengths = 70..85;
+    for length in lengths.clone() {
+        let file = from.path().join(length.to_string());
+        fs::write(&file, "").unwrap();
+        rustix::fs::setxattr(&file, "user.a", &vec![b'\n'; length], XattrFlags::empty()).unwrap();
+    }
+    let target = "long/".repeat(50);
+    symlink(&target, from.path().join("link")).unwrap();
+    let layers = Layers {
+        upper: from.path().into(),
+        lower: Vec::new(),
+        hidden: &[],
+    };
+    unpack(
+        to.path(),
+        Tar::new(
+            layers.members().unwrap(),
+            Owners::default(),
+            &KEPT_ATTRIBUTES,
+        ),
+    )
+    .unwrap();
+    for length in lengths {
+        let file = to.path().join(length.to_string());
+        assert_eq!(
+            rustix::fs::getxattr(&file, "user.a", &mut [0_u8; 100]),
+            Ok(length)
+        );
+    }
+    assert_eq!(
+        fs::read_link(to.path().join("link")).unwrap(),
+        Path::new(&target)
+    );
+}
+
+#[test]
+fn a_file_that_changes_its_size_leaves_the_tar_whole() {
+    for (later, copied) in [("a", "a\0\0"), ("abcdef", "abc")] {
+        let [from, to] = two();
+        fs::write(from.path().join("f"), "xyz").unwrap();
+        let (mut tar, mut header) = (pack(from.path(), "f"), [0; 512]);
+        tar.read_exact(&mut header).unwrap();
+        fs::write(from.path().join("f"), later).unwrap();
+        unpack(to.path(), header.chain(tar)).unwrap();
+        assert_eq!(fs::read_to_string(to.path().join("f")).unwrap(), copied);
+    }
+}
+
+#[test]
+fn a_tar_that_breaks_off_leaves_no_half_file() {
+    let [from, to] = two();
+    fs::write(from.path().join("f"), [1; 2000]).unwrap();
+    assert!(unpack(to.path(), pack(from.path(), "f").take(1500)).is_err());
+    assert_eq!(fs::read_dir(to.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn paths_are_named_and_followed_as_in_docker() {
+    let place = tempfile::tempdir().unwrap();
+    fs::create_dir(place.path().join("d")).unwrap();
+    for (name, target) in [("l", "../../d"), ("d/dangling", "/l/new"), ("loop", "loop")] {
+        symlink(target, place.path().join(name)).unwrap();
+    }
+    let root = Node::of_host(place.path()).unwrap();
+    for (path, name, target) in [
+        ("/", "/", ""),
+        (".", ".", ""),
+        ("../l", "l", "/d"),
+        ("/l/", "l", ""),
+        ("/l/.", ".", ""),
+        ("/l/dangling", "dangling", "/d/new"),
+        ("loop", "loop", "/loop"),
+    ] {
+        let (_, stat) = Asked::new("c", path).unwrap().find(&root.fd).unwrap();
+        assert_eq!((&*stat.name, &*stat.link_target), (name, target), "{path}");
+    }
+}

@@ -1,0 +1,99 @@
+//! Getting at a container's root: through its own mounts while it runs, through new ones otherwise.
+
+use super::{FilesError, blocking};
+use crate::container::Container;
+use crate::engine::Engine;
+use crate::error::FindError;
+use crate::inject::Injected;
+use crate::record::Phase;
+use crate::{files, spec};
+use sandbox::View;
+use sandbox::spec::Rootfs;
+use std::io;
+use std::sync::Arc;
+
+/// The overlay's work directory for these mounts. Each mount empties its own, and the container's tells whether it has run.
+const WORK: &str = "view";
+
+/// What is seen of a container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Its image and what it has written.
+    Bare,
+    /// Also its volumes and binds; and while it runs, its file systems in memory.
+    WithMounts,
+}
+
+impl Engine {
+    /// Runs `work` on a thread that may wait. A container that does not run is not started meanwhile, since one layer
+    /// takes no writes through two overlays; reading may go on afterwards.
+    pub(super) async fn with_view<T: Send + 'static>(
+        &self,
+        container: &Arc<Container>,
+        scope: Scope,
+        work: impl FnOnce(View) -> Result<T, FilesError> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        let (engine, container) = (self.clone(), Arc::clone(container));
+        // Carried through when the caller goes away.
+        let task = tokio::spawn(async move {
+            let (mut view, mut busy) = (enter(&container, scope).await?, None);
+            if view.is_none() {
+                busy = Some(container.busy.lock().await);
+                view = enter(&container, scope).await?;
+            }
+            let _busy = busy.filter(|_| view.is_none());
+            let view = match view {
+                Some(view) => view,
+                None => engine.mount_view(&container, scope).await?,
+            };
+            blocking(move || work(view)).await
+        });
+        task.await.map_err(FilesError::host)?
+    }
+
+    async fn mount_view(&self, container: &Container, scope: Scope) -> Result<View, FilesError> {
+        if container.phase() == Phase::Removed {
+            return Err(FindError::NotFound(container.id.clone()).into());
+        }
+        let (mut record, paths) = (
+            Arc::unwrap_or_clone(container.record()),
+            self.0.paths.clone(),
+        );
+        let lower = self.lower(container).map_err(FilesError::host)?;
+        let mut sources = spec::Sources::new();
+        match scope {
+            Scope::Bare => record.config.mounts.clear(),
+            Scope::WithMounts => {
+                sources = self
+                    .mount_volumes(container)
+                    .await
+                    .map_err(FilesError::host)?
+            }
+        }
+        let view = blocking(move || {
+            let mut spec = spec::build(&record, &paths, lower, &sources, Injected::default())
+                .map_err(FilesError::host)?;
+            let Rootfs::Overlay { work, .. } = &mut spec.rootfs;
+            *work = paths.rootfs(&record.id).join(WORK);
+            match std::fs::remove_dir_all(&work) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
+                _ => files::make_directory(work, files::PRIVATE)?,
+            }
+            Ok(View::mount(spec, scope == Scope::Bare)?)
+        })
+        .await;
+        if container.has_volumes() {
+            self.volumes_started(container, container.phase() != Phase::Running)
+                .await;
+        }
+        view
+    }
+}
+
+async fn enter(container: &Container, scope: Scope) -> Result<Option<View>, FilesError> {
+    let (id, pid) = (container.id.clone(), container.state.borrow().pid);
+    if pid == 0 {
+        return Ok(None);
+    }
+    blocking(move || Ok(View::enter(&id, pid, scope == Scope::Bare)?)).await
+}

@@ -1,0 +1,166 @@
+//! Going through a tree that somebody else may be changing. Each name is opened once, without following a link and without
+//! any effect, and all else is asked of that descriptor: what was looked at is what is used.
+
+use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
+use rustix::io::Errno;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+/// Directories within directories: each takes a descriptor, and no program's tree comes near it.
+pub(super) const MAX_DEPTH: usize = 512;
+
+/// File systems whose files are the kernel's switches, which would take the daemon's rights for the container's: proc,
+/// sysfs, cgroup, cgroup2, devpts, mqueue, debugfs, tracefs, securityfs, bpf.
+const OF_THE_KERNEL: [u32; 10] = [
+    0x9fa0,
+    0x6265_6572,
+    0x0027_e0eb,
+    0x6367_7270,
+    0x1cd1,
+    0x1980_0202,
+    0x6462_6720,
+    0x7472_6163,
+    0x7363_6673,
+    0xcafe_4a11,
+];
+
+/// Whether this is in `/proc`, `/sys` or the like.
+pub(super) fn is_of_the_kernel(fd: impl AsFd) -> io::Result<bool> {
+    let kind = u32::try_from(rustix::fs::fstatfs(fd)?.f_type);
+    Ok(kind.is_ok_and(|kind| OF_THE_KERNEL.contains(&kind)))
+}
+
+/// A file of any kind.
+pub(super) struct Node {
+    pub(super) fd: OwnedFd,
+    pub(super) stat: Stat,
+}
+
+impl Node {
+    /// How one is opened.
+    pub(super) const FLAGS: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+
+    pub(super) fn new(fd: OwnedFd) -> io::Result<Node> {
+        let stat = rustix::fs::fstat(&fd)?;
+        Ok(Node { fd, stat })
+    }
+
+    /// A directory of the engine's own.
+    pub(super) fn of_host(path: &Path) -> io::Result<Node> {
+        let flags = rooted::DIRECTORY | OFlags::CLOEXEC;
+        Node::new(rustix::fs::open(path, flags, Mode::empty())?)
+    }
+
+    /// What has this name in a directory, if anything has.
+    pub(super) fn at(directory: impl AsFd, name: &[u8]) -> io::Result<Option<Node>> {
+        match rustix::fs::openat(directory, name, Node::FLAGS, Mode::empty()) {
+            Err(Errno::NOENT) => Ok(None),
+            fd => Node::new(fd?).map(Some),
+        }
+    }
+
+    pub(super) fn kind(&self) -> FileType {
+        FileType::from_raw_mode(self.stat.st_mode)
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.stat.st_size.unsigned_abs()
+    }
+
+    /// The same for all names of one file.
+    pub(super) fn identity(&self) -> (u64, u64) {
+        (self.stat.st_dev, self.stat.st_ino)
+    }
+
+    /// Leads to this very file, wherever it is by now.
+    pub(super) fn handle(&self) -> PathBuf {
+        rooted::proc_path(&self.fd, b"")
+    }
+
+    /// What is in a directory, in order.
+    pub(super) fn names(&self) -> io::Result<Vec<Vec<u8>>> {
+        let mut names = Vec::new();
+        for entry in Dir::new(File::open(self.handle())?)? {
+            let name = entry?.file_name().to_bytes().to_vec();
+            if name != b"." && name != b".." {
+                names.push(name);
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+}
+
+/// All below a directory with its path from there, parents first. What vanishes meanwhile is left out, and so is what the
+/// kernel's file systems have.
+pub(super) struct Walk(Vec<Level>);
+
+struct Level {
+    path: Vec<u8>,
+    directory: OwnedFd,
+    left: std::vec::IntoIter<Vec<u8>>,
+}
+
+impl Walk {
+    pub(super) fn below(top: &Node) -> io::Result<Walk> {
+        let mut walk = Walk(Vec::new());
+        walk.descend(b"", top)?;
+        Ok(walk)
+    }
+
+    fn descend(&mut self, path: &[u8], node: &Node) -> io::Result<()> {
+        if !node.kind().is_dir() || is_of_the_kernel(&node.fd)? {
+            return Ok(());
+        }
+        if self.0.len() == MAX_DEPTH {
+            return Err(too_deep());
+        }
+        self.0.push(Level {
+            path: path.to_vec(),
+            directory: node.fd.try_clone()?,
+            left: node.names()?.into_iter(),
+        });
+        Ok(())
+    }
+
+    fn step(&mut self) -> io::Result<Option<(Vec<u8>, Node)>> {
+        while let Some(level) = self.0.last_mut() {
+            let Some(name) = level.left.next() else {
+                self.0.pop();
+                continue;
+            };
+            if let Some(node) = Node::at(&level.directory, &name)? {
+                let path = rooted::join(&level.path, &name);
+                self.descend(&path, &node)?;
+                return Ok(Some((path, node)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for Walk {
+    type Item = io::Result<(Vec<u8>, Node)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.step().transpose()
+    }
+}
+
+pub(super) fn too_deep() -> io::Error {
+    io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep"))
+}
+
+/// Bytes of the files below a directory, as far as they can be read; one with several names counts once.
+pub(crate) fn size_below(directory: &Path) -> u64 {
+    let walk = Node::of_host(directory).and_then(|top| Walk::below(&top));
+    let mut seen = BTreeSet::new();
+    let nodes = walk.into_iter().flatten().flatten().map(|(_, node)| node);
+    nodes
+        .filter(|node| !node.kind().is_dir())
+        .filter(|node| node.stat.st_nlink == 1 || seen.insert(node.identity()))
+        .fold(0, |sum, node| sum.saturating_add(node.size()))
+}
