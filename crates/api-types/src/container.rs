@@ -1,10 +1,10 @@
 //! Containers.
 
-use crate::StringMap;
 use crate::image::{Descriptor, DriverData};
 use crate::macros::go_json;
 use crate::mount::Mount;
 use crate::network::EndpointSettings;
+use crate::{DecodeError, StringMap};
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -43,6 +43,40 @@ impl<'de> Deserialize<'de> for StrSlice {
 
 /// Ports of a container and what they are bound to: `"80/tcp"` to a list of host addresses, or `null`.
 pub type PortMap = BTreeMap<String, Option<Vec<PortBinding>>>;
+
+/// The body of `POST /containers/{id}/update`: only limits and the restart policy count, and zero means unchanged.
+pub type UpdateConfig = HostConfig;
+
+/// The body of `POST /containers/create`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CreateRequest {
+    /// Its keys are those of the body itself.
+    #[serde(flatten)]
+    pub config: Config,
+    /// JSON `HostConfig`.
+    pub host_config: HostConfig,
+    /// JSON `NetworkingConfig`.
+    pub networking_config: NetworkingConfig,
+}
+
+impl CreateRequest {
+    /// Reads it as Go does. Not derived: `flatten` would hide the names of the fields from the decoder.
+    pub fn from_value(body: serde_json::Value) -> Result<CreateRequest, DecodeError> {
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename = "CreateRequest", rename_all = "PascalCase")]
+        struct Parts {
+            host_config: HostConfig,
+            networking_config: NetworkingConfig,
+        }
+        let parts: Parts = crate::from_value(body.clone())?;
+        Ok(CreateRequest {
+            config: crate::from_value(body)?,
+            host_config: parts.host_config,
+            networking_config: parts.networking_config,
+        })
+    }
+}
 
 go_json! {
     /// A line of `GET /containers/json`.
@@ -261,22 +295,80 @@ go_json! {
         nano_cpus: i64 = "NanoCpus",
         cgroup_parent: String = "CgroupParent",
         blkio_weight: u16 = "BlkioWeight",
+        blkio_weight_device: Option<Vec<WeightDevice>> = "BlkioWeightDevice",
+        blkio_device_read_bps: Option<Vec<ThrottleDevice>> = "BlkioDeviceReadBps",
+        blkio_device_write_bps: Option<Vec<ThrottleDevice>> = "BlkioDeviceWriteBps",
+        blkio_device_read_iops: Option<Vec<ThrottleDevice>> = "BlkioDeviceReadIOps",
+        blkio_device_write_iops: Option<Vec<ThrottleDevice>> = "BlkioDeviceWriteIOps",
         cpu_period: i64 = "CpuPeriod",
         cpu_quota: i64 = "CpuQuota",
         cpu_realtime_period: i64 = "CpuRealtimePeriod",
         cpu_realtime_runtime: i64 = "CpuRealtimeRuntime",
         cpuset_cpus: String = "CpusetCpus",
         cpuset_mems: String = "CpusetMems",
+        devices: Option<Vec<DeviceMapping>> = "Devices",
+        device_cgroup_rules: Option<Vec<String>> = "DeviceCgroupRules",
+        device_requests: Option<Vec<DeviceRequest>> = "DeviceRequests",
+        kernel_memory: i64 = "KernelMemory" omitempty,
+        kernel_memory_tcp: i64 = "KernelMemoryTCP" omitempty,
         memory_reservation: i64 = "MemoryReservation",
         memory_swap: i64 = "MemorySwap",
         memory_swappiness: Option<i64> = "MemorySwappiness",
         oom_kill_disable: Option<bool> = "OomKillDisable",
         pids_limit: Option<i64> = "PidsLimit",
         ulimits: Option<Vec<Ulimit>> = "Ulimits",
+        cpu_count: i64 = "CpuCount",
+        cpu_percent: i64 = "CpuPercent",
+        io_maximum_iops: u64 = "IOMaximumIOps",
+        io_maximum_bandwidth: u64 = "IOMaximumBandwidth",
         mounts: Vec<Mount> = "Mounts" omitempty,
         masked_paths: Option<Vec<String>> = "MaskedPaths",
         readonly_paths: Option<Vec<String>> = "ReadonlyPaths",
         init: Option<bool> = "Init" omitempty,
+    }
+
+    /// A container's share of one disk.
+    pub struct WeightDevice {
+        path: String = "Path",
+        weight: u16 = "Weight",
+    }
+
+    /// A container's limit on one disk, per second.
+    pub struct ThrottleDevice {
+        path: String = "Path",
+        rate: u64 = "Rate",
+    }
+
+    /// A device of the host in a container.
+    pub struct DeviceMapping {
+        path_on_host: String = "PathOnHost",
+        path_in_container: String = "PathInContainer",
+        cgroup_permissions: String = "CgroupPermissions",
+    }
+
+    /// Devices that a driver is to choose: `--gpus`.
+    pub struct DeviceRequest {
+        driver: String = "Driver",
+        count: i64 = "Count",
+        device_ids: Option<Vec<String>> = "DeviceIDs",
+        capabilities: Option<Vec<Vec<String>>> = "Capabilities",
+        options: StringMap = "Options",
+    }
+
+    /// The networks that a new container is to be on, by name or id.
+    pub struct NetworkingConfig {
+        endpoints_config: BTreeMap<String, EndpointSettings> = "EndpointsConfig",
+    }
+
+    /// The answer to `POST /containers/create`.
+    pub struct CreateResponse {
+        id: String = "Id",
+        warnings: Vec<String> = "Warnings",
+    }
+
+    /// The answer to `POST /containers/{id}/update`.
+    pub struct UpdateResponse {
+        warnings: Vec<String> = "Warnings",
     }
 
     /// Where the output of a container goes.
@@ -298,6 +390,10 @@ go_json! {
         sandbox_key: String = "SandboxKey",
         ports: PortMap = "Ports",
         hairpin_mode: bool = "HairpinMode",
+        link_local_ipv6_address: String = "LinkLocalIPv6Address",
+        link_local_ipv6_prefix_len: i64 = "LinkLocalIPv6PrefixLen",
+        secondary_ip_addresses: Option<Vec<Nothing>> = "SecondaryIPAddresses",
+        secondary_ipv6_addresses: Option<Vec<Nothing>> = "SecondaryIPv6Addresses",
         endpoint_id: String = "EndpointID",
         gateway: String = "Gateway",
         ip_address: String = "IPAddress",

@@ -1,5 +1,8 @@
 //! What an engine is given, and what a container is asked to be.
 
+mod mount;
+
+pub use mount::{MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -128,8 +131,97 @@ pub struct ContainerConfig {
     pub apparmor: Option<String>,
     /// SELinux label; the engine's when absent.
     pub selinux: Option<String>,
+    /// What happens when it ends.
+    pub restart: RestartPolicy,
+    /// It is removed when it ends, with its anonymous volumes.
+    pub auto_remove: bool,
+    /// Standard input is closed when the first client that was attached to it has gone.
+    pub stdin_once: bool,
+    /// Its maker means to attach to standard input.
+    pub attach_stdin: bool,
+    /// Its maker means to attach to standard output.
+    pub attach_stdout: bool,
+    /// Its maker means to attach to standard error.
+    pub attach_stderr: bool,
+    /// Rows and columns of its terminal at the start.
+    pub console_size: Option<(u16, u16)>,
+    /// The domain of its host name.
+    pub domain_name: String,
+    /// Runs a health check that is one line; the image's when empty.
+    pub shell: Vec<String>,
+    /// It has the host's users, even where the daemon remaps them.
+    pub host_userns: bool,
+    /// Whose processes it sees.
+    pub pid: NamespaceMode,
+    /// Whose shared memory, semaphores and message queues it has.
+    pub ipc: IpcMode,
+    /// Whose host name it has.
+    pub uts: NamespaceMode,
+    /// It sees control groups by the host's names for them.
+    pub host_cgroupns: bool,
+    /// Its control group is below this one; the engine's when empty.
+    pub cgroup_parent: String,
+    /// Bytes of `/dev/shm`; [`crate::SHM_SIZE`] when absent.
+    pub shm_size: Option<u64>,
+    /// Devices that it may use beside those that it is given: `c 13:* rwm`.
+    pub device_rules: Vec<String>,
+    /// Paths that are hidden from it; Docker's when absent.
+    pub masked_paths: Option<Vec<String>>,
+    /// Paths that it cannot write; Docker's when absent.
+    pub readonly_paths: Option<Vec<String>>,
+    /// Containers whose mounts it gets, too: `name[:ro|rw]`.
+    pub volumes_from: Vec<String>,
+    /// Notes of its maker, which images do not inherit.
+    pub annotations: BTreeMap<String, String>,
+    /// Where its maker has written its id.
+    pub id_file: String,
     /// It is given files or variables whose content is not written down: see [`crate::Injected`].
     pub injects: bool,
+}
+
+/// Whether a container that has ended is started again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestartPolicy {
+    /// Never.
+    #[default]
+    No,
+    /// Yes; after a stop by hand, when the daemon starts.
+    Always,
+    /// Yes, but not after a stop by hand.
+    UnlessStopped,
+    /// When its exit code is not 0.
+    OnFailure {
+        /// So many times at most; 0 is no limit.
+        max: u64,
+    },
+}
+
+/// Whose namespace of one kind a container is in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NamespaceMode {
+    /// Its own.
+    #[default]
+    Private,
+    /// The host's.
+    Host,
+    /// That of this container; in a record, by its id.
+    Container(String),
+}
+
+/// Whose IPC namespace and `/dev/shm` a container has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IpcMode {
+    /// Its own.
+    #[default]
+    Private,
+    /// Its own, which others may join.
+    Shareable,
+    /// Its own, without `/dev/shm`.
+    None,
+    /// The host's.
+    Host,
+    /// Those of this container; in a record, by its id.
+    Container(String),
 }
 
 /// A health check as it is asked for, in Docker's terms. Zero means the image's, or Docker's default.
@@ -201,80 +293,6 @@ pub struct JoinedNetwork {
     pub addresses: Vec<(IpAddr, u8)>,
 }
 
-/// A mount.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MountConfig {
-    /// Absolute path inside.
-    pub target: PathBuf,
-    /// Read-only inside.
-    pub read_only: bool,
-    /// What is mounted.
-    pub kind: MountKind,
-}
-
-/// Kinds of mount.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MountKind {
-    /// A path of the host.
-    Bind {
-        /// Absolute path on the host.
-        source: PathBuf,
-        /// `rprivate` when empty.
-        propagation: String,
-        /// Mounts below the source come along.
-        recursive: bool,
-        /// Make the source directory when it is missing.
-        create_source: bool,
-        /// What read-only means for the mounts below the source.
-        #[serde(default)]
-        recursion: ReadOnlyRecursion,
-    },
-    /// A volume of this host.
-    Volume(VolumeMount),
-    /// A file system in memory.
-    Tmpfs {
-        /// Limit in bytes.
-        size: Option<u64>,
-        /// Mode of its root.
-        mode: Option<u32>,
-        /// Further mount options, such as `exec` or `uid=7`.
-        #[serde(default)]
-        options: Vec<String>,
-    },
-}
-
-/// What read-only means for the mounts below the source of a bind mount.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReadOnlyRecursion {
-    /// They are read-only, too, where the kernel can do it.
-    #[default]
-    IfPossible,
-    /// They stay as they are.
-    Off,
-    /// They are read-only, or the container does not start.
-    Force,
-}
-
-/// A volume in a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct VolumeMount {
-    /// Its name; empty asks for a new one that is removed with the container.
-    pub name: String,
-    /// It is removed with the container.
-    pub anonymous: bool,
-    /// Do not fill it, when it is empty, with what the image has there.
-    pub no_copy: bool,
-    /// Its labels, when it has to be made.
-    pub labels: BTreeMap<String, String>,
-    /// Its driver, when it has to be made: `local` when empty.
-    pub driver: String,
-    /// Its driver's options, when it has to be made.
-    pub options: BTreeMap<String, String>,
-    /// Mount only this directory or file of it.
-    pub subpath: String,
-}
-
 /// One resource limit; -1 is unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UlimitConfig {
@@ -308,9 +326,14 @@ pub struct DnsConfig {
     pub options: Vec<String>,
 }
 
-/// Rotation of a container's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Where a container's output goes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LogConfig {
+    /// Docker's name of the driver; empty when none was named.
+    pub driver: String,
+    /// The driver's options.
+    pub options: BTreeMap<String, String>,
     /// Bytes at which the file is rotated.
     pub max_size: u64,
     /// Files that are kept, the current one included.
@@ -320,6 +343,8 @@ pub struct LogConfig {
 impl Default for LogConfig {
     fn default() -> Self {
         LogConfig {
+            driver: String::new(),
+            options: BTreeMap::new(),
             max_size: sandbox::spec::DEFAULT_LOG_MAX_SIZE,
             max_files: sandbox::spec::DEFAULT_LOG_MAX_FILES,
         }

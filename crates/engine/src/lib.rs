@@ -54,6 +54,7 @@ pub use config::{
     PREFER_OFFLINE_VARIABLE, ReadOnlyRecursion, ResourceConfig, SeccompConfig, UlimitConfig,
     VolumeMount,
 };
+pub use config::{IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
 pub use engine::Engine;
 pub use error::{
     CreateError, FindError, ImageError, LogError, OpenError, RemoveError, StartError, StopError,

@@ -171,6 +171,7 @@ pub(crate) fn resolve<'a>(
         let taken = |mount: &MountConfig| trimmed(&mount.target) == trimmed(Path::new(target));
         if !config.mounts.iter().any(taken) {
             config.mounts.push(MountConfig {
+                origin: crate::MountOrigin::Declared,
                 target: target.into(),
                 read_only: false,
                 kind: MountKind::Volume(VolumeMount::default()),

@@ -114,7 +114,7 @@ pub fn container_config(
         resources: resources(task.spec.limits()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec, &defaults.dns),
-        log: super::logging::log(task.spec.log_driver.as_ref(), defaults.log)?,
+        log: super::logging::log(task.spec.log_driver.as_ref(), defaults.log.clone())?,
         groups: spec.groups.clone(),
         init: spec.init.unwrap_or(defaults.init),
         tty: spec.tty,
@@ -128,7 +128,7 @@ pub fn container_config(
             Some(AppArmorMode::Default) | None => None,
         },
         selinux: privileges.selinux.as_ref().and_then(selinux),
-        injects: false,
+        ..ContainerConfig::default()
     })
 }
 
@@ -475,9 +475,10 @@ pub(super) mod tests {
         let log = crate::LogConfig {
             max_size: 1000,
             max_files: 1,
+            ..Default::default()
         };
         let defaults = ContainerDefaults {
-            log,
+            log: log.clone(),
             ulimits: vec![limit("nofile", 1), limit("nproc", 2)],
             no_new_privileges: true,
             init: true,

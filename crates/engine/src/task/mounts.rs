@@ -20,6 +20,7 @@ pub(super) fn mounts(
             Kind::Tmpfs(options) => tmpfs(&source, options.as_ref())?,
         };
         Ok(MountConfig {
+            origin: Default::default(),
             target: text(&mount.target)?.into(),
             read_only: mount.read_only,
             kind,

@@ -11,6 +11,7 @@ use std::path::Path;
 
 fn bind(source: &Path, target: &str, create_source: bool) -> MountConfig {
     MountConfig {
+        origin: Default::default(),
         target: target.into(),
         read_only: true,
         kind: MountKind::Bind {
@@ -197,6 +198,7 @@ async fn names_are_unique_and_containers_are_found_by_them() {
 async fn what_is_made_for_a_container_does_not_depend_on_the_umask() {
     let host = Host::new().await;
     let volume = |target: &str| MountConfig {
+        origin: Default::default(),
         target: target.into(),
         read_only: false,
         kind: MountKind::Volume(engine::VolumeMount {

@@ -40,6 +40,7 @@ async fn a_check_says_how_it_is_and_how_it_gets() {
     let state = host.path("state");
     std::fs::create_dir(&state).unwrap();
     config.mounts = vec![engine::MountConfig {
+        origin: Default::default(),
         target: "/mnt".into(),
         read_only: true,
         kind: engine::MountKind::Bind {

@@ -9,6 +9,7 @@ async fn options_reach_the_container() {
     let script = "id -G; cat /proc/1/comm; tty; ls /dev/fuse-of-mine; grep -o noexec /proc/mounts | head -1; \
         touch /mem/x && stat -c '%u %a' /mem";
     let tmpfs = MountConfig {
+        origin: Default::default(),
         target: "/mem".into(),
         read_only: false,
         kind: MountKind::Tmpfs {
@@ -54,6 +55,7 @@ async fn paths_and_programs_are_taken_as_docker_takes_them() {
     host.import("entry:1", &["ENTRYPOINT [\"echo\", \"of the image\"]"])
         .await;
     let tmpfs = MountConfig {
+        origin: Default::default(),
         target: "/mem/../other/".into(),
         read_only: true,
         kind: MountKind::Tmpfs {

@@ -8,6 +8,7 @@ use std::process::Command;
 /// A container with a volume of its own, in which it writes a file before it goes on.
 fn with_volume(host: &Host, name: &str, then: &str) -> ContainerConfig {
     let volume = MountConfig {
+        origin: Default::default(),
         target: "/data".into(),
         read_only: false,
         kind: MountKind::Volume(VolumeMount::default()),

@@ -15,6 +15,7 @@ fn with(target: &str, change: impl FnOnce(&mut VolumeMount)) -> MountConfig {
     let mut volume = VolumeMount::default();
     change(&mut volume);
     MountConfig {
+        origin: Default::default(),
         target: target.into(),
         read_only: false,
         kind: MountKind::Volume(volume),
