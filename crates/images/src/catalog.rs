@@ -25,7 +25,7 @@ use crate::store::Store;
 use crate::types::{Collected, Config, LayerHold, RootfsLayers};
 pub(crate) use names::{Naming, Origin};
 pub use prune::{Pruned, Removal};
-use state::State;
+pub(crate) use state::State;
 pub use usage::Usage;
 
 /// The image store. Cheap to clone; all clones are one store.
@@ -167,6 +167,12 @@ impl Images {
 }
 
 impl Inner {
+    /// Removes those of the blobs that no image needs and nobody holds. Blocks.
+    pub(crate) fn discard(&self, blobs: Vec<Digest>) -> Result<Collected, StoreError> {
+        let _write = self.lock_writes();
+        self.remove_unreferenced(blobs.into_iter().map(Held::Blob))
+    }
+
     /// The caller holds the write lock.
     fn remove_all_unreferenced(&self) -> Result<Collected, StoreError> {
         let layers = self.store.layer_ids()?.into_iter().map(Held::Layer);

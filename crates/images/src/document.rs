@@ -15,9 +15,10 @@ pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+jso
 pub(crate) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 pub(crate) const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
-const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
-const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
-const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+pub(crate) const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
+pub(crate) const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
+pub(crate) const DOCKER_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
+pub(crate) const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 
 /// The configuration of an image, whose digest is the image's ID.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -178,6 +179,13 @@ impl Manifest {
         } else {
             raw.media_type
         };
+        // One document must not be an image to one reader and a list to another.
+        let says_list = matches!(media_type.as_str(), OCI_INDEX | DOCKER_LIST);
+        if MANIFEST_TYPES.contains(&media_type.as_str())
+            && says_list != matches!(manifest, Self::List(_))
+        {
+            return Err(refuse(format!("its fields are not those of {media_type}")));
+        }
         if let Self::Image { config, layers } = &manifest {
             check_types(config, layers)?;
         }

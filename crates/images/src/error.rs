@@ -210,6 +210,9 @@ pub enum LoadError {
          (the tar of a root file system is read by `image import`)"
     )]
     NotAnImage,
+    /// None of its images is for the platform that was asked for.
+    #[error("the archive has no image for the platform {0}")]
+    Platform(String),
     /// Something else than what `docker save` writes.
     #[error("cannot read the image archive: {0}")]
     OtherFormat(&'static str),
@@ -260,6 +263,9 @@ pub enum ImportError {
     /// The stream could not be received.
     #[error("cannot read the tar: {0}")]
     Corrupt(String),
+    /// The URL is wrong, or its server does not give the tar.
+    #[error(transparent)]
+    Download(#[from] registry::RegistryError),
     /// The parent is gone.
     #[error(transparent)]
     Parent(#[from] LookupError),
@@ -294,6 +300,7 @@ impl ImportError {
         match self {
             Self::Store(_) => ErrorKind::Internal,
             Self::Layer(source) => source.kind(),
+            Self::Download(registry::RegistryError::Unreachable { .. }) => ErrorKind::Unavailable,
             Self::Parent(source) => source.kind(),
             _ => ErrorKind::InvalidArgument,
         }

@@ -3,12 +3,14 @@
 pub(crate) mod changes;
 mod instruction;
 
+use futures_util::TryStreamExt;
 use tokio::io::AsyncRead;
-use tokio_util::io::SyncIoBridge;
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::catalog::Images;
 use crate::commit::{self, Commit};
 use crate::error::{FormatError, ImportError, StoreError};
+use crate::progress::Progress;
 use crate::pull::platform::Wanted;
 use crate::record::ImageId;
 
@@ -32,6 +34,30 @@ impl Images {
             ..Commit::default()
         };
         self.import_for(tar, commit, None).await
+    }
+
+    /// [`Images::import_for`] of what a web server has.
+    pub async fn import_url(
+        &self,
+        url: &str,
+        mut commit: Commit,
+        platform: Option<Wanted>,
+        progress: Progress,
+    ) -> Result<ImageId, ImportError> {
+        commit.check()?;
+        let download = self.registries().download(url).await?;
+        progress.line(format!("Downloading from {}", download.url));
+        if commit.comment.is_empty() {
+            commit.comment = format!("Imported from {}", download.url);
+        }
+        let meter = progress.meter("archive", "Importing", download.size.unwrap_or(0));
+        let mut received = 0;
+        let chunks = download.into_stream().inspect_ok(move |chunk| {
+            received += chunk.len() as u64;
+            meter(received);
+        });
+        self.import_for(StreamReader::new(Box::pin(chunks)), commit, platform)
+            .await
     }
 
     /// [`Images::import`] of an image for `platform`; none is this host's.

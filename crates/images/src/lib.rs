@@ -1,6 +1,6 @@
 //! Images: content store, pulls, layers.
 //!
-//! [`Images`] is the whole API: it loads, saves, imports, pulls, lists, tags and removes images, and hands
+//! [`Images`] is the whole API: it loads, saves, imports, commits, pulls, pushes, lists, tags and removes images, and hands
 //! out the overlay lower directories of an image to the engine ([`Images::rootfs`]).
 //!
 //! # On disk
@@ -8,6 +8,7 @@
 //! <dir>/blobs/sha256/<hex>          configs, manifests and layers, byte for byte as they came; the name is the digest
 //! <dir>/layers/<chain id hex>/diff  an unpacked layer, usable as an overlayfs lower directory
 //! <dir>/layers/<chain id hex>/layer.json   what it is: chain id, diff id, parent, blob, sizes
+//! <dir>/layers/<chain id hex>/packed.json  digest and size that a push compressed it to; may be lost
 //! <dir>/records/<image id hex>.json what else is known of an image: its names, its manifests, when it was tagged
 //! <dir>/tmp/                        work in progress, emptied at open
 //! ```
@@ -29,7 +30,9 @@ mod load;
 mod login;
 mod progress;
 mod pull;
+mod push;
 mod record;
+mod remote;
 mod save;
 mod store;
 pub mod tarball;
@@ -48,10 +51,13 @@ pub use error::{
 pub use login::LoginError;
 pub use progress::{Progress, ProgressMessage};
 pub use pull::platform::Wanted as WantedPlatform;
+pub use push::{PushError, Pushed};
 pub use record::{HistoryEntry, ImageId, ImageRecord};
 use registry::digest;
 pub use registry::reference;
 pub use registry::{Auth, AuthError, Digest, DigestError, Reference, ReferenceError};
+pub use registry::{Mirror, RegistryError};
+pub use remote::{Access, ListEntry, RemoteManifest};
 pub use save::SaveStream;
 pub use types::{
     Collected, Config, ContainerUse, Distribution, LayerHold, Loaded, Platform, Pulled, Removed,

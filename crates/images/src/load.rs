@@ -22,6 +22,7 @@ use crate::error::{LayerError, LoadError, StoreError};
 use crate::holds::Held;
 use crate::layers::{self, LayerPlan, StagedLayer};
 use crate::progress::{Counted, INTERVAL, Progress};
+use crate::pull::platform::Wanted;
 use crate::record::ImageId;
 use crate::reference::Reference;
 use crate::types::Loaded;
@@ -35,9 +36,20 @@ impl Images {
         tar: impl AsyncRead + Send + Unpin + 'static,
         progress: Progress,
     ) -> Result<Vec<Loaded>, LoadError> {
+        self.load_for(tar, None, progress).await
+    }
+
+    /// [`Images::load`] of only those images that are for `platform`.
+    pub async fn load_for(
+        &self,
+        tar: impl AsyncRead + Send + Unpin + 'static,
+        platform: Option<Wanted>,
+        progress: Progress,
+    ) -> Result<Vec<Loaded>, LoadError> {
         let inner = self.inner.clone();
         let tar = SyncIoBridge::new(tar);
-        let work = tokio::task::spawn_blocking(move || load(&inner, tar, &progress));
+        let work =
+            tokio::task::spawn_blocking(move || load(&inner, tar, platform.as_ref(), &progress));
         work.await
             .unwrap_or_else(|error| Err(StoreError::new("load the images", error.into()).into()))
     }
@@ -58,13 +70,15 @@ struct ArchiveImage {
 /// An archive that is here by then needs no message that it is on its way.
 const QUIET: Duration = Duration::from_secs(2);
 
-fn load(inner: &Inner, tar: impl Read, progress: &Progress) -> Result<Vec<Loaded>, LoadError> {
+fn load(
+    inner: &Inner,
+    tar: impl Read,
+    platform: Option<&Wanted>,
+    progress: &Progress,
+) -> Result<Vec<Loaded>, LoadError> {
     let tar = Counted::new(tar, progress, ("archive", "Receiving"), None, QUIET);
     let spool = Spool::read(&inner.store, tar)?;
-    let images = match docker_archive::read(&spool)? {
-        Some(images) => images,
-        None => oci_layout::read(&spool)?.ok_or(LoadError::NotAnImage)?,
-    };
+    let images = images_of(&spool, platform)?;
     let mut loading = Loading {
         inner,
         spool,
@@ -88,6 +102,36 @@ fn load(inner: &Inner, tar: impl Read, progress: &Progress) -> Result<Vec<Loaded
         ));
     }
     Ok(namings.into_iter().flat_map(loaded).collect())
+}
+
+fn images_of(spool: &Spool, platform: Option<&Wanted>) -> Result<Vec<ArchiveImage>, LoadError> {
+    let listed = docker_archive::read(spool)?;
+    let Some(wanted) = platform else {
+        return match listed {
+            Some(images) => Ok(images),
+            None => oci_layout::read(spool, &Wanted::host())?.ok_or(LoadError::NotAnImage),
+        };
+    };
+    // What cannot be read is refused later, with its reason.
+    let fits = |image: &ArchiveImage| {
+        ConfigDocument::parse_any_os(&image.config)
+            .ok()
+            .is_none_or(|config| wanted.accepts(&config.os, &config.architecture, &config.variant))
+    };
+    // `manifest.json` names one platform of an image, the index beside it all.
+    let mut images: Vec<_> = listed.into_iter().flatten().filter(fits).collect();
+    if images.is_empty() {
+        images.extend(
+            oci_layout::read(spool, wanted)?
+                .into_iter()
+                .flatten()
+                .filter(fits),
+        );
+    }
+    if images.is_empty() {
+        return Err(LoadError::Platform(wanted.to_string()));
+    }
+    Ok(images)
 }
 
 fn loaded(naming: Naming) -> Vec<Loaded> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
@@ -47,7 +47,12 @@ impl Progress {
     pub fn channel() -> (Self, mpsc::Receiver<ProgressMessage>) {
         let (sender, receiver) = mpsc::channel(CHANNEL_MESSAGES);
         // A full queue means a reader that is far behind; what it misses is cosmetic.
-        let progress = Self::new(move |message| drop(sender.try_send(message)));
+        let progress = Self::new(move |message| {
+            // Counts of bytes leave room for the last lines, by which clients tell success.
+            if message.current.is_none() || sender.capacity() > CHANNEL_MESSAGES / 2 {
+                let _ = sender.try_send(message);
+            }
+        });
         (progress, receiver)
     }
 
@@ -75,6 +80,25 @@ impl Progress {
             current: None,
             total: None,
         });
+    }
+
+    /// Takes each new count of bytes of the thing `id`, and tells of the first, the last, and one now and then.
+    pub(crate) fn meter(
+        &self,
+        id: &str,
+        status: &'static str,
+        total: u64,
+    ) -> impl Fn(u64) + Send + Sync + use<> {
+        let (progress, id) = (self.clone(), id.to_owned());
+        let next = Mutex::new(Instant::now());
+        move |current| {
+            let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+            let now = Instant::now();
+            if now >= *next || current == total {
+                *next = now + INTERVAL;
+                progress.bytes(&id, status, current, total);
+            }
+        }
     }
 
     /// `current` of `total` bytes of the thing `id` are done.

@@ -1,8 +1,10 @@
 //! `image pull`: from a registry, by tag or by digest.
 
-mod explain;
+pub(crate) mod explain;
+mod layer;
 pub(crate) mod platform;
 mod shared;
+mod sources;
 mod tags;
 mod transfer;
 
@@ -23,8 +25,9 @@ use crate::types::{Auth, Config, Distribution, Platform, Pulled};
 use explain::explain;
 use platform::Wanted;
 
-/// Layers that are fetched at the same time, by all pulls of this host together: dockerd's default `max-concurrent-downloads`.
-const MAX_CONCURRENT_DOWNLOADS: usize = 3;
+/// Layers that are fetched and unpacked at the same time, by all pulls of this host together: twice dockerd's default
+/// `max-concurrent-downloads`, since some wait for the line and others for the disk.
+const MAX_CONCURRENT_DOWNLOADS: usize = 6;
 
 /// What pulls share.
 pub(crate) struct Puller {
@@ -33,7 +36,7 @@ pub(crate) struct Puller {
     /// Pulls under way.
     flights: shared::Flights,
     /// Blobs under way.
-    blobs: transfer::BlobLocks,
+    blobs: layer::BlobLocks,
 }
 
 impl Puller {
@@ -46,7 +49,7 @@ impl Puller {
             registries: Registries::new(settings)?,
             downloads: Semaphore::new(MAX_CONCURRENT_DOWNLOADS),
             flights: shared::Flights::default(),
-            blobs: transfer::BlobLocks::default(),
+            blobs: layer::BlobLocks::default(),
         })
     }
 }
@@ -85,6 +88,11 @@ impl Images {
             .await
     }
 
+    /// The client that this store reaches registries with.
+    pub fn registries(&self) -> &Registries {
+        &self.inner.puller.registries
+    }
+
     /// Replaces the list of [`Config::insecure_registries`] for pulls that begin from now on; the old one stays when an entry is
     /// wrong.
     pub fn set_insecure_registries(&self, registries: &[String]) -> Result<(), SettingsError> {
@@ -98,33 +106,48 @@ impl Images {
         auth: Option<Auth>,
     ) -> Result<Distribution, PullError> {
         let reference = parse(reference)?;
-        let registries = &self.inner.puller.registries;
-        let registry = registries.repository(&reference, auth, Arc::new(|_| {}));
-        let registry = registry.await.map_err(explain(&reference, MANIFEST))?;
-        let fetched = manifest(&registry, &reference, None).await?;
-        let platforms = match &fetched.manifest {
-            Manifest::List(list) => list.iter().map(Platform::of).collect(),
-            Manifest::Image { config, .. } => {
-                let bytes = config_of(&registry, &reference, config).await?;
-                let document = ConfigDocument::parse_any_os(&bytes)?;
-                vec![Platform {
-                    architecture: document.architecture,
-                    os: document.os,
-                    variant: document.variant,
-                    os_version: document.os_version,
-                }]
-            }
-        };
-        Ok(Distribution {
-            media_type: fetched.media_type,
-            digest: fetched.digest,
-            size: fetched.bytes.len() as u64,
-            platforms,
-        })
+        let describe = |registry| describe(registry, &reference);
+        sources::first(
+            self.registries(),
+            &reference,
+            auth,
+            Arc::new(|_| {}),
+            describe,
+        )
+        .await
     }
 }
 
-fn parse(reference: &str) -> Result<Reference, PullError> {
+async fn describe(registry: Repository, reference: &Reference) -> Result<Distribution, PullError> {
+    let fetched = manifest(&registry, reference, None).await?;
+    let platforms = match &fetched.manifest {
+        Manifest::List(list) => list.iter().map(Platform::of).collect(),
+        Manifest::Image { config, .. } => vec![platform_of(&registry, reference, config).await?],
+    };
+    Ok(Distribution {
+        media_type: fetched.media_type,
+        digest: fetched.digest,
+        size: fetched.bytes.len() as u64,
+        platforms,
+    })
+}
+
+/// What an image's configuration says that it is for.
+pub(crate) async fn platform_of(
+    registry: &Repository,
+    reference: &Reference,
+    config: &Descriptor,
+) -> Result<Platform, PullError> {
+    let document = ConfigDocument::parse_any_os(&config_of(registry, reference, config).await?)?;
+    Ok(Platform {
+        architecture: document.architecture,
+        os: document.os,
+        variant: document.variant,
+        os_version: document.os_version,
+    })
+}
+
+pub(crate) fn parse(reference: &str) -> Result<Reference, PullError> {
     let reference = Reference::parse_normalized(reference)?.or_latest();
     match reference.digest() {
         Some(digest) if !digest.is_sha256() => Err(FormatError::digest(
@@ -137,11 +160,11 @@ fn parse(reference: &str) -> Result<Reference, PullError> {
 }
 
 /// What is verified, in Docker's words.
-const MANIFEST: &str = "manifest";
+pub(crate) const MANIFEST: &str = "manifest";
 const CONFIG: &str = "image config";
 
 /// Tells those who listen to `progress` when something is tried again: about its layer, or about `thing`.
-fn waits(progress: &Progress, thing: &str) -> OnWait {
+pub(crate) fn waits(progress: &Progress, thing: &str) -> OnWait {
     let (progress, thing) = (progress.clone(), thing.to_owned());
     Arc::new(move |wait| {
         let id = wait.blob.as_ref().map_or(thing.as_str(), Digest::short);
@@ -150,7 +173,7 @@ fn waits(progress: &Progress, thing: &str) -> OnWait {
 }
 
 /// The manifest or list that the reference means, or that of `digest`.
-async fn manifest(
+pub(crate) async fn manifest(
     registry: &Repository,
     reference: &Reference,
     digest: Option<&Digest>,
@@ -192,17 +215,26 @@ struct Resolved {
 }
 
 async fn run(inner: Arc<Inner>, request: Request, progress: Progress) -> Result<Pulled, PullError> {
-    let Request {
-        reference,
-        auth,
-        platform,
-    } = request;
-    let version = reference
+    let (reference, auth) = (&request.reference, request.auth.clone());
+    let on_wait = waits(&progress, version(reference));
+    let pull = |registry| pull_from(inner.clone(), registry, request.clone(), progress.clone());
+    sources::first(&inner.puller.registries, reference, auth, on_wait, pull).await
+}
+
+/// The digest, or else the tag.
+fn version(reference: &Reference) -> &str {
+    reference
         .digest()
-        .map_or_else(|| reference.tag().unwrap_or_default(), Digest::as_str);
-    let registries = &inner.puller.registries;
-    let registry = registries.repository(&reference, auth, waits(&progress, version));
-    let registry = registry.await.map_err(explain(&reference, MANIFEST))?;
+        .map_or_else(|| reference.tag().unwrap_or_default(), Digest::as_str)
+}
+
+async fn pull_from(
+    inner: Arc<Inner>,
+    registry: Repository,
+    request: Request,
+    progress: Progress,
+) -> Result<Pulled, PullError> {
+    let (reference, platform) = (request.reference, request.platform);
     let top = manifest(&registry, &reference, None).await?;
     let resolved = resolve(&registry, top, &reference, platform.as_ref()).await?;
     let id = ImageId(resolved.config.digest.clone());
@@ -211,10 +243,13 @@ async fn run(inner: Arc<Inner>, request: Request, progress: Progress) -> Result<
     document.check_layer_count(resolved.layers.len())?;
     check_platform(&document, &reference, platform.as_ref())?;
     // The first message: what fails before it answers a client with the error's status.
-    progress.status(version, format!("Pulling from {}", reference.path()));
+    progress.status(
+        version(&reference),
+        format!("Pulling from {}", reference.path()),
+    );
 
     let plans = LayerPlan::of(document.diff_ids());
-    let source = transfer::Source {
+    let source = layer::Source {
         registry: &registry,
         reference: &reference,
         progress: &progress,
@@ -315,9 +350,5 @@ fn check_platform(
     if wanted.accepts(os, &document.architecture, &document.variant) {
         return Ok(());
     }
-    let actual = format!("{os}/{}", document.architecture);
-    Err(PullError::Platform(format!(
-        "image with reference {} was found but does not match the specified platform: wanted {wanted}, actual: {actual}",
-        reference.familiar()
-    )))
+    Err(wanted.mismatch(&reference.familiar(), os, &document.architecture))
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,6 +39,9 @@ impl Store {
                 .create(&path);
             made.map_err(StoreError::at("create", &path))?;
         }
+        // Layers have setuid programs and devices; a copy or a restored backup may have opened the way to them.
+        fs::set_permissions(root, fs::Permissions::from_mode(0o700))
+            .map_err(StoreError::at("close", root))?;
         Ok(store)
     }
 
@@ -244,11 +247,16 @@ impl BlobWriter {
         self.file
             .sync_data()
             .map_err(StoreError::at("sync", &self.temporary.path))?;
-        Ok(ReceivedBlob {
+        Ok(self.finish_unsynced())
+    }
+
+    /// All is written, of a blob that will not be adopted.
+    pub(crate) fn finish_unsynced(self) -> ReceivedBlob {
+        ReceivedBlob {
             digest: self.hasher.finish(),
             size: self.size,
             temporary: self.temporary,
-        })
+        }
     }
 }
 

@@ -93,12 +93,16 @@ impl Connection {
                 },
                 auth,
             ) => {
-                let scope = if scope.is_empty() {
-                    &self.authorization.scope
-                } else {
-                    scope
-                };
-                let token = self.token(realm, service, scope, auth.as_ref()).await?;
+                // Requests share the token: one that needs less must not take from the others.
+                let mut scopes: Vec<&str> = self.authorization.scope.split_whitespace().collect();
+                for asked in scope.split_whitespace() {
+                    if !scopes.contains(&asked) {
+                        scopes.push(asked);
+                    }
+                }
+                let token = self
+                    .token(realm, service, &scopes.join(" "), auth.as_ref())
+                    .await?;
                 if token.refresh_token.is_some() && auth.is_some() {
                     state.identity_token = token.refresh_token;
                 }
@@ -138,7 +142,12 @@ impl Connection {
         scope: &str,
         auth: Option<&Auth>,
     ) -> Result<Token, RegistryError> {
-        let mut fields = vec![("service", service), ("scope", scope)];
+        let mut fields = vec![("service", service)];
+        // OAuth2 has all scopes in one field, Docker's own protocol a field for each.
+        match auth {
+            Some(Auth::Identity(_)) => fields.push(("scope", scope)),
+            _ => fields.extend(scope.split(' ').map(|one| ("scope", one))),
+        }
         let request = match auth {
             Some(Auth::Identity(token)) => {
                 fields.extend([

@@ -1,5 +1,6 @@
 //! Receiving a large blob over a line that breaks: each attempt goes on where the last one ended.
 
+use bytes::Bytes;
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_RANGE;
 
@@ -31,11 +32,11 @@ impl Repository {
     ///
     /// # Errors
     /// Those of `take`, and the registry's when trying again did not help.
-    pub async fn blob<E: From<RegistryError>>(
+    pub async fn blob<E: From<RegistryError>, F: Future<Output = Result<(), E>>>(
         &self,
         digest: &Digest,
         size: u64,
-        mut take: impl FnMut(&[u8]) -> Result<(), E>,
+        mut take: impl FnMut(Bytes) -> F,
     ) -> Result<(), E> {
         let mut attempts = Attempts::default();
         let mut received = 0;
@@ -59,12 +60,12 @@ impl Repository {
         }
     }
 
-    async fn go_on<E>(
+    async fn go_on<E, F: Future<Output = Result<(), E>>>(
         &self,
         digest: &Digest,
         size: u64,
         received: &mut u64,
-        take: &mut impl FnMut(&[u8]) -> Result<(), E>,
+        take: &mut impl FnMut(Bytes) -> F,
     ) -> Result<(), Stop<E>> {
         let wrong = || Stop::Transfer(RegistryError::Verification(digest.clone()));
         let request = Request {
@@ -104,15 +105,15 @@ impl Repository {
         {
             let skipped = known.min(chunk.len() as u64);
             known -= skipped;
-            let new = &chunk[usize::try_from(skipped).unwrap_or(chunk.len())..];
+            let new = chunk.slice(usize::try_from(skipped).unwrap_or(chunk.len())..);
             if new.is_empty() {
                 continue;
             }
             if *received + new.len() as u64 > size {
                 return Err(wrong());
             }
-            take(new).map_err(Stop::Taker)?;
             *received += new.len() as u64;
+            take(new).await.map_err(Stop::Taker)?;
         }
         if *received == size {
             Ok(())

@@ -15,6 +15,9 @@ pub enum SettingsError {
         "insecure registry {0:?} is not valid: write host, host:port or a network such as 10.0.0.0/8"
     )]
     Insecure(String),
+    /// A mirror is no plain URL; what is wrong. The entry itself may hold a password.
+    #[error("invalid mirror: {0}: write it as https://mirror.example:5000")]
+    Mirror(String),
 }
 
 /// What a registry says that it does not have.
@@ -107,6 +110,9 @@ pub enum RegistryError {
     /// An answer that cannot be used.
     #[error("{0}")]
     Answer(String),
+    /// What is to be uploaded cannot be read.
+    #[error("cannot read what is to be pushed: {0}")]
+    Content(String),
     /// The operator's certificates for this registry cannot be used.
     #[error("{0}")]
     Certificates(String),

@@ -6,7 +6,7 @@ use std::sync::{PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use reqwest::header::{ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, RANGE, RETRY_AFTER};
-use reqwest::{Client, Response, StatusCode};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 
 use crate::authorization::Authorization;
@@ -16,6 +16,7 @@ use crate::credentials::Auth;
 use crate::digest::Digest;
 use crate::error::{Missing, RegistryError, SettingsError, causes};
 use crate::insecure::Insecure;
+use crate::mirror::Mirror;
 use crate::reference::{DEFAULT_DOMAIN, Reference};
 use crate::repository::Repository;
 use crate::retry::{Attempts, OnWait, Wait};
@@ -23,7 +24,7 @@ use crate::retry::{Attempts, OnWait, Wait};
 /// A registry that does not accept a connection within this time is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A registry that sends nothing for so long has gone.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How this daemon introduces itself.
 const USER_AGENT: &str = concat!("starling/", env!("CARGO_PKG_VERSION"));
 /// Where Docker Hub answers.
@@ -51,6 +52,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Registries {
     insecure: RwLock<Insecure>,
+    pub(crate) mirrors: RwLock<Vec<Mirror>>,
     certificates: PathBuf,
 }
 
@@ -64,6 +66,7 @@ impl Registries {
         let certificates = settings.certificates;
         Ok(Self {
             insecure: RwLock::new(Insecure::parse(&settings.insecure)?),
+            mirrors: RwLock::default(),
             certificates: certificates.unwrap_or_else(|| certificates::DIRECTORY.into()),
         })
     }
@@ -79,6 +82,26 @@ impl Registries {
             .write()
             .unwrap_or_else(PoisonError::into_inner) = new;
         Ok(())
+    }
+
+    /// The same registries, of which `domain` alone is insecure: for a command's `--insecure`.
+    ///
+    /// # Errors
+    /// When `domain` is no host.
+    pub fn trusting(&self, domain: &str) -> Result<Self, SettingsError> {
+        Self::new(Settings {
+            insecure: vec![domain.to_owned()],
+            certificates: Some(self.certificates.clone()),
+        })
+    }
+
+    pub(crate) async fn is_insecure(&self, domain: &str) -> bool {
+        let insecure = self
+            .insecure
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        insecure.allows(domain).await
     }
 
     /// Finds out how the registry of `reference` is reached, and gets the right to pull from the repository.
@@ -106,19 +129,11 @@ impl Registries {
         authorization: Authorization,
         on_wait: OnWait,
     ) -> Result<Connection, RegistryError> {
-        let insecure = self
-            .insecure
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        let insecure = insecure.allows(domain).await;
-        let host = if domain == DEFAULT_DOMAIN {
-            HUB
-        } else {
-            domain
-        };
+        let insecure = self.is_insecure(domain).await;
+        let host = host_of(domain);
         let mut connection = Connection {
-            client: self.client(host, insecure)?,
+            client: self.client(host, insecure, Some(READ_TIMEOUT))?,
+            is_mirror: false,
             base: format!("https://{host}"),
             registry: domain.to_owned(),
             authorization,
@@ -140,12 +155,20 @@ impl Registries {
         Ok(connection)
     }
 
-    fn client(&self, host: &str, insecure: bool) -> Result<Client, RegistryError> {
+    /// `silence` counts from the beginning of a request, also while its body is sent: uploads cannot use it.
+    pub(crate) fn client(
+        &self,
+        host: &str,
+        insecure: bool,
+        silence: Option<Duration>,
+    ) -> Result<Client, RegistryError> {
         let mut client = Client::builder()
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
             .tls_danger_accept_invalid_certs(insecure);
+        if let Some(silence) = silence {
+            client = client.read_timeout(silence);
+        }
         if crate::insecure::is_loopback(host) {
             // A proxy would look for it on its own host.
             client = client.no_proxy();
@@ -154,6 +177,15 @@ impl Registries {
         client
             .build()
             .map_err(|error| RegistryError::Certificates(no_tls(&causes(&error))))
+    }
+}
+
+/// Where a registry answers.
+pub(crate) fn host_of(domain: &str) -> &str {
+    if domain == DEFAULT_DOMAIN {
+        HUB
+    } else {
+        domain
     }
 }
 
@@ -183,7 +215,9 @@ pub(crate) struct Connection {
     /// As users name it.
     pub(crate) registry: String,
     pub(crate) authorization: Authorization,
-    on_wait: OnWait,
+    pub(crate) on_wait: OnWait,
+    /// Another one can be asked in its place: only blobs are tried again.
+    pub(crate) is_mirror: bool,
 }
 
 /// One thing that is asked for.
@@ -201,7 +235,7 @@ pub(crate) struct Request<'a> {
 impl Connection {
     /// Asks whether a registry is there and what it wants to know. Who is not there is not waited for: a service's task is
     /// tried elsewhere, or an image that is here already is used.
-    async fn greet(&self) -> Result<(), RegistryError> {
+    pub(crate) async fn greet(&self) -> Result<(), RegistryError> {
         let url = format!("{}/v2/", self.base);
         let mut attempts = Attempts::default();
         loop {
@@ -239,35 +273,52 @@ impl Connection {
         }
     }
 
-    /// Sends a request once, or twice when the registry wants to know more.
+    /// Asks for one thing.
     pub(crate) async fn ask(&self, request: Request<'_>) -> Result<Response, RegistryError> {
-        let url = if request.path.starts_with('/') {
-            format!("{}{}", self.base, request.path)
-        } else {
-            request.path.to_owned()
-        };
-        let mut challenged = false;
-        loop {
-            let sent = self.authorization.header().await;
-            let mut builder = self.client.get(&url).header(ACCEPT_ENCODING, "identity");
+        let build = |url| {
+            let mut builder = self.client.get(url).header(ACCEPT_ENCODING, "identity");
             for kind in request.accept {
                 builder = builder.header(ACCEPT, *kind);
             }
             if request.from > 0 {
                 builder = builder.header(RANGE, format!("bytes={}-", request.from));
             }
-            if let Some(header) = &sent {
+            Ok(builder)
+        };
+        self.send(&self.url(request.path)?, request.missing, build)
+            .await
+    }
+
+    pub(crate) fn url(&self, path: &str) -> Result<Url, RegistryError> {
+        Url::parse(&format!("{}{path}", self.base)).map_err(|_| {
+            RegistryError::Answer(format!(
+                "{:?} is not the address of a registry",
+                self.registry
+            ))
+        })
+    }
+
+    /// Sends a request once, or twice when the registry wants to know more. Another host that the registry points to gets no
+    /// credentials, and cannot name a token server for them.
+    pub(crate) async fn send(
+        &self,
+        url: &Url,
+        missing: Missing,
+        build: impl Fn(Url) -> Result<RequestBuilder, RegistryError>,
+    ) -> Result<Response, RegistryError> {
+        let own = self.url("/")?.origin();
+        let mut challenged = false;
+        loop {
+            let sent = self.authorization.header().await;
+            let mut builder = build(url.clone())?;
+            if let Some(header) = sent.as_ref().filter(|_| url.origin() == own) {
                 builder = builder.header(AUTHORIZATION, header);
             }
             let answer = builder.send().await.map_err(|error| self.broken(&error))?;
-            let challenge = (answer.status() == StatusCode::UNAUTHORIZED && !challenged)
-                .then(|| Challenge::of(answer.headers()))
-                .flatten();
-            match challenge {
+            let asks = answer.status() == StatusCode::UNAUTHORIZED && answer.url().origin() == own;
+            match Challenge::of(answer.headers()).filter(|_| asks && !challenged) {
                 Some(challenge) => self.authorize(&challenge, sent).await?,
-                None => {
-                    return check(answer, request.missing, self.authorization.is_none()).await;
-                }
+                None => return check(answer, missing, self.authorization.is_none()).await,
             }
             challenged = true;
         }
@@ -280,7 +331,10 @@ impl Connection {
         error: RegistryError,
         blob: Option<&Digest>,
     ) -> Result<(), RegistryError> {
-        let Some(time) = attempts.after(&error) else {
+        let Some(time) = attempts
+            .after(&error)
+            .filter(|_| !self.is_mirror || blob.is_some())
+        else {
             return Err(error);
         };
         tracing::warn!(registry = self.registry, %error, ?time, "a request to a registry is tried again");
@@ -398,7 +452,7 @@ pub(crate) async fn check(
 }
 
 /// Without the query, which may hold a signature.
-fn shown(url: &reqwest::Url) -> String {
+pub(crate) fn shown(url: &reqwest::Url) -> String {
     let text = url.as_str();
     text.split(['?', '#']).next().unwrap_or(text).to_owned()
 }

@@ -11,7 +11,7 @@ use crate::retry::Attempts;
 /// The largest manifest or configuration: real ones are a few KiB, and registries refuse manifests above 4 MiB.
 const MAX_DOCUMENT: u64 = 8 << 20;
 /// Pages of tags that are read: registries give 100 to 1,000 tags on each.
-const MAX_PAGES: usize = 1000;
+pub(crate) const MAX_PAGES: usize = 1000;
 
 /// A small file of a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Document {
 /// A repository of a registry that has answered.
 pub struct Repository {
     pub(crate) connection: Connection,
-    path: String,
+    pub(crate) path: String,
 }
 
 #[derive(Deserialize)]
@@ -94,7 +94,7 @@ impl Repository {
         let mut next = Some(format!("/v2/{}/tags/list", self.path));
         for _ in 0..MAX_PAGES {
             let Some(path) = next else { break };
-            let (document, link) = self.page(&path, &[], Missing::Name).await?;
+            let (document, link) = self.connection.page(&path, &[], Missing::Name).await?;
             let page: Tags = serde_json::from_slice(&document.bytes).map_err(|_| {
                 RegistryError::Answer(format!(
                     "{} answers with no list of tags",
@@ -113,11 +113,13 @@ impl Repository {
         accept: &[&str],
         missing: Missing,
     ) -> Result<Document, RegistryError> {
-        Ok(self.page(path, accept, missing).await?.0)
+        Ok(self.connection.page(path, accept, missing).await?.0)
     }
+}
 
+impl Connection {
     /// A document and where the next one is; tried again when that may help.
-    async fn page(
+    pub(crate) async fn page(
         &self,
         path: &str,
         accept: &[&str],
@@ -133,7 +135,7 @@ impl Repository {
         loop {
             match self.fetch(request).await {
                 Ok(page) => return Ok(page),
-                Err(error) => self.connection.pause(&mut attempts, error, None).await?,
+                Err(error) => self.pause(&mut attempts, error, None).await?,
             }
         }
     }
@@ -142,7 +144,7 @@ impl Repository {
         &self,
         request: Request<'_>,
     ) -> Result<(Document, Option<String>), RegistryError> {
-        let mut answer = self.connection.ask(request).await?;
+        let mut answer = self.ask(request).await?;
         let header = |name| {
             let value = answer.headers().get(name)?;
             value.to_str().ok().map(str::to_owned)
@@ -150,11 +152,7 @@ impl Repository {
         let media_type = header(CONTENT_TYPE).unwrap_or_default();
         let next = header(LINK).as_deref().and_then(next_page);
         let mut bytes = Vec::new();
-        while let Some(chunk) = answer
-            .chunk()
-            .await
-            .map_err(|error| self.connection.broken(&error))?
-        {
+        while let Some(chunk) = answer.chunk().await.map_err(|error| self.broken(&error))? {
             bytes.extend_from_slice(&chunk);
             if bytes.len() as u64 > MAX_DOCUMENT {
                 let text = format!("{} is larger than 8 MiB", answer.url().path());

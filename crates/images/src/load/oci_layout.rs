@@ -3,7 +3,7 @@
 use super::{ArchiveImage, Spool};
 use crate::document::{Descriptor, Manifest};
 use crate::error::{FormatError, LoadError};
-use crate::pull::platform;
+use crate::pull::platform::Wanted;
 use crate::reference::Reference;
 
 /// The name in full, as containerd, nerdctl and Docker write it.
@@ -14,7 +14,7 @@ const REF_NAME: &str = "org.opencontainers.image.ref.name";
 const MAX_DEPTH: usize = 3;
 
 /// None if it is no OCI layout.
-pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError> {
+pub(super) fn read(spool: &Spool, wanted: &Wanted) -> Result<Option<Vec<ArchiveImage>>, LoadError> {
     if !spool.has("index.json") {
         return Ok(None);
     }
@@ -29,7 +29,7 @@ pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError
     };
     let mut images: Vec<ArchiveImage> = Vec::new();
     for entry in &entries {
-        let found = image(spool, entry, Vec::new())?;
+        let found = image(spool, entry, wanted, Vec::new())?;
         // Each further name of an image has an entry of its own.
         match images.iter_mut().find(|image| image.config == found.config) {
             Some(image) => image.names.extend(found.names),
@@ -42,6 +42,7 @@ pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError
 fn image(
     spool: &Spool,
     entry: &Descriptor,
+    wanted: &Wanted,
     mut manifests: Vec<Vec<u8>>,
 ) -> Result<ArchiveImage, LoadError> {
     let bytes = spool.document(&checked(spool, entry)?)?;
@@ -50,13 +51,12 @@ fn image(
     let (config, layers) = match manifest {
         Manifest::Image { config, layers } => (config, layers),
         Manifest::List(list) => {
-            let host = platform::Wanted::host();
-            let chosen = host.choose(&list).filter(|_| manifests.len() < MAX_DEPTH);
+            let chosen = wanted.choose(&list).filter(|_| manifests.len() < MAX_DEPTH);
             let chosen = chosen.ok_or_else(|| FormatError::Json {
                 what: format!("the index {}", entry.digest),
-                why: format!("it has no manifest for {host}"),
+                why: format!("it has no manifest for {wanted}"),
             })?;
-            let found = image(spool, chosen, manifests)?;
+            let found = image(spool, chosen, wanted, manifests)?;
             return Ok(ArchiveImage {
                 names: names(entry),
                 ..found

@@ -6,7 +6,7 @@ use crate::error::PullError;
 use crate::reference::{DEFAULT_DOMAIN, Reference};
 
 /// The error of a request about `reference`. `what` is verified when a digest is wrong, in Docker's words.
-pub(super) fn explain(
+pub(crate) fn explain(
     reference: &Reference,
     what: &'static str,
 ) -> impl Fn(RegistryError) -> PullError + use<> {
@@ -49,7 +49,8 @@ pub(super) fn explain(
     }
 }
 
-fn login(reference: &Reference) -> String {
+/// The end of a refusal.
+pub(crate) fn login(reference: &Reference) -> String {
     match reference.domain() {
         DEFAULT_DOMAIN => "; log in first: starling login".to_owned(),
         domain => format!("; log in first: starling login {domain}"),

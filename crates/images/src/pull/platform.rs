@@ -84,6 +84,20 @@ impl Wanted {
         self.accepts(&image.os, &image.architecture, &image.variant)
     }
 
+    /// Refuses the image, which the user calls `name`, unless it [fits](Self::fits).
+    pub fn require(&self, name: &str, image: &ImageRecord) -> Result<(), PullError> {
+        if self.fits(image) {
+            return Ok(());
+        }
+        Err(self.mismatch(name, &image.os, &image.architecture))
+    }
+
+    pub(crate) fn mismatch(&self, name: &str, os: &str, architecture: &str) -> PullError {
+        PullError::Platform(format!(
+            "image with reference {name} was found but does not match the specified platform: wanted {self}, actual: {os}/{architecture}"
+        ))
+    }
+
     /// The best entry of a list. One that does not say what it is for is taken when nothing fits better, as in Docker.
     pub(crate) fn choose<'a>(&self, list: &'a [Descriptor]) -> Option<&'a Descriptor> {
         let unknown = PlatformDocument::default();

@@ -22,14 +22,11 @@ impl Images {
         let repository = Reference::parse_normalized(repository)?;
         Wanted::parse_optional(platform)?;
         let waits = super::waits(&progress, &repository.familiar_name());
-        let explain = explain(&repository, super::MANIFEST);
-        let registry = self
-            .inner
-            .puller
-            .registries
-            .repository(&repository, auth.clone(), waits);
-        let tags = registry.await.map_err(&explain)?.tags().await;
-        let tags = tags.map_err(&explain)?;
+        let explain = &explain(&repository, super::MANIFEST);
+        let list =
+            |registry: registry::Repository| async move { registry.tags().await.map_err(explain) };
+        let tags = super::sources::first(self.registries(), &repository, auth.clone(), waits, list)
+            .await?;
         let mut pulled = Vec::new();
         let mut passed_over = None;
         for tag in tags {

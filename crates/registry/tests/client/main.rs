@@ -41,9 +41,9 @@ fn content() -> Vec<u8> {
 
 async fn receive(repository: &Repository, content: &[u8]) -> Result<Vec<u8>, RegistryError> {
     let mut got = Vec::new();
-    let take = |chunk: &[u8]| {
-        got.extend_from_slice(chunk);
-        Ok::<_, RegistryError>(())
+    let take = |chunk: bytes::Bytes| {
+        got.extend_from_slice(&chunk);
+        std::future::ready(Ok::<_, RegistryError>(()))
     };
     let size = content.len() as u64;
     repository.blob(&Digest::of(content), size, take).await?;

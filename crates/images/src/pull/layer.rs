@@ -1,0 +1,237 @@
+//! One layer of a pull in one pass: its bytes are stored, digested, inflated and unpacked as they arrive.
+//!
+//! So they are unpacked before their digest is known to be right. That happens in a temporary directory that no tar can
+//! leave, and nothing is used unless both the blob's digest and the diff ID fit.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use bytes::{Buf, Bytes};
+use registry::{RegistryError, Repository};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::explain::explain;
+use crate::catalog::Inner;
+use crate::digest::Digest;
+use crate::error::{LayerError, PullError};
+use crate::layers::{self, LayerPlan, StagedLayer};
+use crate::progress::{Counted, INTERVAL, Progress};
+use crate::reference::Reference;
+use crate::tee::{Tee, TeeError};
+
+/// Pieces, of at most some 400 KiB, that the line may be ahead of the disk.
+const PIECES_AHEAD: usize = 16;
+/// A layer with so many bytes of files goes to the disk while others are still unpacked, not with them all at the end.
+const EARLY_SYNC_BYTES: u64 = 16 << 20;
+/// What is verified, in Docker's words.
+const LAYER: &str = "filesystem layer";
+
+/// Sees to it that one blob is fetched only once at a time.
+#[derive(Default)]
+pub(super) struct BlobLocks(Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>);
+
+impl BlobLocks {
+    fn of(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        if let Some(lock) = locks.get(digest).and_then(Weak::upgrade) {
+            return lock;
+        }
+        let lock = Arc::default();
+        locks.insert(digest.clone(), Arc::downgrade(&lock));
+        lock
+    }
+}
+
+/// Where the layers of a pull come from, and who hears of it.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) registry: &'a Repository,
+    pub(super) reference: &'a Reference,
+    pub(super) progress: &'a Progress,
+}
+
+/// A layer that the store does not have.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub(super) inner: Arc<Inner>,
+    /// Of its blob.
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+    pub(super) plan: LayerPlan,
+}
+
+/// Why a download ended early.
+enum Ended {
+    Registry(RegistryError),
+    /// Whoever took the bytes has failed, and knows why.
+    Taker,
+}
+
+impl From<RegistryError> for Ended {
+    fn from(error: RegistryError) -> Self {
+        Self::Registry(error)
+    }
+}
+
+impl Job {
+    /// Stages the layer, and leaves its blob in the store.
+    pub(super) async fn run(
+        self,
+        source: Source<'_>,
+        stop: &CancellationToken,
+    ) -> Result<StagedLayer, PullError> {
+        let (id, progress, puller) = (self.digest.short(), source.progress, &self.inner.puller);
+        if puller.downloads.available_permits() == 0 {
+            progress.status(id, "Waiting");
+        }
+        let lock = puller.blobs.of(&self.digest);
+        let turn = async { (lock.lock().await, puller.downloads.acquire().await) };
+        let turn = stop.run_until_cancelled(turn).await.ok_or_else(given_up)?;
+        let (job, listener) = (self.clone(), progress.clone());
+        let staged = match blocking(move || job.unpack_stored(&listener)).await?? {
+            Some(staged) => staged,
+            None => self.download(source, stop).await?,
+        };
+        drop(turn);
+        progress.bytes(id, "Extracting", self.size, self.size);
+        if staged.layer.size >= EARLY_SYNC_BYTES {
+            let store = self.inner.store.clone();
+            blocking(move || store.sync()).await??;
+        }
+        progress.status(id, "Pull complete");
+        Ok(staged)
+    }
+
+    fn stage(&self, bytes: impl Read) -> Result<StagedLayer, PullError> {
+        let staged = layers::stage(
+            &self.inner.store,
+            bytes,
+            (self.digest.clone(), self.size),
+            &self.plan,
+        );
+        staged.map_err(|error| failure(&self.digest, error))
+    }
+
+    /// Uses the blob that another pull has brought; none if it is not there, or was damaged since.
+    fn unpack_stored(&self, progress: &Progress) -> Result<Option<StagedLayer>, PullError> {
+        let (id, store) = (self.digest.short(), &self.inner.store);
+        let stored = std::fs::metadata(store.blob_path(&self.digest));
+        if !stored.is_ok_and(|file| file.len() == self.size) {
+            return Ok(None);
+        }
+        progress.status(id, "Download complete");
+        let bytes = store.open_blob(&self.digest)?;
+        let staged = self.stage(Counted::new(
+            bytes,
+            progress,
+            (id, "Extracting"),
+            Some(self.size),
+            INTERVAL,
+        ));
+        if staged.is_err() {
+            store.drop_damaged_blob(&self.digest)?;
+        }
+        store.has_blob(&self.digest).then_some(staged).transpose()
+    }
+
+    async fn download(
+        &self,
+        source: Source<'_>,
+        stop: &CancellationToken,
+    ) -> Result<StagedLayer, PullError> {
+        let (id, progress) = (self.digest.short(), source.progress);
+        let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
+        let arriving = Arriving {
+            pieces,
+            piece: Bytes::new(),
+            missing: self.size,
+        };
+        let job = self.clone();
+        let taker = blocking(move || job.receive(arriving));
+        let meter = progress.meter(id, "Downloading", self.size);
+        let mut received = 0;
+        meter(received);
+        let take = move |piece: Bytes| {
+            received += piece.len() as u64;
+            meter(received);
+            let sender = sender.clone();
+            async move { sender.send(piece).await.map_err(|_| Ended::Taker) }
+        };
+        let line = stop.run_until_cancelled(source.registry.blob(&self.digest, self.size, take));
+        let (ended, staged) = tokio::join!(line, taker);
+        if let Some(Err(Ended::Registry(error))) = ended {
+            return Err(explain(source.reference, LAYER)(error));
+        }
+        let staged = staged??;
+        progress.status(id, "Verifying Checksum");
+        progress.status(id, "Download complete");
+        Ok(staged)
+    }
+
+    fn receive(&self, arriving: Arriving) -> Result<StagedLayer, PullError> {
+        let mut tee = Tee::new(arriving, self.inner.store.new_blob()?);
+        let staged = self.stage(&mut tee);
+        if matches!(staged, Err(PullError::Store(_))) {
+            return staged;
+        }
+        // Also of a tar that is damaged: the digest tells whether the image is at fault or the registry.
+        let blob = match tee.drain() {
+            Ok(blob) => blob.finish()?,
+            Err(TeeError::Store(error)) => return Err(error.into()),
+            Err(TeeError::Source(_)) => return Err(given_up()),
+        };
+        if blob.digest != self.digest {
+            return Err(PullError::Verification {
+                what: LAYER,
+                digest: self.digest.to_string(),
+            });
+        }
+        blob.adopt(&self.inner.store)?;
+        staged
+    }
+}
+
+/// A download, for a thread that may block.
+struct Arriving {
+    pieces: mpsc::Receiver<Bytes>,
+    piece: Bytes,
+    /// Bytes that have not come yet.
+    missing: u64,
+}
+
+impl Read for Arriving {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() && self.missing > 0 {
+            self.piece = self
+                .pieces
+                .blocking_recv()
+                .ok_or(io::ErrorKind::UnexpectedEof)?;
+            self.missing -= self.piece.len() as u64;
+        }
+        (&mut self.piece).reader().read(buffer)
+    }
+}
+
+fn given_up() -> PullError {
+    PullError::Interrupted("the download was given up".to_owned())
+}
+
+pub(super) fn failure(blob: &Digest, error: LayerError) -> PullError {
+    match error {
+        LayerError::Store(error) => PullError::Store(error),
+        source => PullError::Layer {
+            layer: blob.clone(),
+            source,
+        },
+    }
+}
+
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, PullError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| PullError::Interrupted(error.to_string()))
+}

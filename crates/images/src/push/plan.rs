@@ -1,0 +1,182 @@
+//! What a push sends: which blob for each layer, where the registry may have it already, and which manifest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::PushError;
+use super::pack::Blob;
+use crate::catalog::{Inner, State};
+use crate::compression::{self, Decompressed};
+use crate::digest::Digest;
+use crate::document::{
+    DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST,
+};
+use crate::error::{LookupError, StoreError};
+use crate::holds::Hold;
+use crate::layers::Layer;
+use crate::record::ImageId;
+use crate::reference::Reference;
+use crate::store::Store;
+
+/// Repositories that a layer is tried to be mounted from, as in Docker: each costs a request.
+const MAX_SOURCES: usize = 3;
+
+/// How a layer's blob is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Gzip,
+    Zstd,
+    /// Plain, or in a compression that registries' clients do not know.
+    ToPack,
+}
+
+/// A layer to be pushed.
+pub(super) struct Part {
+    pub(super) layer: Layer,
+    pub(super) form: Form,
+    /// Its blob in registries, where that is known without compressing it.
+    pub(super) known: Option<Blob>,
+    /// Other repositories of the registry that it was pulled from or pushed to.
+    pub(super) sources: BTreeSet<String>,
+}
+
+impl Part {
+    fn of(inner: &Inner, layer: Layer, target: &Reference) -> Result<Self, StoreError> {
+        let (form, known) = match compression::decompress(inner.store.open_blob(&layer.blob)?) {
+            Ok(Ok(Decompressed::Gzip(_))) => (Form::Gzip, Some(Blob::stored(&layer))),
+            Ok(Ok(Decompressed::Zstd(_))) => (Form::Zstd, Some(Blob::stored(&layer))),
+            _ => (Form::ToPack, Blob::noted(&inner.store, &layer)),
+        };
+        let sources = sources(&inner.state(), &layer.diff_id, target);
+        Ok(Self {
+            layer,
+            form,
+            known,
+            sources,
+        })
+    }
+
+    /// Its name in progress, as in Docker.
+    pub(super) fn id(&self) -> &str {
+        self.layer.diff_id.short()
+    }
+}
+
+fn sources(state: &State, diff_id: &Digest, target: &Reference) -> BTreeSet<String> {
+    let names = state
+        .records()
+        .filter(|image| image.layers.contains(diff_id))
+        .flat_map(|image| &image.digests);
+    let others =
+        names.filter(|name| name.domain() == target.domain() && name.path() != target.path());
+    let paths: BTreeSet<&str> = others.map(Reference::path).collect();
+    paths
+        .into_iter()
+        .take(MAX_SOURCES)
+        .map(str::to_owned)
+        .collect()
+}
+
+/// A manifest that the image came with, or was pushed with.
+struct Original {
+    media_type: String,
+    bytes: Vec<u8>,
+    layers: Vec<Blob>,
+}
+
+impl Original {
+    fn read(store: &Store, digest: &Digest) -> Option<Self> {
+        let bytes = store.read_document(digest).ok()?;
+        let (Manifest::Image { layers, .. }, media_type) = Manifest::parse(&bytes).ok()? else {
+            return None;
+        };
+        let layers = layers.into_iter().map(|layer| Blob {
+            digest: layer.digest,
+            size: layer.size,
+        });
+        Some(Self {
+            media_type,
+            bytes,
+            layers: layers.collect(),
+        })
+    }
+}
+
+/// An image to be pushed. It stays on disk as long as this lives.
+pub(super) struct Plan {
+    pub(super) config: Blob,
+    /// Lowest first.
+    pub(super) parts: Vec<Part>,
+    originals: Vec<Original>,
+    _hold: Hold,
+}
+
+impl Plan {
+    /// Blocks.
+    pub(super) fn of(inner: &Inner, id: ImageId, target: &Reference) -> Result<Self, PushError> {
+        let hold = inner.holds.take(inner.needs_of(&id));
+        let (layers, manifests) = match inner.state().get(&id) {
+            Some(known) => (known.layers.clone(), known.stored.manifests.clone()),
+            None => {
+                return Err(PushError::NotFound(
+                    LookupError::NotFound(target.familiar()).to_string(),
+                ));
+            }
+        };
+        let parts = layers
+            .into_iter()
+            .map(|layer| Part::of(inner, layer, target));
+        Ok(Self {
+            config: Blob {
+                size: inner.store.read_document(&id.0)?.len() as u64,
+                digest: id.0,
+            },
+            parts: parts.collect::<Result<_, _>>()?,
+            originals: manifests
+                .iter()
+                .filter_map(|digest| Original::read(&inner.store, digest))
+                .collect(),
+            _hold: hold,
+        })
+    }
+
+    /// Media type and bytes of the manifest; `sent` has the registry's blob for each stored one. An image keeps its digest
+    /// where it can. A new manifest is Docker's, which all registries take, unless a layer needs OCI's.
+    pub(super) fn manifest(&self, sent: &BTreeMap<Digest, Blob>) -> (String, Vec<u8>) {
+        let blobs = || self.parts.iter().map(|part| &sent[&part.layer.blob]);
+        if let Some(original) = self
+            .originals
+            .iter()
+            .find(|original| original.layers.iter().eq(blobs()))
+        {
+            return (original.media_type.clone(), original.bytes.clone());
+        }
+        let is_oci = self.parts.iter().any(|part| part.form == Form::Zstd);
+        let (media_type, config) = if is_oci {
+            (OCI_MANIFEST, OCI_CONFIG)
+        } else {
+            (DOCKER_MANIFEST, DOCKER_CONFIG)
+        };
+        let layers = self
+            .parts
+            .iter()
+            .zip(blobs())
+            .map(|(part, blob)| match part.form {
+                Form::Zstd => descriptor(&format!("{OCI_LAYER}+zstd"), blob),
+                _ if is_oci => descriptor(&format!("{OCI_LAYER}+gzip"), blob),
+                _ => descriptor(DOCKER_LAYER, blob),
+            });
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": media_type,
+            "config": descriptor(config, &self.config),
+            "layers": layers.collect::<Value>(),
+        });
+        (media_type.to_owned(), manifest.to_string().into_bytes())
+    }
+}
+
+fn descriptor(media_type: &str, blob: &Blob) -> Value {
+    json!({ "mediaType": media_type, "digest": blob.digest, "size": blob.size })
+}

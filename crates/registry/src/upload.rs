@@ -1,0 +1,223 @@
+//! Sending a blob. It goes in one request, which is the fastest way and the only one that all registries know. Where a proxy
+//! finds that too large or the line breaks, it goes in chunks, and each attempt goes on where the registry has got to.
+
+use std::fs::File;
+use std::io::{self, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt;
+use http_body::Frame;
+use http_body_util::StreamBody;
+use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE};
+use reqwest::{Body, Method, Response, Url};
+use tokio::io::AsyncReadExt;
+use tokio::sync::Notify;
+use tokio_util::io::ReaderStream;
+
+use crate::digest::Digest;
+use crate::error::{Missing, RegistryError};
+use crate::push::{Destination, confirm};
+use crate::retry::Attempts;
+
+/// Bytes of the first chunks: below the 100 MB that common proxies allow, above the 5 MiB that object stores want.
+const LARGEST_CHUNK: u64 = 16 << 20;
+/// Bytes of the smallest chunks: below nginx's default limit of 1 MiB.
+const SMALLEST_CHUNK: u64 = 256 << 10;
+/// After a failure chunks are so many times smaller: from the largest to the smallest within the attempts that there are.
+const SHRINK: u64 = 4;
+/// Bytes read from the file at once.
+const READ_BYTES: usize = 256 << 10;
+/// A registry that takes no byte and gives no answer for so long has gone. Some copy a blob before they answer.
+const SILENCE: Duration = Duration::from_secs(5 * 60);
+
+/// Hears how many bytes of a blob are on their way; it must not block.
+pub type OnSent = Arc<dyn Fn(u64) + Send + Sync>;
+
+/// A blob to be sent.
+pub struct Upload<'a> {
+    /// Its file.
+    pub path: &'a Path,
+    /// Its digest.
+    pub digest: &'a Digest,
+    /// Its bytes.
+    pub size: u64,
+    /// Who follows it.
+    pub on_sent: OnSent,
+}
+
+/// An upload that the registry has begun.
+struct Session {
+    url: Url,
+    /// Bytes that it has.
+    offset: u64,
+    /// Bytes that it wants in a chunk at least.
+    least: u64,
+}
+
+impl Destination {
+    /// Sends a blob.
+    ///
+    /// # Errors
+    /// When the registry refuses, or trying again did not help.
+    pub async fn upload(&self, blob: &Upload<'_>) -> Result<(), RegistryError> {
+        let mut attempts = Attempts::default();
+        let (mut session, mut furthest) = (None, 0);
+        let (mut chunk, mut knows_chunks) = (None, true);
+        loop {
+            let sent = match chunk {
+                None => self.whole(blob).await,
+                Some(length) => self.in_chunks(blob, length, &mut session).await,
+            };
+            let Err(error) = sent else { return Ok(()) };
+            if let Some(session) = session.as_ref().filter(|session| session.offset > furthest) {
+                furthest = session.offset;
+                attempts.begin_anew();
+            }
+            let length = chunk.unwrap_or(blob.size);
+            let smaller = (length / SHRINK).clamp(SMALLEST_CHUNK, LARGEST_CHUNK);
+            let can_shrink = knows_chunks && smaller < length;
+            match error {
+                RegistryError::Status { status: 413, .. } if can_shrink => chunk = Some(smaller),
+                RegistryError::Status { status: ..500, .. } | RegistryError::NotFound { .. }
+                    if chunk.is_some() =>
+                {
+                    (chunk, knows_chunks) = (None, false);
+                }
+                error => {
+                    // A proxy may hang up on what is too large before its answer is read.
+                    if can_shrink && matches!(error, RegistryError::Broken { .. }) {
+                        chunk = Some(smaller);
+                    }
+                    self.connection
+                        .pause(&mut attempts, error, Some(blob.digest))
+                        .await?;
+                }
+            }
+        }
+    }
+
+    async fn whole(&self, blob: &Upload<'_>) -> Result<(), RegistryError> {
+        self.finish(blob, &self.begin().await?).await
+    }
+
+    async fn in_chunks(
+        &self,
+        blob: &Upload<'_>,
+        length: u64,
+        kept: &mut Option<Session>,
+    ) -> Result<(), RegistryError> {
+        let resumed = match kept.take() {
+            Some(session) => self.resume(session).await,
+            None => None,
+        };
+        let session = match resumed.filter(|session| session.offset <= blob.size) {
+            Some(session) => kept.insert(session),
+            None => kept.insert(self.begin().await?),
+        };
+        while session.offset < blob.size {
+            let end = session
+                .offset
+                .saturating_add(length.max(session.least))
+                .min(blob.size);
+            let answer = self
+                .transmit(Method::PATCH, &session.url, blob, session.offset..end)
+                .await?;
+            (session.url, session.offset) = (self.location(&answer)?, end);
+        }
+        self.finish(blob, session).await
+    }
+
+    async fn begin(&self) -> Result<Session, RegistryError> {
+        let answer = self
+            .bare(Method::POST, &self.url("blobs/uploads/")?)
+            .await?;
+        let least = header(&answer, "oci-chunk-min-length").and_then(|text| text.parse().ok());
+        Ok(Session {
+            url: self.location(&answer)?,
+            offset: 0,
+            least: least.unwrap_or(0),
+        })
+    }
+
+    /// Asks how far an upload has got; none when the registry has forgotten it or cannot say.
+    async fn resume(&self, session: Session) -> Option<Session> {
+        let answer = self.bare(Method::GET, &session.url).await.ok()?;
+        let last: u64 = header(&answer, "range")?.rsplit_once('-')?.1.parse().ok()?;
+        // `0-0` is said of no byte and of one.
+        (last > 0).then(|| Session {
+            url: self.location(&answer).unwrap_or(session.url),
+            offset: last.saturating_add(1),
+            least: session.least,
+        })
+    }
+
+    /// Sends what is left, and the digest.
+    async fn finish(&self, blob: &Upload<'_>, session: &Session) -> Result<(), RegistryError> {
+        let mut url = session.url.clone();
+        url.query_pairs_mut()
+            .append_pair("digest", blob.digest.as_str());
+        let answer = self
+            .transmit(Method::PUT, &url, blob, session.offset..blob.size)
+            .await?;
+        confirm(&answer, blob.digest)
+    }
+
+    async fn transmit(
+        &self,
+        method: Method,
+        url: &Url,
+        blob: &Upload<'_>,
+        part: Range<u64>,
+    ) -> Result<Response, RegistryError> {
+        let moved = Arc::new(Notify::new());
+        let build = |url| {
+            let body = blob.body(&part, moved.clone());
+            let body = body.map_err(|error| {
+                RegistryError::Content(format!("{}: {error}", blob.path.display()))
+            })?;
+            let mut request = self.uploads.request(method.clone(), url).body(body);
+            if method == Method::PATCH {
+                request = request.header(CONTENT_RANGE, format!("{}-{}", part.start, part.end - 1));
+            }
+            Ok(request
+                .header(CONTENT_TYPE, "application/octet-stream")
+                .header(CONTENT_LENGTH, part.end - part.start))
+        };
+        let stalled = async {
+            while tokio::time::timeout(SILENCE, moved.notified())
+                .await
+                .is_ok()
+            {}
+        };
+        tokio::select! {
+            answer = self.connection.send(url, Missing::Blob, build) => answer,
+            () = stalled => Err(RegistryError::Broken {
+                registry: self.connection.registry.clone(),
+                why: "it takes nothing and says nothing".to_owned(),
+            }),
+        }
+    }
+}
+
+impl Upload<'_> {
+    fn body(&self, part: &Range<u64>, moved: Arc<Notify>) -> io::Result<Body> {
+        let mut file = File::open(self.path)?;
+        let mut sent = file.seek(SeekFrom::Start(part.start))?;
+        let file = tokio::fs::File::from_std(file).take(part.end - part.start);
+        let on_sent = self.on_sent.clone();
+        let frames = ReaderStream::with_capacity(file, READ_BYTES).map_ok(move |bytes| {
+            sent += bytes.len() as u64;
+            on_sent(sent);
+            moved.notify_one();
+            Frame::data(bytes)
+        });
+        Ok(Body::wrap(StreamBody::new(frames)))
+    }
+}
+
+fn header<'a>(answer: &'a Response, name: &str) -> Option<&'a str> {
+    answer.headers().get(name)?.to_str().ok()
+}
