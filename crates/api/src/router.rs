@@ -130,6 +130,15 @@ async fn pictures(call: Call, method: &Method, path: &[&str]) -> Result<Response
     match (method.as_str(), path) {
         ("GET", ["images", "json"]) => images::list(call),
         ("POST", ["images", "create"]) => images::create(call).await,
+        ("POST", ["images", "prune"]) => images::prune(call).await,
+        ("GET", ["images", "search"]) => images::search(call).await,
+        ("POST", ["images", name @ .., "push"]) => images::push(call, &name.join("/")).await,
+        ("GET", ["distribution", name @ .., "manifest"]) => {
+            images::manifest(call, &name.join("/")).await
+        }
+        ("POST", ["distribution", name @ .., "manifest"]) => {
+            images::push_list(call, &name.join("/")).await
+        }
         ("POST", ["images", "load"]) => images::load(call).await,
         ("GET", ["images", "get"]) => {
             let names = call.query.all("names");

@@ -69,7 +69,8 @@ Cluster:
   config      Files for containers
 
 This host:
-  image       Images (also: images, rmi, pull, load, save, import, tag, history)
+  image       Images (also: images, rmi, pull, push, search, load, save, import, tag, history)
+  manifest    Images for several platforms in a registry
   container   Containers (also: ps)
   network     Networks
   volume      Volumes
@@ -176,6 +177,16 @@ pub enum TopCommand {
     Rmi(image::RmArgs),
     /// Get an image from a registry
     Pull(image::PullArgs),
+    /// Send an image to a registry
+    Push(image::PushArgs),
+    /// Look for images in a registry
+    Search(image::SearchArgs),
+    /// Images for several platforms in a registry
+    Manifest {
+        /// The verb
+        #[command(subcommand)]
+        command: image::ManifestCommand,
+    },
     /// Load images from a tar archive
     Load(image::LoadArgs),
     /// Save images into a tar archive
@@ -381,6 +392,9 @@ async fn execute(session: &mut Session, command: &TopCommand) -> Result<()> {
         TopCommand::Images(args) => image::run(session, &ImageCommand::Ls(args.clone())).await,
         TopCommand::Rmi(args) => image::run(session, &ImageCommand::Rm(args.clone())).await,
         TopCommand::Pull(args) => image::run(session, &ImageCommand::Pull(args.clone())).await,
+        TopCommand::Push(args) => image::run(session, &ImageCommand::Push(args.clone())).await,
+        TopCommand::Search(args) => image::search(session, args).await,
+        TopCommand::Manifest { command } => image::manifest(session, command).await,
         TopCommand::Load(args) => image::run(session, &ImageCommand::Load(args.clone())).await,
         TopCommand::Save(args) => image::run(session, &ImageCommand::Save(args.clone())).await,
         TopCommand::Import(args) => image::run(session, &ImageCommand::Import(args.clone())).await,

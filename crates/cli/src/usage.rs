@@ -24,16 +24,13 @@ const NOT_YET: &[&str] = &[
     "export",
     "kill",
     "logs",
-    "manifest",
     "pause",
     "plugin",
     "port",
-    "push",
     "rename",
     "restart",
     "rm",
     "run",
-    "search",
     "stack",
     "start",
     "stats",
@@ -263,7 +260,7 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["run nginx", "swarm ca", "image prune"] {
+        for typed in ["run nginx", "swarm ca", "image build"] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));

@@ -54,9 +54,13 @@ impl Images {
                 .iter()
                 .flat_map(|image| inner.needs_of(&image.record.id)),
         );
+        let records = images.iter().map(|image| image.record.clone()).collect();
         let (sender, receiver) = mpsc::channel(CHANNEL_CHUNKS);
         tokio::task::spawn_blocking(move || write(&inner, &images, &hold, &sender));
-        Ok(SaveStream(receiver))
+        Ok(SaveStream {
+            chunks: receiver,
+            images: records,
+        })
     }
 
     /// The images that a name means, with the tag that each is saved under.
@@ -86,13 +90,23 @@ impl Images {
 
 /// The bytes of a saved archive, as they are made. An item that is an error ends it.
 #[derive(Debug)]
-pub struct SaveStream(mpsc::Receiver<io::Result<Bytes>>);
+pub struct SaveStream {
+    chunks: mpsc::Receiver<io::Result<Bytes>>,
+    images: Vec<Arc<ImageRecord>>,
+}
+
+impl SaveStream {
+    /// What is in the archive.
+    pub fn images(&self) -> &[Arc<ImageRecord>] {
+        &self.images
+    }
+}
 
 impl Stream for SaveStream {
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context)
+        self.chunks.poll_recv(context)
     }
 }
 

@@ -237,11 +237,6 @@ impl BlobWriter {
             .map_err(StoreError::at("write", &self.temporary.path))
     }
 
-    /// Bytes so far.
-    pub(crate) fn size(&self) -> u64 {
-        self.size
-    }
-
     /// All is written.
     pub(crate) fn finish(self) -> Result<ReceivedBlob, StoreError> {
         self.file

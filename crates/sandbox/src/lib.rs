@@ -22,6 +22,7 @@ mod seccomp;
 pub mod spec;
 pub mod state;
 mod stopping;
+mod storage;
 mod supervisor;
 mod sys;
 
@@ -40,4 +41,5 @@ pub use seccomp::profile_text;
 pub use spec::{ContainerSpec, ExecSpec};
 pub use state::{ContainerState, Event, ExecResult, Exit, Status};
 pub use stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
+pub use storage::overlay_obstacle;
 pub use supervisor::supervisor_main;

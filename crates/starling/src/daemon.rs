@@ -8,6 +8,7 @@ use crate::config::{self, Command, Config};
 use crate::ending::{self, Signals};
 use crate::glue::containers::EngineContainers;
 use crate::glue::events;
+use crate::glue::garbage::Collector;
 use crate::glue::host::{self, Host};
 use crate::glue::membership::{self, Parts};
 use crate::glue::swarm::SwarmBackend;
@@ -122,6 +123,12 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     let images = Images::open(&config.data_root.join("images"), images_config)
         .context("cannot open the images")?;
+    images
+        .registries()
+        .set_mirrors(config.registry_mirrors.clone());
+    if let Some(obstacle) = sandbox::overlay_obstacle(&config.data_root) {
+        tracing::error!("{obstacle}");
+    }
     let engine = Engine::open(engine_config(&config)?, images.clone())
         .await
         .context("cannot open the engine")?;
@@ -146,6 +153,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         busy,
         host_ends: Arc::clone(&host_ends),
     };
+    tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));
     let reloader = Reloader {
         args,

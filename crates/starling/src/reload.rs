@@ -78,6 +78,9 @@ impl Reloader {
         // First, since it may be refused.
         let images = self.engine.images();
         images.set_insecure_registries(&new.config.insecure_registries)?;
+        images
+            .registries()
+            .set_mirrors(new.config.registry_mirrors.clone());
         self.log.set_level(&new.config.log_level);
         self.engine.set_defaults(new.config.defaults.clone());
         for warning in &new.config.warnings {
@@ -114,6 +117,7 @@ fn attributes(config: &Config) -> StringMap {
     };
     let labels = &mut config.labels.iter().map(|(k, v)| format!("{k}={v}"));
     let registries = &mut config.insecure_registries.iter().cloned();
+    let mirrors = &mut config.registry_mirrors.iter().map(ToString::to_string);
     StringMap::from([
         ("name".to_owned(), engine::host::hostname()),
         (
@@ -122,6 +126,7 @@ fn attributes(config: &Config) -> StringMap {
         ),
         ("labels".to_owned(), list(labels)),
         ("insecure-registries".to_owned(), list(registries)),
+        ("registry-mirrors".to_owned(), list(mirrors)),
         ("live-restore".to_owned(), "true".to_owned()),
     ])
 }

@@ -3,8 +3,10 @@
 //! Events of the cluster carry the index of their log entry, the same on every manager: a client that lost its stream goes on from the
 //! last index that it saw, also on another manager. Events of this host have none.
 
+mod images;
 mod swarm;
 
+pub use images::of_removal;
 pub use swarm::{of_leader, of_network, of_node, of_payload, of_service, of_task};
 
 use api_types::StringMap;

@@ -3,7 +3,6 @@
 use super::networks;
 use crate::ApiError;
 use crate::body::{self, Body};
-use crate::error::image_error;
 use crate::frame::frame;
 use crate::peer::is_docker_command_line;
 use crate::router::Call;
@@ -61,10 +60,6 @@ pub(crate) async fn refuse(
         }
         ["networks", id, ..] => drop(networks::find(&call.api, id, "").await?),
         ["volumes", name, ..] => drop(call.api.volumes.inspect(name).await?),
-        ["images", name @ .., "push"] => {
-            let found = call.api.images.inspect(&name.join("/"));
-            found.map_err(|error| image_error(error.kind(), error.to_string()))?;
-        }
         // Nothing makes one yet.
         ["exec", id, ..] => {
             return Err(ApiError::not_found(format!("No such exec instance: {id}")));

@@ -104,7 +104,7 @@ impl Client {
     fn add_credentials(&self, path: &str, request: &mut Request<Body>) {
         let paths: &[&str] = match self.only_to_look.get() {
             true => &["/distribution/"],
-            false => &["/distribution/", "/services/", "/images/create"],
+            false => &["/distribution/", "/services/", "/images/"],
         };
         let asks_registry = paths.iter().any(|prefix| path.starts_with(prefix));
         if let Some(value) = self

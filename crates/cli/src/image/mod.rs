@@ -1,9 +1,19 @@
 //! `image`: what containers are made of.
 
+mod drafts;
 mod list;
+mod manifest;
+mod prune;
+mod push;
+mod search;
 mod transfer;
 
 pub(crate) use list::go_time;
+
+pub use manifest::{ManifestCommand, manifest};
+pub use prune::PruneArgs;
+pub use push::PushArgs;
+pub use search::{SearchArgs, search};
 
 use crate::error::Result;
 use crate::inspect::{InspectFormat, inspect};
@@ -35,6 +45,10 @@ pub enum ImageCommand {
     Import(ImportArgs),
     /// Get an image from a registry
     Pull(PullArgs),
+    /// Send an image to a registry
+    Push(PushArgs),
+    /// Remove unused images
+    Prune(PruneArgs),
     /// Show how an image was made
     History(HistoryArgs),
 }
@@ -51,7 +65,7 @@ pub struct ListArgs {
     /// Show digests
     #[arg(long)]
     pub digests: bool,
-    /// Only those that match, as dangling=, label=, reference=, before= or since=
+    /// Only those that match, as dangling=, label=, reference=, before=, since= or until=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     /// Do not shorten IDs
@@ -134,7 +148,7 @@ pub struct SaveArgs {
 )]
 pub struct ImportArgs {
     /// The archive; - is standard input
-    #[arg(value_name = "FILE|-")]
+    #[arg(value_name = "FILE|URL|-")]
     pub source: String,
     /// The image's name
     #[arg(value_name = "REPOSITORY[:TAG]")]
@@ -199,6 +213,8 @@ pub async fn run(session: &mut Session, command: &ImageCommand) -> Result<()> {
         ImageCommand::Save(args) => transfer::save(session, args).await,
         ImageCommand::Import(args) => transfer::import(session, args).await,
         ImageCommand::Pull(args) => transfer::pull(session, args).await,
+        ImageCommand::Push(args) => push::push(session, args).await,
+        ImageCommand::Prune(args) => prune::prune(session, args).await,
         ImageCommand::History(args) => list::history(session, args).await,
     }
 }

@@ -140,7 +140,8 @@ pub(super) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         .as_ref()
         .and_then(|target| target.tag.clone())
         .unwrap_or_default();
-    let mut query = vec![("fromSrc", "-")];
+    let is_url = args.source.contains("://");
+    let mut query = vec![("fromSrc", if is_url { args.source.as_str() } else { "-" })];
     if let Some(target) = &target {
         query.extend([("repo", target.name.as_str()), ("tag", tag.as_str())]);
     }
@@ -155,11 +156,12 @@ pub(super) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
             .iter()
             .map(|change| ("changes", change.as_str())),
     );
-    if args.source.contains("://") {
-        return Err(Error::usage(format!(
-            "cannot import {}: fetch the archive yourself, for example with curl, and send it through a pipe",
-            args.source
-        )));
+    if is_url {
+        let answer = session
+            .client
+            .stream(Method::POST, "/images/create", &query)
+            .await?;
+        return follow(session, answer, false).await;
     }
     let content: Box<dyn AsyncRead + Send + Unpin> = if args.source == "-" {
         Box::new(tokio::io::stdin())
@@ -215,7 +217,7 @@ pub(super) async fn pull(session: &mut Session, args: &PullArgs) -> Result<()> {
 }
 
 /// Shows the messages of a stream until it ends or tells of an error.
-async fn follow(session: &mut Session, mut answer: Download, quiet: bool) -> Result<()> {
+pub(super) async fn follow(session: &mut Session, mut answer: Download, quiet: bool) -> Result<()> {
     let mut lines = Lines::default();
     let mut board = Board::default();
     while let Some(bytes) = answer.next().await? {
@@ -248,6 +250,8 @@ fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> R
         return Ok(());
     }
     if message.id.is_empty() {
+        // Rows above this line cannot be drawn again.
+        *board = Board::default();
         return session.console.line(&message.status);
     }
     let detail = message.progress_detail.unwrap_or_default();

@@ -215,6 +215,11 @@ fn host(page: &mut Page, info: &Info) {
                 .chain(registries.insecure_registry_cidrs.iter().cloned())
                 .collect::<Vec<_>>(),
         );
+        page.list(
+            1,
+            "Registry Mirrors",
+            registries.mirrors.as_deref().unwrap_or_default(),
+        );
     }
     page.line(1, "Live Restore Enabled", info.live_restore_enabled);
 }

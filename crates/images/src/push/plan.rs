@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::ser::PrettyFormatter;
+use serde_json::{Serializer, Value, json};
 
 use super::PushError;
 use super::pack::Blob;
@@ -173,8 +175,17 @@ impl Plan {
             "config": descriptor(config, &self.config),
             "layers": layers.collect::<Value>(),
         });
-        (media_type.to_owned(), manifest.to_string().into_bytes())
+        (media_type.to_owned(), indented(&manifest))
     }
+}
+
+/// By three spaces: older `docker manifest push` writes a manifest anew in this way, and needs the same digest.
+fn indented(manifest: &Value) -> Vec<u8> {
+    let mut writer = Serializer::with_formatter(Vec::new(), PrettyFormatter::with_indent(b"   "));
+    manifest
+        .serialize(&mut writer)
+        .expect("a manifest is plain data");
+    writer.into_inner()
 }
 
 fn descriptor(media_type: &str, blob: &Blob) -> Value {

@@ -215,7 +215,10 @@ fn overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> Result<OwnedFd, Setu
         true => overlay_by_context(lower, upper, work),
         false => overlay_by_mount(lower, upper, work),
     };
-    detached.context(|| format!("cannot mount the overlay of {} layers", lower.len()))
+    detached.context(|| {
+        crate::overlay_obstacle(upper)
+            .unwrap_or_else(|| format!("cannot mount the overlay of {} layers", lower.len()))
+    })
 }
 
 /// The new mount API: one parameter for each layer, so there may be as many as the kernel stacks

@@ -7,6 +7,7 @@ mod reload;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unused;
 mod values;
 
 use anyhow::{Context, bail};
@@ -22,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(crate) use reload::reload;
+pub(crate) use unused::UnusedLimit;
 
 /// Where the settings are looked for when `--config-file` is not given; it need not exist.
 const DEFAULT_CONFIG_FILE: &str = "/etc/starling/daemon.json";
@@ -48,6 +50,8 @@ pub(crate) struct Config {
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) log_level: String,
     pub(crate) insecure_registries: Vec<String>,
+    pub(crate) registry_mirrors: Vec<images::Mirror>,
+    pub(crate) unused_images_limit: UnusedLimit,
     /// What this host has of resources that only their users know, such as GPUs.
     pub(crate) generic_resources: Vec<GenericResource>,
     /// Services may ask for devices of this host and for privileges.
@@ -76,6 +80,8 @@ struct Raw {
     log_level: Option<String>,
     debug: bool,
     insecure_registries: Vec<String>,
+    registry_mirrors: Vec<String>,
+    unused_images_limit: String,
     node_generic_resources: Vec<String>,
     allow_privileged_services: bool,
     swarm_default_advertise_addr: String,
@@ -241,6 +247,12 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             level
         },
         insecure_registries: raw.insecure_registries,
+        registry_mirrors: raw
+            .registry_mirrors
+            .iter()
+            .map(|text| text.parse())
+            .collect::<Result<_, _>>()?,
+        unused_images_limit: raw.unused_images_limit.parse()?,
         generic_resources: values::generic_resources(&raw.node_generic_resources)?,
         allow_privileged_services: raw.allow_privileged_services,
         advertise_addr: raw.swarm_default_advertise_addr,

@@ -69,7 +69,7 @@ pub(super) const LOG_LEVEL: &str = "info";
 
 /// What the daemon can be told.
 #[rustfmt::skip]
-pub(super) const SETTINGS: [Setting; 26] = {
+pub(super) const SETTINGS: [Setting; 28] = {
     use Kind::{List, Map, Number, Switch, Text, Ulimits};
     [
         setting("data-root", "data-root", Text, "DIR", "Directory of everything that outlives a restart of the host").or(DATA_ROOT),
@@ -82,6 +82,8 @@ pub(super) const SETTINGS: [Setting; 26] = {
         setting("log-level", "log-level", Text, "LEVEL", "Least important messages that are logged: trace, debug, info, warn, error or fatal").short('l').or(LOG_LEVEL),
         setting("debug", "debug", Switch, "BOOL", "The same as --log-level debug").short('D'),
         setting("insecure-registries", "insecure-registry", List, "HOST[:PORT]|CIDR", "Registry that may be reached by plain HTTP or without a known certificate (may be given several times)"),
+        setting("registry-mirrors", "registry-mirror", List, "URL", "Pull-through mirror of Docker Hub, which is asked before it (may be given several times)"),
+        setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Space for pulled images that no container or service needs; beyond it the longest unused go [default: 10g in a swarm, otherwise off]"),
         setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Resource of this host that services may reserve: KIND=NUMBER, or KIND=NAME for each thing with a name (may be given several times)"),
         setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Let services ask for devices of this host and for privileges: whoever may create services is root here then"),
         setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Address or interface that other hosts of a swarm use, where 'swarm init' and 'swarm join' name none"),
@@ -214,12 +216,6 @@ pub(super) const FOREIGN: &[Foreign] = {
         foreign("default-network-opts", "default-network-opt", Map, Told("")),
         foreign("host-gateway-ips", "host-gateway-ip", List, Told("")),
         // Registries and images.
-        foreign(
-            "registry-mirrors",
-            "registry-mirror",
-            List,
-            Told("images come from their own registries"),
-        ),
         told("max-concurrent-downloads", Number),
         told("max-concurrent-uploads", Number),
         told("max-download-attempts", Number),

@@ -38,6 +38,14 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
             old.no_new_privileges == new.no_new_privileges,
         ),
         ("init", old.init == new.init),
+        (
+            "registry-mirrors",
+            now.registry_mirrors == next.registry_mirrors,
+        ),
+        (
+            "unused-images-limit",
+            now.unused_images_limit == next.unused_images_limit,
+        ),
         ("dns", old.dns == new.dns),
         (
             "insecure-registries",

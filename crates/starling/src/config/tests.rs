@@ -146,18 +146,21 @@ fn an_ordinary_daemon_json_of_docker_works() {
         (32, 64)
     );
     assert_eq!(defaults.dns.nameservers, ["9.9.9.9"]);
+    assert_eq!(
+        config.registry_mirrors[0].to_string(),
+        "https://mirror.example/"
+    );
     assert_eq!(config.log_level, "debug");
     assert_eq!(config.group.as_deref(), Some("wheel"));
     assert_eq!(config.sockets, [PathBuf::from("/run/starling.sock")]);
     for missing in [
-        "registry-mirrors",
         "native.cgroupdriver=systemd",
         "log-opts: labels",
         "features",
     ] {
         assert!(said.contains(missing), "no word of {missing}: {said}");
     }
-    assert_eq!(said.lines().count(), 5, "{said}");
+    assert_eq!(said.lines().count(), 4, "{said}");
 
     // The same as flags.
     let (same, _) = warned(
@@ -176,6 +179,8 @@ fn an_ordinary_daemon_json_of_docker_works() {
             "nofile=32:64",
             "--label",
             "rack=7",
+            "--registry-mirror",
+            "https://mirror.example",
             "--insecure-registry",
             "10.0.0.0/8",
             "-D",

@@ -118,7 +118,7 @@ pub(crate) fn unix_nanos() -> i64 {
 }
 
 /// Networks are listed, names are registries of their own, as Docker shows them.
-fn registries(insecure: &[String]) -> RegistryConfig {
+fn registries(insecure: &[String], mirrors: &[images::Mirror]) -> RegistryConfig {
     let (networks, names): (Vec<_>, Vec<_>) = insecure
         .iter()
         .cloned()
@@ -134,7 +134,7 @@ fn registries(insecure: &[String]) -> RegistryConfig {
     RegistryConfig {
         insecure_registry_cidrs: always.into_iter().chain(networks).collect(),
         index_configs: names.into_iter().map(index).collect(),
-        ..Default::default()
+        mirrors: Some(mirrors.iter().map(ToString::to_string).collect()),
     }
 }
 
@@ -156,7 +156,8 @@ impl api::backend::Host for Host {
         let config = self.config();
         let of_networks = self.network_warnings.read();
         let of_networks = of_networks.unwrap_or_else(PoisonError::into_inner);
-        let own = config.warnings.iter().chain(&*of_networks);
+        let storage = sandbox::overlay_obstacle(&config.data_root);
+        let own = config.warnings.iter().chain(&storage).chain(&*of_networks);
         let own = own.map(|text| format!("WARNING: {text}"));
         let labels = config
             .labels
@@ -191,7 +192,10 @@ impl api::backend::Host for Host {
             os_type: platform.os,
             architecture: platform.architecture,
             index_server_address: "https://index.docker.io/v1/".into(),
-            registry_config: Some(registries(&config.insecure_registries)),
+            registry_config: Some(registries(
+                &config.insecure_registries,
+                &config.registry_mirrors,
+            )),
             ncpu: resources.nano_cpus / host::NANOS_PER_CPU,
             mem_total: resources.memory_bytes,
             docker_root_dir: config.data_root.display().to_string(),

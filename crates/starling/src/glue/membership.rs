@@ -3,6 +3,7 @@
 use crate::causes::told;
 use crate::glue::events;
 use crate::glue::executor::{EngineExecutor, TableJournal};
+use crate::glue::garbage::Collector;
 use crate::glue::host::{Host, unix_nanos};
 use crate::glue::networks::{self, Networks};
 use crate::glue::presence;
@@ -208,6 +209,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         networks,
         presence_port,
     );
+    let managers = membership.connector.clone();
     let agent = agent::run(AgentConfig {
         node: membership.node,
         managers: membership.managers,
@@ -220,6 +222,9 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         parts.swarm.clone(),
         agent.status(),
     ))];
+    watchers.push(tokio::spawn(
+        Collector::of(parts).in_swarm(managers, agent.status()),
+    ));
     if let Some(manager) = parts.swarm.manager() {
         watchers.push(tokio::spawn(watch_leader(
             manager.clone(),

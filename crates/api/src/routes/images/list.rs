@@ -75,7 +75,7 @@ pub(super) fn dangling(filters: &Filters) -> Result<Option<bool>, ApiError> {
         .map_err(|error| ApiError::bad_request(error.to_string()))
 }
 
-fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
+pub(super) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
     let text = filters.values("until").next().unwrap_or_default();
     Ok(crate::routes::logs::point(text)?.map(|time| time.0))
 }

@@ -1,0 +1,108 @@
+//! `DELETE /images/{name}` and `POST /images/prune`.
+
+use super::list::{dangling, until};
+use super::{blocking, users};
+use crate::body::{Body, json};
+use crate::error::image_error;
+use crate::events::{event, of_removal};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::StringMap;
+use api_types::image::{DeleteResponse, PruneReport};
+use http::Response;
+use images::{ImageRecord, Removal, Removed};
+
+const PRUNE_FILTERS: [&str; 4] = ["dangling", "label", "label!", "until"];
+
+pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    if !call.query.get("platforms").is_empty() {
+        return Err(ApiError::not_built(
+            "removing one platform of an image (each image here has one)",
+        ));
+    }
+    let (api, name) = (call.api, name.to_owned());
+    let (force, keeps_parents) = (call.query.flag("force"), call.query.flag("noprune"));
+    let work = move || {
+        let image = api.images.inspect(&name);
+        let steps = api.images.remove(&name, force, &|id| users(&api, id));
+        let steps = steps.map_err(|e| image_error(e.kind(), e.to_string()))?;
+        // A damaged image was in no list, and needs no event.
+        let Ok(image) = image else {
+            return Ok(steps.into_iter().map(line).collect());
+        };
+        let mut removals = vec![Removal {
+            id: image.id.clone(),
+            steps,
+        }];
+        if !keeps_parents {
+            let parents = api
+                .images
+                .prune_parents(&image, &|id| !users(&api, id).is_empty());
+            removals.extend(
+                parents
+                    .map_err(|e| ApiError::internal(e.to_string()))?
+                    .images,
+            );
+        }
+        Ok(report(&api, removals))
+    };
+    Ok(json(&blocking(work).await?))
+}
+
+pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
+    let filters = call.query.filters(&PRUNE_FILTERS)?;
+    let (only_dangling, until) = (dangling(&filters)?.unwrap_or(true), until(&filters)?);
+    let api = call.api;
+    let work = move || {
+        let goes = |image: &ImageRecord| {
+            let labels = &image.config.labels;
+            (image.tags.is_empty() || !only_dangling)
+                && until.is_none_or(|time| image.created_unix_nanos() < time)
+                && filters.labels("label", labels)
+                && !(filters.contains("label!") && filters.labels("label!", labels))
+                && users(&api, &image.id).is_empty()
+        };
+        let pruned = api
+            .images
+            .prune(&goes)
+            .map_err(|e| ApiError::internal(e.to_string()))?;
+        let deleted = report(&api, pruned.images);
+        let reclaimed = StringMap::from([("reclaimed".into(), pruned.bytes.to_string())]);
+        api.events.publish(event(
+            "image",
+            "prune",
+            "",
+            reclaimed,
+            "local",
+            api.host.now(),
+        ));
+        Ok(PruneReport {
+            images_deleted: (!deleted.is_empty()).then_some(deleted),
+            space_reclaimed: pruned.bytes,
+        })
+    };
+    Ok(json(&blocking(work).await?))
+}
+
+/// Publishes the events, and gives the lines of the answer.
+fn report(api: &Api, removals: Vec<Removal>) -> Vec<DeleteResponse> {
+    for event in removals
+        .iter()
+        .flat_map(|removal| of_removal(removal, api.host.now()))
+    {
+        api.events.publish(event);
+    }
+    removals
+        .into_iter()
+        .flat_map(|removal| removal.steps)
+        .map(line)
+        .collect()
+}
+
+fn line(step: Removed) -> DeleteResponse {
+    let (untagged, deleted) = match step {
+        Removed::Untagged(name) => (name, String::new()),
+        Removed::Deleted(id) => (String::new(), id),
+    };
+    DeleteResponse { deleted, untagged }
+}
