@@ -268,7 +268,7 @@ pub(crate) fn settings_that_cannot_be(host: &Host) -> Result<()> {
             r#"{"userns-remap": "default"}"#,
             "not built yet: userns-remap",
         ),
-        (r#"{"hosts": ["tcp://0.0.0.0:2375"]}"#, "only unix sockets"),
+        (r#"{"hosts": ["tcp://0.0.0.0:2375"]}"#, "--tls=false"),
         (
             r#"{"data-root": "here"}"#,
             "data-root must be an absolute path",

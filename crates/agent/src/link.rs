@@ -46,6 +46,7 @@ pub(crate) struct Link {
 
 /// What the leader wants to know of this node, beside its tasks. It ends with the session.
 struct Asked {
+    leader: String,
     logs: Subscriptions,
     examining: Examining,
 }
@@ -147,7 +148,7 @@ impl Link {
         tracing::info!(leader = %addr, "session with the leader");
         let uplink = Uplink::new(Arc::clone(&self.connector), &addr);
         self.status.send_modify(|status| {
-            status.leader = Some(addr);
+            status.leader = Some(addr.clone());
             status.hears_leave = welcome.hears_leave;
             status.error.clear();
             status.refused = false;
@@ -159,6 +160,7 @@ impl Link {
             outbound: outbound.clone(),
         };
         let mut asked = Asked {
+            leader: addr,
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
         };
@@ -219,6 +221,10 @@ impl Link {
             }
             ToAgent::Examine(examine) => {
                 asked.examining.start(examine);
+                return None;
+            }
+            ToAgent::OpenTunnel(open) => {
+                self.connector.answer_tunnel(&asked.leader, open.ticket);
                 return None;
             }
             ToAgent::Assignments(assignments) => Event::Assignments(assignments),

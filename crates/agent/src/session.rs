@@ -38,6 +38,9 @@ pub trait Connector: Send + Sync + 'static {
     async fn connect_for_bulk(&self, addr: &str) -> Result<Channel, ConnectError> {
         self.connect(addr).await
     }
+
+    /// The leader at `addr` wants a tunnel to this node's API. Returns at once; the tunnel outlives the session.
+    fn answer_tunnel(&self, addr: &str, ticket: u64);
 }
 
 /// Settings for a channel to a manager: the pings by which a dead host is noticed while nothing is sent.
@@ -125,6 +128,7 @@ async fn handshake(
         absence_limit: executor.absence_limit().map(Into::into),
         presence_port: executor.presence_port().map_or(0, u32::from),
         examines: true,
+        tunnels: true,
     }));
     outbound
         .try_send(hello)

@@ -41,6 +41,12 @@ pub(crate) fn first(net: &IpNet) -> IpAddr {
     address(bounds(net, net).0, net)
 }
 
+/// Whether `net` has this address to give away.
+pub(crate) fn is_usable(net: &IpNet, address: IpAddr) -> bool {
+    let (first, last) = bounds(net, net);
+    net.contains(&address) && (first..=last).contains(&number(address))
+}
+
 /// The next address of `range` behind `after` that is not taken, from the beginning again at its end: what was given back
 /// rests as long as possible, since others may still send to it.
 pub(crate) fn next_free(

@@ -51,7 +51,7 @@ impl<'a> Giving<'a> {
     }
 
     /// One address of each subnet of a network.
-    fn attach(&mut self, network: &Network) -> Result<Attachment, Reason> {
+    pub(crate) fn attach(&mut self, network: &Network) -> Result<Attachment, Reason> {
         let mut addresses = Vec::new();
         for subnet in &network.subnets {
             let key = (network.id.clone(), subnet.net);

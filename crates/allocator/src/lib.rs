@@ -2,9 +2,11 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod guests;
 mod joining;
 mod networks;
 
+pub use guests::guest_addresses;
 pub use networks::{NetworkError, network};
 
 pub use joining::Memory;

@@ -109,6 +109,7 @@ pub fn network(
         spec,
         subnets,
         hosts: Vec::new(),
+        guests: Default::default(),
     })
 }
 

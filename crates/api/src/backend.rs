@@ -12,6 +12,7 @@ use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
 use model::task::GenericResource;
+use tokio::io::DuplexStream;
 
 /// The swarm that this host is in, or not.
 #[async_trait]
@@ -34,6 +35,8 @@ pub trait Swarm: Send + Sync + 'static {
         selector: LogSelector,
         options: LogOptions,
     ) -> Result<BoxStream<'static, Result<LogMessage, String>>, ControlError>;
+    /// A connection to the API of a node, which takes this host for a [`crate::Peer::Manager`].
+    async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError>;
     /// The join tokens of workers and of managers.
     fn join_tokens(&self, cluster: &Cluster) -> (String, String);
     /// A labelled join token as a host shows it.

@@ -24,7 +24,8 @@ mod server;
 mod version;
 
 pub use error::ApiError;
-pub use server::{Api, serve};
+pub use peer::Peer;
+pub use server::{Api, serve, serve_connections};
 
 /// The version that `/version` and the `Server` header tell.
 pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,63 +1,60 @@
-//! The process at the other end of a connection.
-//!
-//! `docker stats` without names shows dashes for each container whose figures it is refused, and succeeds. It can only be told
-//! that they are not built when it lists the containers, and only its process is known to watch them at the same time.
+//! Who is at the other end of a connection, and what he may ask.
 
-use http::{HeaderMap, header};
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
-use tokio::net::UnixStream;
-
-/// Processes that watch what becomes of containers.
-#[derive(Clone, Default)]
-pub(crate) struct Watchers(Arc<Mutex<BTreeSet<i32>>>);
+use crate::ApiError;
+use crate::router::Call;
+use http::{HeaderMap, Method, StatusCode, header};
 
 /// One end of a connection.
-#[derive(Clone)]
-pub(crate) struct Peer {
-    process: Option<i32>,
-    watchers: Watchers,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peer {
+    /// Who was let in at a socket of this host: he may do everything.
+    Client,
+    /// A manager, through a tunnel. It decides what tasks run, and may look into them; the rest of the host is not its.
+    Manager {
+        /// This host lets services have privileges.
+        allows_privileged: bool,
+    },
 }
 
 impl Peer {
-    pub(crate) fn of(stream: &UnixStream, watchers: &Watchers) -> Peer {
-        let process = stream.peer_cred().ok().and_then(|peer| peer.pid());
-        Peer {
-            // One of another pid namespace has no number here.
-            process: process.filter(|pid| *pid > 0),
-            watchers: watchers.clone(),
+    /// Refuses what this peer may not ask.
+    pub(crate) fn admit(self, call: &Call, method: &Method, path: &[&str]) -> Result<(), ApiError> {
+        if self == Peer::Client {
+            return Ok(());
         }
-    }
-
-    /// Notes that it watches containers, until the answer is dropped.
-    pub(crate) fn watch(&self) -> Watch {
-        if let Some(process) = self.process {
-            self.watchers.change(|all| all.insert(process));
+        let id = match (method.as_str(), path) {
+            ("GET" | "HEAD", ["_ping"]) => return Ok(()),
+            ("GET", ["containers", id, "json" | "stats" | "top"])
+            | ("GET" | "HEAD" | "PUT", ["containers", id, "archive"])
+            | ("POST", ["containers", id, "attach" | "resize"]) => (*id).to_owned(),
+            _ => {
+                return Err(forbidden(
+                    "a manager may only inspect, exec, attach, copy, and ask for stats and top of tasks: use the node's own socket for the rest",
+                ));
+            }
+        };
+        // By the whole id: a name may be another container's by the time that the handler looks.
+        let found = call.engine()?.inspect(&id);
+        match found {
+            Ok(container)
+                if container.record.id == id
+                    && container
+                        .record
+                        .config
+                        .labels
+                        .contains_key("com.docker.swarm.task.id") =>
+            {
+                Ok(())
+            }
+            _ => Err(ApiError::not_found(format!(
+                "no task of this node has a container with the id {id}"
+            ))),
         }
-        Watch(self.clone())
-    }
-
-    pub(crate) fn is_watching(&self) -> bool {
-        let process = self.process;
-        process.is_some_and(|process| self.watchers.change(|all| all.contains(&process)))
     }
 }
 
-impl Watchers {
-    fn change(&self, what: impl FnOnce(&mut BTreeSet<i32>) -> bool) -> bool {
-        what(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
-/// That a process watches containers.
-pub(crate) struct Watch(Peer);
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        if let Some(process) = self.0.process {
-            self.0.watchers.change(|all| all.remove(&process));
-        }
-    }
+fn forbidden(text: &str) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
 /// Docker's command line, and no other client of Docker's API.

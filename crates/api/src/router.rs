@@ -3,6 +3,7 @@
 use crate::body::{self, Body, RequestBody};
 use crate::peer::Peer;
 use crate::query::Query;
+use crate::routes::node_engine;
 use crate::routes::{
     container_files, container_logs, container_usage, containers, doctor, events, images, login,
     logs, missing, networks, nodes, payloads, service_actions, service_update, services, swarm,
@@ -40,6 +41,9 @@ pub(crate) async fn route(
     peer: Peer,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, ApiError> {
+    if let Some(target) = node_engine::Target::of(request.uri()).filter(|_| peer == Peer::Client) {
+        return node_engine::pass_on(&api, target, request).await;
+    }
     let (mut parts, body) = request.into_parts();
     let body = RequestBody::new(body);
     if parts.method == Method::OPTIONS {
@@ -62,6 +66,7 @@ pub(crate) async fn route(
         upgrade: parts.extensions.remove::<OnUpgrade>(),
         peer,
     };
+    call.peer.admit(&call, &parts.method, &segments)?;
     match segments[0] {
         "services" => services(call, &parts.method, &segments).await,
         "secrets" | "configs" => payloads(call, &parts.method, &segments).await,

@@ -1,12 +1,13 @@
-//! The HTTP server: connections of unix sockets, one answer per request.
+//! The HTTP server: connections of any kind, one answer per request.
 
 use crate::address::Lenient;
 use crate::backend::{Containers, Host, Swarm, Volumes};
 use crate::body::Body;
 use crate::events::EventHub;
-use crate::peer::{Peer, Watchers};
+use crate::peer::Peer;
 use crate::refusal::Explained;
 use crate::{router, version};
+use futures_util::{Stream, StreamExt, stream};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -15,9 +16,12 @@ use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use images::Images;
 use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 
@@ -47,14 +51,32 @@ pub struct Api {
 
 /// Serves `api` on `listener` until `stop`.
 pub async fn serve(api: Api, listener: UnixListener, stop: CancellationToken) {
+    let accepted = stream::poll_fn(|cx| {
+        listener
+            .poll_accept(cx)
+            .map_ok(|(stream, _)| stream)
+            .map(Some)
+    });
+    serve_connections(api, accepted, Peer::Client, stop).await;
+}
+
+/// Serves `api` on `connections`, which are all of this kind of `peer`, until `stop`.
+pub async fn serve_connections<C>(
+    api: Api,
+    connections: impl Stream<Item = io::Result<C>>,
+    peer: Peer,
+    stop: CancellationToken,
+) where
+    C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let server = auto::Builder::new(TokioExecutor::new());
     let graceful = GracefulShutdown::new();
-    let watchers = Watchers::default();
+    let mut connections = pin!(connections);
     loop {
         let stream = tokio::select! {
             () = stop.cancelled() => break,
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => stream,
+            Some(accepted) = connections.next() => match accepted {
+                Ok(stream) => stream,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -63,12 +85,11 @@ pub async fn serve(api: Api, listener: UnixListener, stop: CancellationToken) {
             },
         };
         let api = api.clone();
-        let peer = Peer::of(&stream, &watchers);
         let served = Arc::new(AtomicBool::new(false));
         let stream = Explained::new(Lenient::new(TokioIo::new(stream)), Arc::clone(&served));
         let service = service_fn(move |request| {
             served.store(true, Ordering::Release);
-            let (api, peer) = (api.clone(), peer.clone());
+            let api = api.clone();
             async move { Ok::<_, Infallible>(answer(api, peer, request).await) }
         });
         let connection = server

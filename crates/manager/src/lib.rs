@@ -11,6 +11,7 @@ mod dispatcher;
 mod doctor;
 mod driver;
 mod files;
+mod guests;
 pub mod leader;
 mod logs;
 mod machine;
@@ -23,8 +24,10 @@ pub mod swarm;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tunnel;
 
 pub use connector::Connector;
+pub use guests::GuestClient;
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::Manager;

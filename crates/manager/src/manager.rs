@@ -10,18 +10,21 @@ use crate::credentials::Credentials;
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
 use crate::driver::{Driver, ProposalError};
+use crate::guests::GuestService;
 use crate::leader::Limits;
 use crate::logs::{LogBroker, LogSource, LogStream, LogsService};
 use crate::machine::{EventBatch, EventReader, EventsGone, Machine};
 use crate::membership::MembershipService;
 use crate::roles;
 use crate::server::NodeServer;
+use crate::tunnel::{self, Exchange};
 use consensus::{Halt, Leadership, Member, Raft};
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
 use model::{Change, Cluster, Node, NodeId};
 use std::sync::Arc;
 use store::Store;
+use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, broadcast, watch};
 use tokio::task::JoinHandle;
@@ -31,8 +34,10 @@ use tonic::{Request, Status};
 use wire::pb::ca::ca_server::CaServer;
 use wire::pb::control::control_server::ControlServer;
 use wire::pb::dispatcher::dispatcher_server::DispatcherServer;
+use wire::pb::guests::guests_server::GuestsServer;
 use wire::pb::logs::logs_server::LogsServer;
 use wire::pb::membership::membership_server::MembershipServer;
+use wire::pb::tunnel::tunnel_server::TunnelServer;
 
 /// A running manager: a member of the Raft group with its node server. Cheap to clone.
 #[derive(Clone)]
@@ -47,6 +52,7 @@ struct Inner {
     leader: Arc<LeaderChannel>,
     membership: MembershipService,
     logs: Arc<LogBroker>,
+    tunnels: Arc<Exchange>,
     sessions: Arc<Sessions>,
     running: Mutex<Option<Running>>,
 }
@@ -104,15 +110,21 @@ impl Manager {
         );
         let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector);
         let leader = Arc::new(leader);
+        let here = Here {
+            machine: Arc::clone(&machine),
+            raft: raft.clone(),
+            driver: handle,
+            doctor: Arc::new(Doctor::new(Arc::clone(&machine), Arc::clone(&sessions))),
+        };
         let inner = Inner {
             node: identity.node().clone(),
             raft_id: me,
-            here: Here {
-                machine: Arc::clone(&machine),
-                raft: raft.clone(),
-                driver: handle,
-                doctor: Arc::new(Doctor::new(Arc::clone(&machine), Arc::clone(&sessions))),
-            },
+            tunnels: Arc::new(Exchange::new(
+                gate.clone(),
+                here.clone(),
+                Arc::clone(&sessions),
+            )),
+            here,
             membership: MembershipService {
                 gate: gate.clone(),
                 machine: Arc::clone(&machine),
@@ -180,6 +192,11 @@ impl Manager {
             leader: Arc::clone(&inner.leader),
             sessions: Arc::clone(&inner.sessions),
         };
+        let guests = GuestService {
+            gate: gate.clone(),
+            here: inner.here.clone(),
+            memory: Default::default(),
+        };
         let logs = LogsService {
             gate,
             raft: raft.clone(),
@@ -192,6 +209,8 @@ impl Manager {
             .add_service(CaServer::new(ca))
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
+            .add_service(GuestsServer::new(guests))
+            .add_service(TunnelServer::from_arc(Arc::clone(&inner.tunnels)))
     }
 
     /// Forms a new cluster with this manager as its only member.
@@ -254,6 +273,10 @@ impl Manager {
             raft: self.inner.here.raft.clone(),
         };
         source.read(selector, options).await
+    }
+
+    pub(crate) async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
+        tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await
     }
 
     /// What changes in the replicated state, on every manager, from now on.

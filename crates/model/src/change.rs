@@ -5,7 +5,7 @@
 //! spec) is not carried along.
 
 use crate::cluster::{JoinSecret, LabelledToken};
-use crate::network::{Attachment, Endpoint, HostPlace};
+use crate::network::{Attachment, Endpoint, Guest, HostPlace};
 use crate::node::{ManagerStatus, Role};
 use crate::service::{RevisionCause, ServiceSpec, UpdateStatus};
 use crate::task::{DesiredState, GenericResource, ReplaceReason, TaskStatus};
@@ -218,6 +218,20 @@ pub enum Change {
         id: NetworkId,
         /// All of them; refused when somebody else has one of the addresses.
         hosts: Vec<HostPlace>,
+    },
+    /// A container that is no task joins a network, or has other names there.
+    PutGuest {
+        /// Refused unless it is attachable.
+        network: NetworkId,
+        /// Refused when somebody else has one of its addresses, or another node a container with its id.
+        guest: Arc<Guest>,
+    },
+    /// It leaves again, if it is there.
+    RemoveGuest {
+        /// Which network.
+        network: NetworkId,
+        /// Its id.
+        container: String,
     },
     /// Forgets a network. Refused while a service or a task uses it.
     RemoveNetwork {

@@ -28,8 +28,23 @@ pub struct Network {
     /// The UDP port of its tunnels, on all hosts. Written once.
     pub data_port: u16,
     /// Addresses of the hosts themselves, by node: they pass on what comes to published ports. Only on the ingress network.
-    /// Written by the allocator, alone of all here.
+    /// Written by the allocator.
     pub hosts: Vec<HostPlace>,
+    /// Containers that are no tasks, by their ids. Written as their nodes ask; they go with their node.
+    pub guests: BTreeMap<String, Arc<Guest>>,
+}
+
+/// A container that is no task, on an attachable network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Guest {
+    /// Its id.
+    pub container: String,
+    /// Where it runs.
+    pub node: NodeId,
+    /// Its name there, and further ones.
+    pub names: Vec<String>,
+    /// One of each family, with the length of its subnet.
+    pub addresses: Vec<IpNet>,
 }
 
 /// What a host has on a network for itself.
@@ -277,6 +292,13 @@ pub struct MemberFact {
     pub tunnel_key: Option<TunnelKey>,
     /// New connections may go to it: it runs, is healthy, and is not about to stop.
     pub serves: bool,
+}
+
+impl MemberFact {
+    /// A [`Guest`] has its container's id for that of a task and that of a service.
+    pub fn is_guest(&self) -> bool {
+        self.task.as_str() == self.service.as_str()
+    }
 }
 
 /// What a host is told: everything, or what has changed.

@@ -19,10 +19,12 @@ use crate::notify::{self, Standing};
 use crate::reload::{self, Reloader};
 use crate::socket;
 use crate::table::Table;
+use crate::tcp::TcpSockets;
 use anyhow::{Context, bail};
-use api::Api;
 use api::events::EventHub;
+use api::{Api, Peer};
 use engine::{Engine, EngineConfig};
+use futures_util::StreamExt;
 use images::Images;
 use manager::Swarm;
 use manager::swarm::SwarmConfig;
@@ -31,7 +33,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// Threads that run the daemon's tasks. Its work is waiting for disk and network, and a host's cores are for its
@@ -113,6 +116,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if config.systemd_sockets {
         listeners.extend(socket::of_systemd()?);
     }
+    let tcp = TcpSockets::listen(&config.tcp).await?;
     let _pidfile = PidFile::write(&config.pidfile)?;
     raise_open_files();
 
@@ -144,6 +148,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let swarm = Swarm::open(SwarmConfig::new(config.data_root.join("swarm"))).await;
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));
+    let (tunnels, of_managers) = mpsc::channel(1);
     let parts = Parts {
         swarm: swarm.clone(),
         engine: engine.clone(),
@@ -152,6 +157,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         events: hub.clone(),
         busy,
         host_ends: Arc::clone(&host_ends),
+        tunnels,
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));
@@ -182,11 +188,21 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         images,
         events: hub,
     };
-    let servers: Vec<_> = listeners
+    let mut servers: Vec<_> = listeners
         .into_iter()
         .map(|l| tokio::spawn(api::serve(api.clone(), l, stop.clone())))
         .collect();
-    drop(api);
+    servers.extend(tcp.serve(&api, &stop));
+    let manager = Peer::Manager {
+        allows_privileged: config.allow_privileged_services,
+    };
+    let of_managers = ReceiverStream::new(of_managers).map(Ok);
+    servers.push(tokio::spawn(api::serve_connections(
+        api,
+        of_managers,
+        manager,
+        stop.clone(),
+    )));
     let from_systemd = config.systemd_sockets.then(|| "fd://".into());
     let sockets: Vec<_> = config.sockets.iter().cloned().chain(from_systemd).collect();
     tracing::info!(?sockets, "the daemon is ready");

@@ -13,6 +13,7 @@ mod notify;
 mod reload;
 mod socket;
 mod table;
+mod tcp;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -166,6 +166,8 @@ impl Run<'_> {
             | Change::RemovePayload { .. } => self.change_payload(change),
             Change::CreateNetwork(_)
             | Change::SetNetworkHosts { .. }
+            | Change::PutGuest { .. }
+            | Change::RemoveGuest { .. }
             | Change::RemoveNetwork { .. } => self.change_network(change),
             // Beside the objects: see `Store::remember`.
             Change::RaiseFormat { .. } => Ok(()),

@@ -4,7 +4,7 @@ use crate::indexes::Holder;
 use crate::tables::Tables;
 use crate::usage::{GenericUse, covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
-use model::network::{Attachment, HostPlace, Port, PublishMode};
+use model::network::{Attachment, Guest, HostPlace, Port, PublishMode};
 use model::node::{Availability, NodeState};
 use model::task::GenericResource;
 use model::{
@@ -121,6 +121,11 @@ impl Tables {
         let mut taken = self.indexes.taken_on(id);
         let ends = |holder: &Holder| match holder {
             Holder::Node(_) => true,
+            // A node that is down cannot say that its containers have ended.
+            Holder::Guest(node, _) => self
+                .nodes
+                .get(node)
+                .is_none_or(|node| node.status.state == NodeState::Down),
             Holder::Service(_) => false,
             // It may take a while until it has ended; its host keeps the network for so long.
             Holder::Task(task) => self.tasks.get(task).is_none_or(|task| !task.is_wanted()),
@@ -173,6 +178,25 @@ impl Tables {
             let holder = Holder::Node(place.node.clone());
             self.addresses_are_free(&[attachment], &holder)
         })
+    }
+
+    pub(crate) fn guest_may_join(&self, network: &Network, guest: &Guest) -> Result<(), Refusal> {
+        self.known_node(&guest.node)?;
+        ensure(
+            network.spec.attachable,
+            "only tasks join a network that is not attachable",
+        )?;
+        let known = network.guests.get(&guest.container);
+        ensure(
+            known.is_none_or(|known| known.node == guest.node),
+            "another node has a container with this id on the network",
+        )?;
+        let attachment = Attachment {
+            network: network.id.clone(),
+            addresses: guest.addresses.clone(),
+        };
+        let holder = Holder::Guest(guest.node.clone(), guest.container.clone());
+        self.addresses_are_free(&[attachment], &holder)
     }
 
     /// Nobody else has the ports that all hosts publish for a service.

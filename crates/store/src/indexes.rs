@@ -45,6 +45,8 @@ pub enum Holder {
     Task(TaskId),
     /// A host itself.
     Node(NodeId),
+    /// The container with this id on a node, which is no task.
+    Guest(NodeId, String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -72,10 +74,15 @@ fn addresses(attachments: &[Attachment]) -> impl Iterator<Item = (NetworkId, IpA
     })
 }
 
-fn host_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, NodeId)> {
-    network.hosts.iter().flat_map(|place| {
-        let addresses = place.addresses.iter();
-        addresses.map(|address| (network.id.clone(), address.addr(), place.node.clone()))
+/// Those that are written in the network itself.
+fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, Holder)> {
+    let hosts = network.hosts.iter();
+    let hosts = hosts.map(|place| (&place.addresses, Holder::Node(place.node.clone())));
+    let guests = network.guests.iter();
+    let guests = guests.map(|(id, g)| (&g.addresses, Holder::Guest(g.node.clone(), id.clone())));
+    hosts.chain(guests).flat_map(move |(addresses, holder)| {
+        let addresses = addresses.iter();
+        addresses.map(move |address| (network.id.clone(), address.addr(), holder.clone()))
     })
 }
 
@@ -94,15 +101,15 @@ impl Indexes {
     pub(crate) fn network_changed(&mut self, old: Option<&Network>, new: Option<&Network>) {
         if let Some(old) = old {
             self.network_names.remove(&old.spec.name);
-            for (network, address, _) in host_addresses(old) {
+            for (network, address, _) in own_addresses(old) {
                 self.taken.remove(&(network, address));
             }
         }
         if let Some(new) = new {
             let name = new.spec.name.clone();
             self.network_names.insert(name, new.id.clone());
-            for (network, address, node) in host_addresses(new) {
-                self.taken.insert((network, address), Holder::Node(node));
+            for (network, address, holder) in own_addresses(new) {
+                self.taken.insert((network, address), holder);
             }
         }
     }

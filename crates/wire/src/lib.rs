@@ -40,6 +40,10 @@ pub mod pb {
     pub mod dispatcher {
         tonic::include_proto!("starling.dispatcher");
     }
+    /// Plain containers on networks (`guests.proto`).
+    pub mod guests {
+        tonic::include_proto!("starling.guests");
+    }
     /// Log entries and snapshots (`log.proto`).
     pub mod log {
         tonic::include_proto!("starling.log");
@@ -55,5 +59,9 @@ pub mod pb {
     /// The nouns (`objects.proto`).
     pub mod objects {
         tonic::include_proto!("starling.objects");
+    }
+    /// Bytes to the API of a node (`tunnel.proto`).
+    pub mod tunnel {
+        tonic::include_proto!("starling.tunnel");
     }
 }

@@ -58,6 +58,8 @@ fn change() -> BoxedStrategy<Change> {
         network().prop_map(|n| Change::CreateNetwork(Box::new(n))),
         id().prop_map(|id| Change::RemoveNetwork { id }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
+        (id(), guest()).prop_map(|(network, guest)| Change::PutGuest { network, guest }),
+        (id(), text()).prop_map(|(network, container)| Change::RemoveGuest { network, container }),
         (id(), any::<u64>(), endpoint_of_service()).prop_map(|(id, if_spec_version, endpoint)| {
             Change::SetEndpoint {
                 id,

@@ -275,4 +275,8 @@ impl Connector for Plain {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(endpoint(addr)?.connect().await?)
     }
+
+    fn answer_tunnel(&self, _: &str, _: u64) {
+        unreachable!("this dispatcher asks for none");
+    }
 }

@@ -4,7 +4,6 @@ use crate::ApiError;
 use crate::backend::Listed;
 use crate::body::{Body, json};
 use crate::filter::Expressions;
-use crate::peer::is_docker_command_line;
 use crate::router::Call;
 use api_types::Filters;
 use http::Response;
@@ -50,9 +49,6 @@ const KNOWN_VALUES: [(&str, &[&str]); 2] = [
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
-    if is_docker_command_line(&call.headers) && call.peer.is_watching() {
-        return Err(ApiError::not_built("docker stats"));
-    }
     if let Some(filter) = NOT_BUILT.iter().find(|f| filters.contains(f)) {
         return Err(ApiError::not_built(&format!(
             "the filter {filter} of containers"

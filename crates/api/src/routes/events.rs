@@ -56,7 +56,6 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         (None, None) if until.is_some() => Past::All,
         (None, None) => Past::Nothing,
     };
-    let watches_containers = filters.exact("type", "container") && filters.contains("type");
     let wants_tasks = filters.values("type").any(|kind| kind == TASK);
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
     // A reader that is too slow would miss some: its stream ends, and it can ask again.
@@ -73,12 +72,7 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
                 && passes(&filters, e),
         )
     });
-    let watch = watches_containers.then(|| call.peer.watch());
-    let lines = events.map(move |event| {
-        // Kept as long as the stream.
-        let _ = &watch;
-        line(&event)
-    });
+    let lines = events.map(|event| line(&event));
     Ok(body::stream("application/json", lines))
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod logs;
 pub(crate) mod missing;
 mod network_members;
 pub(crate) mod networks;
+pub(crate) mod node_engine;
 pub(crate) mod nodes;
 pub(crate) mod payloads;
 pub(crate) mod service_actions;

@@ -430,7 +430,6 @@ async fn typing_errors_are_told_from_what_is_not_built() {
     refused(&["exec", "c1", "ls"], "not built yet").await;
     refused(&["attach", "c1"], "docker attach is not built yet").await;
     refused(&["stats", "--no-stream", "c1"], "not built yet").await;
-    refused(&["stats", "--no-stream"], "docker stats is not built yet").await;
     succeeds(&server, &["ps"]).await;
     refused(&["network", "rm", "TYPO"], "network TYPO not found").await;
     refused(&["network", "create", "mine"], "not built yet").await;

@@ -314,6 +314,7 @@ impl Kept {
                     vni: 4097,
                     data_port: 4789,
                     hosts: Vec::new(),
+                    guests: Default::default(),
                 }));
                 Ok(Written::Network(id))
             }
@@ -484,6 +485,12 @@ impl Swarm for Fake {
             ..Default::default()
         }
     }
+    async fn tunnel(&self, node: &NodeId) -> Result<tokio::io::DuplexStream, ControlError> {
+        Err(ControlError::FailedPrecondition(format!(
+            "node {node} is down"
+        )))
+    }
+
     async fn logs(
         &self,
         selector: LogSelector,

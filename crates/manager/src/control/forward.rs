@@ -209,6 +209,14 @@ impl LeaderChannel {
         leader.filter(|leader| leader.raft_id != self.me)
     }
 
+    /// A new connection to the leader, for what must not hold up requests.
+    pub(crate) async fn bulk_channel(&self) -> Result<Channel, Failed> {
+        let leader = self.raft.leadership().borrow().leader.clone();
+        let leader = leader.ok_or_else(|| Failed::Again(ControlError::NO_LEADER.into()))?;
+        let channel = self.connector.bulk_channel(&leader.addr).await;
+        channel.map_err(|error| Failed::Again(error.to_string()))
+    }
+
     async fn channel(&self, leader: &Member) -> io::Result<Channel> {
         let mut open = self.open.lock().await;
         if let Some((member, channel)) = open.as_ref()

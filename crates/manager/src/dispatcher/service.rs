@@ -68,6 +68,7 @@ impl Dispatcher for DispatcherService {
             absence_limit,
             presence_port,
             examines,
+            tunnels,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
             .map_err(|_| Status::deadline_exceeded("a session begins with Hello"))??;
@@ -75,7 +76,12 @@ impl Dispatcher for DispatcherService {
             return Err(was_removed(&node));
         };
         let silence = silence(&self.machine.view(), &self.driver.limits());
-        let opened = self.sessions.open(&node, |managers| {
+        let ability = Ability {
+            examines,
+            tunnels,
+            presence_port,
+        };
+        let opened = self.sessions.open(&node, ability, |managers| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
                 managers: managers.to_vec(),
@@ -90,11 +96,6 @@ impl Dispatcher for DispatcherService {
             closed,
         } = opened;
         tracing::debug!(%node, %addr, "session opened");
-        let ability = Ability {
-            examines,
-            presence_port,
-        };
-        self.sessions.note(id, ability);
         // Changes from now on are told to open sessions; one in between would be missed.
         if let Some(now) = known_role().filter(|now| *now != role) {
             self.sessions.role_changed(id, now);
@@ -149,6 +150,7 @@ struct Hello {
     absence_limit: Option<Duration>,
     presence_port: Option<u16>,
     examines: bool,
+    tunnels: bool,
 }
 
 async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
@@ -165,6 +167,7 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         absence_limit: absence_limit.transpose().map_err(invalid)?,
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
         examines: hello.examines,
+        tunnels: hello.tunnels,
     })
 }
 

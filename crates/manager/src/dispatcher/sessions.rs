@@ -37,6 +37,8 @@ struct Inner {
 pub(crate) struct Ability {
     /// It can try the ways to other nodes.
     pub(crate) examines: bool,
+    /// It answers tunnels to its API.
+    pub(crate) tunnels: bool,
     /// Where it takes connections as long as tasks may run there.
     pub(crate) presence_port: Option<u16>,
 }
@@ -67,7 +69,12 @@ impl Sessions {
     }
 
     /// Opens a session; `welcome` is its first message.
-    pub(crate) fn open(&self, node: &NodeId, welcome: impl FnOnce(&[String]) -> Message) -> Opened {
+    pub(crate) fn open(
+        &self,
+        node: &NodeId,
+        ability: Ability,
+        welcome: impl FnOnce(&[String]) -> Message,
+    ) -> Opened {
         let mut inner = self.lock();
         inner.last += 1;
         let id = SessionId(inner.last);
@@ -81,7 +88,7 @@ impl Sessions {
             id,
             Open {
                 node: node.clone(),
-                ability: Ability::default(),
+                ability,
                 outbound,
                 closed: closed.clone(),
             },
@@ -93,10 +100,8 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn note(&self, session: SessionId, ability: Ability) {
-        if let Some(open) = self.lock().open.get_mut(&session) {
-            open.ability = ability;
-        }
+    pub(crate) fn ability(&self, session: SessionId) -> Option<Ability> {
+        self.lock().open.get(&session).map(|open| open.ability)
     }
 
     /// The nodes with a session here.

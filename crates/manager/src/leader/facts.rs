@@ -1,10 +1,10 @@
-//! What hosts have to know of networks: all at first, then what changes. A host knows the networks of its tasks, and that of
-//! published ports.
+//! What hosts have to know of networks: all at first, then what changes. A host knows the networks of its tasks and guests,
+//! and that of published ports.
 
 use super::io::Output;
 use super::{Leader, Step};
 use model::network::{
-    Fact, FactKey, Facts, HostPlace, MemberFact, PublishMode, ServiceFact, TunnelKey,
+    Fact, FactKey, Facts, Guest, HostPlace, MemberFact, PublishMode, ServiceFact, TunnelKey,
 };
 use model::node::Away;
 use model::service::EndpointSpec;
@@ -130,11 +130,12 @@ impl Leader {
 
 /// The networks that a host has to know.
 pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
-    let ingress = view.networks().filter(|network| network.spec.ingress);
-    let ingress = ingress.map(|network| network.id.clone());
+    let visits = |network: &Network| network.guests.values().any(|guest| guest.node == *node);
+    let others = view.networks().filter(|n| n.spec.ingress || visits(n));
+    let others = others.map(|network| network.id.clone());
     let tasks = view.tasks_on_node(node).filter(|task| task.may_run());
     let own = tasks.flat_map(|task| &task.attachments);
-    ingress.chain(own.map(|own| own.network.clone())).collect()
+    others.chain(own.map(|own| own.network.clone())).collect()
 }
 
 /// What a leader knows of networks: the replicated state, and which nodes are quiet.
@@ -151,7 +152,7 @@ impl Seen<'_> {
         let services = view.services().filter_map(|s| service(view, s, id));
         let members = view.taken_on(id).filter_map(|(_, holder)| match holder {
             Holder::Task(task) => view.task(task),
-            Holder::Service(_) | Holder::Node(_) => None,
+            Holder::Service(_) | Holder::Node(_) | Holder::Guest(..) => None,
         });
         // A task with addresses of both families comes twice.
         let members: BTreeSet<&TaskId> = members.map(|task| &task.id).collect();
@@ -160,7 +161,13 @@ impl Seen<'_> {
             .filter_map(|task| self.member(view.task(task)?, id));
         let hosts = view.network(id).into_iter().flat_map(|network| {
             let places = network.hosts.iter();
-            places.filter_map(|place| host(view, network, place))
+            let guests = network
+                .guests
+                .values()
+                .filter_map(|g| guest(view, network, g));
+            places
+                .filter_map(|place| host(view, network, place))
+                .chain(guests)
         });
         let things = network.into_iter().chain(services).chain(members);
         things.chain(hosts).collect()
@@ -175,6 +182,9 @@ impl Seen<'_> {
                 Some(task) => self.member(task, network),
                 None => {
                     let network = view.network(network)?;
+                    if let Some(found) = network.guests.get(id.as_str()) {
+                        return guest(view, network, found);
+                    }
                     let mut places = network.hosts.iter();
                     let place = places.find(|place| place.node.as_str() == id.as_str())?;
                     host(view, network, place)
@@ -211,11 +221,12 @@ impl Seen<'_> {
     }
 }
 
-/// A network without what only managers need: its versions, and the addresses of all hosts, which are facts of their own.
+/// A network without what only managers need: its versions, and the addresses of hosts and guests, which are facts of their own.
 fn itself(network: &Arc<Network>) -> Fact {
     Fact::Network(Arc::new(Network {
         meta: Meta::default(),
         hosts: Vec::new(),
+        guests: Default::default(),
         ..Network::clone(network)
     }))
 }
@@ -284,6 +295,8 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                 if old.as_ref().map(itself) != new.as_ref().map(itself) {
                     networks.push(FactKey::Network(id.clone()));
                 }
+                networks.extend(guests_only_in(old.as_deref(), new.as_deref()));
+                networks.extend(guests_only_in(new.as_deref(), old.as_deref()));
                 let places = |network: &Option<Arc<Network>>| {
                     let network = network.as_ref();
                     network.map(|n| n.hosts.clone()).unwrap_or_default()
@@ -307,6 +320,10 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     tasks.for_each(|task| note_task(&mut touched, task));
                     let ingress = view.networks().filter(|network| network.spec.ingress);
                     networks.extend(ingress.map(|network| host_key(&network.id, id)));
+                    for network in view.networks() {
+                        let own = network.guests.values().filter(|guest| guest.node == *id);
+                        networks.extend(own.map(|guest| guest_key(network, guest)));
+                    }
                 }
             }
             Event::Cluster(_) | Event::Payload(_) => {}
@@ -333,6 +350,37 @@ fn host(view: &Store, network: &Network, place: &HostPlace) -> Option<Fact> {
         service: ServiceId::from(""),
         names: Vec::new(),
         addresses: reachable(node, place.addresses.iter().map(|a| a.addr())),
+        node: node.id.clone(),
+        host: data_path(node)?,
+        tunnel_key: tunnel_key(network, node),
+        serves: false,
+    }))
+}
+
+fn guest_key(network: &Network, guest: &Guest) -> FactKey {
+    FactKey::Member(network.id.clone(), guest.container.as_str().into())
+}
+
+/// Guests that one version of a network has, and the other has not or otherwise.
+fn guests_only_in(one: Option<&Network>, other: Option<&Network>) -> Vec<FactKey> {
+    let Some(one) = one else { return Vec::new() };
+    let guests = one.guests.values();
+    let differing = guests.filter(|g| other.and_then(|n| n.guests.get(&g.container)) != Some(*g));
+    differing.map(|guest| guest_key(one, guest)).collect()
+}
+
+/// On a node that is down it keeps its addresses, for it may still run; but no name leads there.
+fn guest(view: &Store, network: &Network, guest: &Guest) -> Option<Fact> {
+    let node = view.node(&guest.node)?;
+    Some(Fact::Member(MemberFact {
+        task: guest.container.as_str().into(),
+        network: network.id.clone(),
+        service: guest.container.as_str().into(),
+        names: match can_be_reached(node) {
+            true => guest.names.clone(),
+            false => Vec::new(),
+        },
+        addresses: reachable(node, guest.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
         host: data_path(node)?,
         tunnel_key: tunnel_key(network, node),

@@ -4,9 +4,11 @@ use super::{Phase, Swarm, SwarmError};
 use crate::logs::LogStream;
 use crate::manager::Manager;
 use crate::random;
+use model::NodeId;
 use model::change::RequestId;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
+use tokio::io::DuplexStream;
 
 const WAY_OUT: &str = "If they are gone for good, `docker swarm init --force-new-cluster` goes on with one that is left.";
 
@@ -48,6 +50,15 @@ impl Swarm {
     pub async fn query(&self, query: Query) -> Result<Found, ControlError> {
         let found = self.control()?.query(query).await;
         found.map_err(with_way_out)
+    }
+
+    /// A connection to the API of `node`, for what concerns its tasks.
+    ///
+    /// # Errors
+    /// [`ControlError::NotManager`] on a node that is none; [`ControlError::FailedPrecondition`] when `node` is down, silent
+    /// or of an older version.
+    pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
+        self.control()?.tunnel(node).await.map_err(with_way_out)
     }
 
     /// Logs of tasks: see [`Manager::logs`].

@@ -4,6 +4,7 @@ mod foreign;
 mod given;
 mod options;
 mod reload;
+mod tcp;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -23,6 +24,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(crate) use reload::reload;
+pub(crate) use tcp::{TcpConfig, TlsFiles};
+pub(crate) use text::decode;
 pub(crate) use unused::UnusedLimit;
 
 /// Where the settings are looked for when `--config-file` is not given; it need not exist.
@@ -43,6 +46,7 @@ pub(crate) struct Config {
     pub(crate) sockets: Vec<PathBuf>,
     /// Those that systemd made for the API are used, too.
     pub(crate) systemd_sockets: bool,
+    pub(crate) tcp: TcpConfig,
     /// Group of the sockets; none chooses one that is there.
     pub(crate) group: Option<String>,
     /// Parent of the containers' control groups.
@@ -74,6 +78,8 @@ struct Raw {
     exec_root: Option<PathBuf>,
     pidfile: Option<PathBuf>,
     hosts: Vec<String>,
+    #[serde(flatten)]
+    tls: tcp::RawTls,
     group: Option<String>,
     cgroup_parent: Option<String>,
     labels: Vec<String>,
@@ -210,7 +216,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
     values::storage_driver(&raw.storage_driver)?;
     values::exec_opts(&raw.exec_opts, &mut warnings)?;
     let level = values::log_level(raw.log_level.as_deref().unwrap_or(options::LOG_LEVEL))?;
-    let hosts = if raw.hosts.is_empty() {
+    let mut hosts = if raw.hosts.is_empty() {
         vec![options::HOST.to_owned()]
     } else {
         raw.hosts
@@ -228,6 +234,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             "absence-limit must be at least {SHORTEST_ABSENCE:?}: a restart of the daemon takes about as long"
         );
     }
+    let tcp = tcp::take(&mut hosts, raw.tls, &mut warnings)?;
     let sockets = hosts.iter().map(|host| values::socket(host));
     let sockets: Vec<Option<PathBuf>> = sockets.collect::<Result<_, _>>()?;
     Ok(Config {
@@ -236,6 +243,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
         pidfile: absolute(raw.pidfile, options::PIDFILE, "pidfile")?,
         systemd_sockets: sockets.contains(&None),
         sockets: sockets.into_iter().flatten().collect(),
+        tcp,
         group: raw.group,
         cgroup_parent: raw
             .cgroup_parent

@@ -69,13 +69,18 @@ pub(super) const LOG_LEVEL: &str = "info";
 
 /// What the daemon can be told.
 #[rustfmt::skip]
-pub(super) const SETTINGS: [Setting; 28] = {
+pub(super) const SETTINGS: &[Setting] = {
     use Kind::{List, Map, Number, Switch, Text, Ulimits};
-    [
+    &[
         setting("data-root", "data-root", Text, "DIR", "Directory of everything that outlives a restart of the host").or(DATA_ROOT),
         setting("exec-root", "exec-root", Text, "DIR", "Directory of sockets and pids; on a file system that is empty after a restart of the host").or(EXEC_ROOT),
         setting("pidfile", "pidfile", Text, "FILE", "File that gets the daemon's process id").short('p').or(PIDFILE),
-        setting("hosts", "host", List, "unix://PATH|fd://", "Socket of the API, or fd:// for those that systemd passes (may be given several times)").short('H').or(HOST),
+        setting("hosts", "host", List, "unix://PATH|tcp://HOST:PORT|fd://", "Socket of the API, or fd:// for those that systemd passes (may be given several times)").short('H').or(HOST),
+        setting("tlsverify", "tlsverify", Switch, "BOOL", "Use TLS on TCP sockets, and let in only clients with a certificate signed by --tlscacert"),
+        setting("tls", "tls", Switch, "BOOL", "The same as --tlsverify; --tls=false lets everybody in at TCP sockets, in plain text"),
+        setting("tlscacert", "tlscacert", Text, "FILE", "Authority that signs the certificates of clients").or("~/.docker/ca.pem"),
+        setting("tlscert", "tlscert", Text, "FILE", "Certificate that the daemon shows at TCP sockets").or("~/.docker/cert.pem"),
+        setting("tlskey", "tlskey", Text, "FILE", "Key of that certificate").or("~/.docker/key.pem"),
         setting("group", "group", Text, "GROUP", "Group that may use the sockets [default: starling or docker, where there is one]").short('G'),
         setting("cgroup-parent", "cgroup-parent", Text, "PATH", "Parent control group of all containers").or(CGROUP_PARENT),
         setting("labels", "label", List, "NAME=VALUE", "Label of this host, for placement constraints (may be given several times)"),
@@ -172,11 +177,6 @@ pub(super) const FOREIGN: &[Foreign] = {
         guard("seccomp-profile", Text).idle(&["", "builtin", "default"]),
         guard("icc", Switch).idle(&["true"]),
         guard("ip", Text).idle(&["", "0.0.0.0", "::"]),
-        guard("tls", Switch),
-        guard("tlsverify", Switch),
-        guard("tlscacert", Text),
-        guard("tlscert", Text),
-        guard("tlskey", Text),
         guard("rootless", Switch),
         guard("default-runtime", Text).idle(&["", "runc", "io.containerd.runc.v2", "starling"]),
         foreign(

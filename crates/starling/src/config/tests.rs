@@ -81,11 +81,7 @@ fn flags_and_file_are_merged_and_checked() {
         ),
     );
     check(&["--data-root", "x"], "{}", Err("absolute"));
-    check(
-        &["-H", "tcp://0.0.0.0:2375"],
-        "{}",
-        Err("only unix sockets"),
-    );
+    check(&["-H", "tcp://0.0.0.0:2375"], "{}", Err("--tls=false"));
     check(&["-H", "/run/x.sock"], "{}", Err("use unix://"));
     check(
         &["-H", "fd://", "-H", "unix:///a"],
@@ -203,7 +199,6 @@ fn what_protects_and_is_not_built_refuses_the_start() {
     for (args, file, name) in [
         (&[][..], r#"{"userns-remap": "default"}"#, "userns-remap"),
         (&[], r#"{"icc": false}"#, "icc"),
-        (&[], r#"{"tls": true, "tlscert": "/c"}"#, "tls, tlscert"),
         (
             &[],
             r#"{"seccomp-profile": "/etc/p.json"}"#,
@@ -214,7 +209,6 @@ fn what_protects_and_is_not_built_refuses_the_start() {
             r#"{"authorization-plugins": ["opa"]}"#,
             "authorization-plugins",
         ),
-        (&["--tlsverify"], "", "tlsverify"),
         (&["--selinux-enabled"], "", "selinux-enabled"),
     ] {
         let error = configure(args, file.as_bytes()).unwrap_err().to_string();

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 
 /// The text of a file. A file without a byte-order mark is UTF-8, unless every other byte of its beginning is zero.
-pub(super) fn decode(bytes: &[u8]) -> anyhow::Result<String> {
+pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<String> {
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),

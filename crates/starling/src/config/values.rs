@@ -60,11 +60,8 @@ pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
         Some(("fd", _)) => {
             bail!("host '{host}': use fd:// alone, which takes every socket that systemd passes")
         }
-        Some(("tcp", _)) => bail!(
-            "host '{host}': only unix sockets are built yet, such as unix:///run/starling.sock"
-        ),
         _ => bail!(
-            "host '{host}' is not right: use unix:// and an absolute path, such as unix:///run/starling.sock"
+            "host '{host}' is not right: use unix:// and an absolute path, such as unix:///run/starling.sock, or tcp://HOST:PORT"
         ),
     }
 }

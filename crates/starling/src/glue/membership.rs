@@ -19,7 +19,8 @@ use model::NodeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::io::DuplexStream;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -46,18 +47,35 @@ pub(crate) struct Parts {
     pub(crate) busy: watch::Sender<bool>,
     /// When this daemon stops: whether its host does, too.
     pub(crate) host_ends: Arc<AtomicBool>,
+    /// Where the API takes connections of managers.
+    pub(crate) tunnels: mpsc::Sender<DuplexStream>,
 }
 
-struct ManagerConnector(manager::Connector);
+struct ManagerConnector {
+    connector: manager::Connector,
+    tunnels: mpsc::Sender<DuplexStream>,
+}
 
 #[async_trait]
 impl Connector for ManagerConnector {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
-        Ok(self.0.channel(addr).await?)
+        Ok(self.connector.channel(addr).await?)
     }
 
     async fn connect_for_bulk(&self, addr: &str) -> Result<Channel, ConnectError> {
-        Ok(self.0.bulk_channel(addr).await?)
+        Ok(self.connector.bulk_channel(addr).await?)
+    }
+
+    fn answer_tunnel(&self, addr: &str, ticket: u64) {
+        let (connector, tunnels) = (self.connector.clone(), self.tunnels.clone());
+        let addr = addr.to_owned();
+        tokio::spawn(async move {
+            match connector.answer_tunnel(&addr, ticket).await {
+                // Nobody takes it when this daemon ends.
+                Ok(tunnel) => drop(tunnels.send(tunnel).await),
+                Err(error) => tracing::warn!(%error, "a manager cannot reach this node's tasks"),
+            }
+        });
     }
 }
 
@@ -213,7 +231,10 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let agent = agent::run(AgentConfig {
         node: membership.node,
         managers: membership.managers,
-        connector: Arc::new(ManagerConnector(membership.connector)),
+        connector: Arc::new(ManagerConnector {
+            connector: membership.connector.clone(),
+            tunnels: parts.tunnels.clone(),
+        }),
         executor: Arc::new(executor),
         journal: Arc::new(TableJournal(parts.journal.clone())),
     })

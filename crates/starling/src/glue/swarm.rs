@@ -171,6 +171,10 @@ impl backend::Swarm for SwarmBackend {
         self.swarm.logs(selector, options).await
     }
 
+    async fn tunnel(&self, node: &NodeId) -> Result<tokio::io::DuplexStream, ControlError> {
+        self.swarm.tunnel(node).await
+    }
+
     fn join_tokens(&self, cluster: &Cluster) -> (String, String) {
         swarm::join_tokens(cluster)
     }

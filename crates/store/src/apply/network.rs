@@ -1,8 +1,8 @@
-//! Changes of networks: only the addresses of hosts change in the life of one.
+//! Changes of networks: only the addresses of hosts and guests change in the life of one.
 
 use super::Run;
 use crate::guard::exists;
-use model::{Change, Network, Refusal};
+use model::{Change, Network, NodeId, Refusal};
 
 impl Run<'_> {
     pub(super) fn change_network(&mut self, change: &Change) -> Result<(), Refusal> {
@@ -23,6 +23,19 @@ impl Run<'_> {
                 new.hosts.clone_from(hosts);
                 self.put(new);
             }
+            Change::PutGuest { network, guest } => {
+                let old = self.tables.known_network(network)?;
+                self.tables.guest_may_join(&old, guest)?;
+                let mut new = Network::clone(&old);
+                new.guests.insert(guest.container.clone(), guest.clone());
+                self.put(new);
+            }
+            Change::RemoveGuest { network, container } => {
+                let old = self.tables.known_network(network)?;
+                let mut new = Network::clone(&old);
+                new.guests.remove(container);
+                self.put(new);
+            }
             Change::RemoveNetwork { id } => {
                 self.tables.known_network(id)?;
                 self.tables.network_is_unused(id)?;
@@ -31,5 +44,15 @@ impl Run<'_> {
             _ => unreachable!("Run::one sends only changes of networks"),
         }
         Ok(())
+    }
+
+    pub(super) fn remove_guests_of(&mut self, node: &NodeId) {
+        let networks = self.tables.networks.values();
+        let visited = networks.filter(|n| n.guests.values().any(|guest| guest.node == *node));
+        let visited: Vec<Network> = visited.map(|n| Network::clone(n)).collect();
+        for mut network in visited {
+            network.guests.retain(|_, guest| guest.node != *node);
+            self.put(network);
+        }
     }
 }

@@ -5,7 +5,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
-use model::network::{Attachment, Endpoint, HostPlace, Port, Subnet, SubnetSpec, TunnelKey};
+use model::network::{Attachment, Endpoint, Guest, HostPlace, Port, Subnet, SubnetSpec, TunnelKey};
 use model::{Network, NetworkSpec};
 use prost::bytes::Bytes;
 use std::str::FromStr;
@@ -60,6 +60,7 @@ impl From<&Network> for pb::Network {
             vni: network.vni,
             data_port: network.data_port.into(),
             hosts: network.hosts.iter().map(Into::into).collect(),
+            guests: network.guests.values().map(|g| g.as_ref().into()).collect(),
         }
     }
 }
@@ -67,6 +68,7 @@ impl From<&Network> for pb::Network {
 impl TryFrom<pb::Network> for Network {
     type Error = DecodeError;
     fn try_from(network: pb::Network) -> Result<Self, DecodeError> {
+        let by_id = |guest: Guest| (guest.container.clone(), Arc::new(guest));
         Ok(Network {
             id: network.id.into(),
             meta: need("the meta data of a network", network.meta)?.into(),
@@ -75,6 +77,31 @@ impl TryFrom<pb::Network> for Network {
             vni: network.vni,
             data_port: port_number(network.data_port)?,
             hosts: each(network.hosts)?,
+            guests: each(network.guests)?.into_iter().map(by_id).collect(),
+        })
+    }
+}
+
+impl From<&Guest> for pb::Guest {
+    fn from(guest: &Guest) -> Self {
+        pb::Guest {
+            container: guest.container.clone(),
+            node: guest.node.as_str().into(),
+            names: guest.names.clone(),
+            addresses: guest.addresses.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::Guest> for Guest {
+    type Error = DecodeError;
+    fn try_from(guest: pb::Guest) -> Result<Self, DecodeError> {
+        let addresses = guest.addresses.iter().map(|a| parse("an address", a));
+        Ok(Guest {
+            addresses: addresses.collect::<Result<_, _>>()?,
+            container: guest.container,
+            node: guest.node.into(),
+            names: guest.names,
         })
     }
 }

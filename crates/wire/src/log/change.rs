@@ -152,6 +152,14 @@ fn write(change: &Change) -> Kind {
             id: id.as_str().into(),
             hosts: hosts.iter().map(Into::into).collect(),
         }),
+        Change::PutGuest { network, guest } => Kind::PutGuest(pb::PutGuest {
+            network: network.as_str().into(),
+            guest: Some(guest.as_ref().into()),
+        }),
+        Change::RemoveGuest { network, container } => Kind::RemoveGuest(pb::RemoveGuest {
+            network: network.as_str().into(),
+            container: container.clone(),
+        }),
         Change::RemoveNetwork { id } => Kind::RemoveNetwork(id.as_str().into()),
         Change::RaiseFormat { format } => Kind::RaiseFormat(*format),
     }
@@ -262,6 +270,14 @@ impl TryFrom<pb::Change> for Change {
             Kind::SetNetworkHosts(set) => Ok(Change::SetNetworkHosts {
                 id: set.id.into(),
                 hosts: each(set.hosts)?,
+            }),
+            Kind::PutGuest(put) => Ok(Change::PutGuest {
+                network: put.network.into(),
+                guest: Arc::new(need("a guest", put.guest)?.try_into()?),
+            }),
+            Kind::RemoveGuest(remove) => Ok(Change::RemoveGuest {
+                network: remove.network.into(),
+                container: remove.container,
             }),
             Kind::RemoveNetwork(id) => Ok(Change::RemoveNetwork { id: id.into() }),
             Kind::RaiseFormat(format) => Ok(Change::RaiseFormat { format }),

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
 use model::network::{
-    Attachment, Endpoint, HostPlace, Port, Protocol, PublishMode, Subnet, SubnetSpec,
+    Attachment, Endpoint, Guest, HostPlace, Port, Protocol, PublishMode, Subnet, SubnetSpec,
 };
 use model::node::{Away, DrainConfig, ManagerStatus};
 use model::payload::PayloadData;
@@ -680,6 +680,17 @@ pub fn hosts() -> impl Strategy<Value = Vec<HostPlace>> {
         (id(), vec(subnet(), 0..3)).prop_map(|(node, addresses)| HostPlace { node, addresses });
     vec(place, 0..3)
 }
+pub fn guest() -> impl Strategy<Value = Arc<Guest>> {
+    let parts = (text(), id(), vec(text(), 0..3), vec(subnet(), 0..3));
+    parts.prop_map(|(container, node, names, addresses)| {
+        Arc::new(Guest {
+            container,
+            node,
+            names,
+            addresses,
+        })
+    })
+}
 pub fn network() -> BoxedStrategy<Network> {
     let has = (subnet(), subnet(), address()).prop_map(|(net, range, gateway)| Subnet {
         net,
@@ -691,10 +702,10 @@ pub fn network() -> BoxedStrategy<Network> {
         meta(),
         network_spec(),
         vec(has, 0..3),
-        (any::<u32>(), any::<u16>(), hosts()),
+        (any::<u32>(), any::<u16>(), hosts(), vec(guest(), 0..3)),
     )
         .prop_map(
-            |(id, meta, spec, subnets, (vni, data_port, hosts))| Network {
+            |(id, meta, spec, subnets, (vni, data_port, hosts, guests))| Network {
                 id,
                 meta,
                 spec: Arc::new(spec),
@@ -702,6 +713,10 @@ pub fn network() -> BoxedStrategy<Network> {
                 vni,
                 data_port,
                 hosts,
+                guests: guests
+                    .into_iter()
+                    .map(|g| (g.container.clone(), g))
+                    .collect(),
             },
         )
         .boxed()

@@ -5,7 +5,8 @@ use allocator::NetworkError;
 use model::control::{ControlError, Written};
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
 use model::{
-    Change, Driver, NetworkId, NetworkSpec, Service, ServiceId, ServiceSpec, TaskSpec, validate,
+    Change, Driver, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
+    validate,
 };
 use std::sync::Arc;
 use store::Holder;
@@ -75,6 +76,11 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
                 wanted.then(|| format!("task {task}"))
             }
             Holder::Node(_) => None,
+            Holder::Guest(node, container) => {
+                let node = desk.view.node(node)?;
+                let is_up = node.status.state != NodeState::Down;
+                is_up.then(|| format!("container {container:.12} on node {}", node.id))
+            }
         });
     if let Some(holder) = holders.next() {
         return precondition(format!("network {id} is in use by {holder}"));

@@ -1,0 +1,50 @@
+//! Addresses for containers that are no tasks.
+
+use crate::address::is_usable;
+use crate::joining::{Giving, Memory};
+use ipnet::IpNet;
+use model::Network;
+use std::net::IpAddr;
+use store::{Holder, Store};
+
+/// One address of each subnet for `container`: the one that its user has `chosen`, the one that it has, or a free one.
+///
+/// # Errors
+/// In words for the user, when a chosen one cannot be had or none is free.
+pub fn guest_addresses(
+    view: &Store,
+    memory: &mut Memory,
+    network: &Network,
+    container: &str,
+    chosen: &[IpAddr],
+) -> Result<Vec<IpNet>, String> {
+    let name = &network.spec.name;
+    for address in chosen {
+        let mut subnets = network.subnets.iter();
+        let Some(subnet) = subnets.find(|subnet| is_usable(&subnet.net, *address)) else {
+            return Err(format!(
+                "no subnet of network {name} has the address {address} to give"
+            ));
+        };
+        let holder = view.holder_of(&network.id, *address);
+        let is_free = holder.is_none_or(|h| matches!(h, Holder::Guest(_, id) if id == container));
+        if !is_free || *address == subnet.gateway {
+            return Err(format!(
+                "Address already in use: {address} on network {name}"
+            ));
+        }
+    }
+    let has = network.guests.get(container).into_iter();
+    let has = has.flat_map(|guest| guest.addresses.iter().map(IpNet::addr));
+    let fixed: Vec<IpAddr> = chosen.iter().copied().chain(has).collect();
+    let mut addresses = Vec::new();
+    let mut rest = network.clone();
+    rest.subnets.retain(|subnet| {
+        let fixed = fixed.iter().find(|address| subnet.net.contains(*address));
+        addresses.extend(fixed.and_then(|a| IpNet::new(*a, subnet.net.prefix_len()).ok()));
+        fixed.is_none()
+    });
+    addresses.extend(Giving::new(view, memory).attach(&rest)?.addresses);
+    addresses.sort();
+    Ok(addresses)
+}

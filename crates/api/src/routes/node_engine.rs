@@ -1,0 +1,124 @@
+//! `/nodes/{id}/engine/...`: a manager passes a request on to the API of a node, which decides what it allows.
+
+use super::nodes;
+use crate::body::{self, Body, RequestBody};
+use crate::{Api, ApiError, query, version};
+use futures_util::TryStreamExt;
+use http::{Request, Response, StatusCode, Uri};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Body as _, Frame, Incoming};
+use hyper::client::conn::http1;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use model::control::ControlError;
+use std::io;
+use tokio::io::{AsyncWriteExt, copy, split};
+
+/// Whom a request is for, and what it asks there.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Target {
+    node: String,
+    uri: Uri,
+}
+
+impl Target {
+    /// None for a request that is for this host.
+    pub(crate) fn of(uri: &Uri) -> Option<Target> {
+        let (_, path) = version::split(uri.path()).ok()?;
+        let (node, rest) = path.strip_prefix("/nodes/")?.split_once('/')?;
+        let rest = rest.strip_prefix("engine/")?;
+        let version = uri.path().strip_suffix(path)?;
+        let query = uri
+            .query()
+            .map(|query| format!("?{query}"))
+            .unwrap_or_default();
+        Some(Target {
+            node: query::decode(node),
+            uri: format!("{version}/{rest}{query}").parse().ok()?,
+        })
+    }
+}
+
+pub(crate) async fn pass_on(
+    api: &Api,
+    target: Target,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, ApiError> {
+    let (mut parts, content) = request.into_parts();
+    let client = parts.extensions.remove::<OnUpgrade>();
+    let is_empty = content.is_end_stream();
+    let content = RequestBody::new(content);
+    let node = nodes::find(api, &target.node).await?.node;
+    let tunnel = api
+        .swarm
+        .tunnel(&node.id)
+        .await
+        .map_err(|error| match error {
+            ControlError::FailedPrecondition(why) => {
+                ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
+            }
+            error => error.into(),
+        })?;
+    let broken = |error: hyper::Error| {
+        let text = format!("the connection to node {} broke: {error}", target.node);
+        ApiError::new(StatusCode::BAD_GATEWAY, text)
+    };
+    let (mut sender, connection) = http1::handshake(TokioIo::new(tunnel))
+        .await
+        .map_err(broken)?;
+    tokio::spawn(connection.with_upgrades());
+    let content = match is_empty {
+        true => body::full(""),
+        false => StreamBody::new(body::incoming(content).map_ok(Frame::data)).boxed_unsync(),
+    };
+    (parts.uri, parts.version) = (target.uri, http::Version::HTTP_11);
+    let mut response = sender
+        .send_request(Request::from_parts(parts, content))
+        .await
+        .map_err(broken)?;
+    if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
+    }
+    Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
+}
+
+/// Joins two hijacked connections until the node has no more to say. The end of the client's input is passed on.
+async fn splice(client: OnUpgrade, node: OnUpgrade) {
+    let Ok((client, node)) = tokio::try_join!(client, node) else {
+        return;
+    };
+    let (mut from_client, mut to_client) = split(TokioIo::new(client));
+    let (mut from_node, mut to_node) = split(TokioIo::new(node));
+    // Whatever fails, that side is gone, and the other one hears the end.
+    let input = async {
+        let _ = copy(&mut from_client, &mut to_node).await;
+        let _ = to_node.shutdown().await;
+        std::future::pending().await
+    };
+    let output = async {
+        let _ = copy(&mut from_node, &mut to_client).await;
+        let _ = to_client.shutdown().await;
+    };
+    tokio::select! {
+        () = input => {}
+        () = output => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_and_query_go_along() {
+        let of =
+            |uri: &str| Target::of(&uri.parse().unwrap()).map(|t| format!("{} {}", t.node, t.uri));
+        assert_eq!(
+            of("/v1.41/nodes/w%31/engine/containers/c/archive?path=%2Fa").unwrap(),
+            "w1 /v1.41/containers/c/archive?path=%2Fa"
+        );
+        assert_eq!(of("/nodes/w1/engine/_ping").unwrap(), "w1 /_ping");
+        assert_eq!(of("/nodes/w1/update"), None);
+        assert_eq!(of("/nodes/engine"), None);
+    }
+}

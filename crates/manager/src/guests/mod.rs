@@ -1,0 +1,7 @@
+//! Containers that are no tasks on attachable networks: their nodes ask the leader for addresses, and give them back.
+
+mod client;
+mod service;
+
+pub use client::GuestClient;
+pub(crate) use service::GuestService;

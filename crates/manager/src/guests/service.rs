@@ -1,0 +1,149 @@
+//! The leader's side.
+
+use crate::auth::Gate;
+use crate::control::Here;
+use crate::driver::ProposalError;
+use model::network::Guest;
+use model::{Change, Network, NetworkId, NodeId, Refusal};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use store::{FindError, Store};
+use tonic::{Request, Response, Status};
+use wire::pb::guests::guests_server::Guests;
+use wire::pb::guests::{FindRequest, JoinRequest, LeaveReply, LeaveRequest};
+use wire::pb::objects;
+
+/// Digits of a container's id. Ids of tasks and nodes are shorter, so that no guest can stand in for one.
+const ID_DIGITS: usize = 64;
+/// Bytes of all names of one guest, and guests of one node: they bound what a worker can add to the state, at some MiB.
+const MAX_NAME_BYTES: usize = 4096;
+const MAX_GUESTS_OF_NODE: usize = 2048;
+
+pub(crate) struct GuestService {
+    pub(crate) gate: Gate,
+    pub(crate) here: Here,
+    /// Requests that are under way together get addresses that follow one another.
+    pub(crate) memory: Mutex<allocator::Memory>,
+}
+
+impl GuestService {
+    /// Who asks, once it is sure that this manager leads and knows all.
+    async fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        let node = self.gate.node(request)?;
+        let current = self.here.raft.read_barrier().await;
+        current.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(node)
+    }
+
+    fn decide(&self, node: NodeId, asked: JoinRequest) -> Result<(NetworkId, Arc<Guest>), Status> {
+        let JoinRequest {
+            network,
+            container,
+            names,
+            addresses,
+        } = asked;
+        if container.len() != ID_DIGITS || !container.bytes().all(|b| b.is_ascii_hexdigit()) {
+            return Err(Status::invalid_argument("this is no id of a container"));
+        }
+        if names.iter().map(|name| name.len() + 1).sum::<usize>() > MAX_NAME_BYTES {
+            return Err(Status::invalid_argument(format!(
+                "the aliases of a container may have {MAX_NAME_BYTES} bytes together"
+            )));
+        }
+        let chosen: Result<Vec<IpAddr>, _> = addresses.iter().map(|a| a.parse()).collect();
+        let chosen = chosen.map_err(|_| Status::invalid_argument("this is no IP address"))?;
+        let view = self.here.machine.view();
+        let network = attachable(&view, &network)?;
+        if network
+            .guests
+            .get(&container)
+            .is_some_and(|known| known.node != node)
+        {
+            return Err(Status::permission_denied(
+                "this is a container of another node",
+            ));
+        }
+        let guests = view.networks().flat_map(|network| network.guests.values());
+        if guests.filter(|guest| guest.node == node).count() >= MAX_GUESTS_OF_NODE {
+            return Err(Status::failed_precondition(format!(
+                "this node has {MAX_GUESTS_OF_NODE} containers on overlay networks: stop some"
+            )));
+        }
+        let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let addresses =
+            allocator::guest_addresses(&view, &mut memory, network, &container, &chosen);
+        let addresses = addresses.map_err(Status::failed_precondition)?;
+        let guest = Guest {
+            container,
+            node,
+            names,
+            addresses,
+        };
+        Ok((network.id.clone(), Arc::new(guest)))
+    }
+
+    async fn propose(&self, change: Change) -> Result<(), Status> {
+        let proposed = self.here.driver.propose(vec![change]).await;
+        proposed.map_err(|error| match error {
+            ProposalError::Refused(Refusal::NotNow(why)) => Status::failed_precondition(why),
+            // Something else was faster, a task that took the address perhaps: asked again, it is decided anew.
+            error => Status::unavailable(error.to_string()),
+        })
+    }
+}
+
+fn attachable<'a>(view: &'a Store, reference: &str) -> Result<&'a Network, Status> {
+    let network = view.find_network(reference).map_err(|error| match error {
+        FindError::NotFound { .. } => Status::not_found(error.to_string()),
+        FindError::Ambiguous { .. } => Status::invalid_argument(error.to_string()),
+    })?;
+    if !network.spec.attachable {
+        return Err(Status::permission_denied(format!(
+            "network {reference} not manually attachable: create it with --attachable"
+        )));
+    }
+    Ok(network)
+}
+
+#[tonic::async_trait]
+impl Guests for GuestService {
+    async fn find(
+        &self,
+        request: Request<FindRequest>,
+    ) -> Result<Response<objects::Network>, Status> {
+        self.caller(&request).await?;
+        let view = self.here.machine.view();
+        let mut network = attachable(&view, &request.get_ref().reference)?.clone();
+        network.guests.clear();
+        Ok(Response::new((&network).into()))
+    }
+
+    async fn join(
+        &self,
+        request: Request<JoinRequest>,
+    ) -> Result<Response<objects::Guest>, Status> {
+        let node = self.caller(&request).await?;
+        let (network, guest) = self.decide(node, request.into_inner())?;
+        let answer = guest.as_ref().into();
+        self.propose(Change::PutGuest { network, guest }).await?;
+        Ok(Response::new(answer))
+    }
+
+    async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<LeaveReply>, Status> {
+        let node = self.caller(&request).await?;
+        let LeaveRequest { network, container } = request.into_inner();
+        let network = NetworkId::from(network);
+        let is_own = {
+            let view = self.here.machine.view();
+            let guest = view
+                .network(&network)
+                .and_then(|n| n.guests.get(&container));
+            guest.is_some_and(|guest| guest.node == node)
+        };
+        if is_own {
+            self.propose(Change::RemoveGuest { network, container })
+                .await?;
+        }
+        Ok(Response::new(LeaveReply {}))
+    }
+}

@@ -1,0 +1,151 @@
+//! The leader joins the two ends of a tunnel.
+
+use super::pump;
+use crate::auth::Gate;
+use crate::control::Here;
+use crate::control::forward::NOT_LEADING;
+use crate::dispatcher::Sessions;
+use crate::random;
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use model::{NodeId, NodeState};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::DuplexStream;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use wire::pb::dispatcher::OpenTunnel;
+use wire::pb::dispatcher::to_agent::Message;
+use wire::pb::tunnel::Chunk;
+use wire::pb::tunnel::tunnel_server::Tunnel;
+
+/// Time for a node to call back. It takes a handshake; after an election or a restart the node has to find the leader first.
+const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often it is looked meanwhile whether the node has a new session, or is down.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// Tunnels that are being opened at a time: well below what fits into the queue of a session, which ends when that is full.
+const OPENING_AT_ONCE: usize = 64;
+
+/// Who waits for which node with which ticket.
+type Waiting = BTreeMap<(NodeId, u64), oneshot::Sender<DuplexStream>>;
+type Chunks = BoxStream<'static, Result<Chunk, Status>>;
+
+pub(crate) struct Exchange {
+    gate: Gate,
+    here: Here,
+    sessions: Arc<Sessions>,
+    waiting: Mutex<Waiting>,
+    opening: Semaphore,
+}
+
+impl Exchange {
+    pub(crate) fn new(gate: Gate, here: Here, sessions: Arc<Sessions>) -> Exchange {
+        Exchange {
+            gate,
+            here,
+            sessions,
+            waiting: Mutex::default(),
+            opening: Semaphore::new(OPENING_AT_ONCE),
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.retain(|_, asker| !asker.is_closed());
+        waiting
+    }
+
+    /// Has a node call back.
+    pub(super) async fn reach(&self, node: &NodeId) -> Result<DuplexStream, Status> {
+        let _turn = self.opening.acquire().await;
+        match timeout(CALL_BACK_TIMEOUT, self.ask(node)).await {
+            Ok(answer) => answer,
+            Err(_) => Err(self.refusal(node, "does not answer: look whether its daemon runs")),
+        }
+    }
+
+    async fn ask(&self, node: &NodeId) -> Result<DuplexStream, Status> {
+        let ticket = random::number();
+        let (asker, mut answer) = oneshot::channel();
+        self.waiting().insert((node.clone(), ticket), asker);
+        let mut asked_in = None;
+        loop {
+            if !self.here.raft.leadership().borrow().i_lead {
+                return Err(Status::unavailable(NOT_LEADING));
+            }
+            let state = self.here.machine.view().node(node).map(|n| n.status.state);
+            match (state, self.sessions.of_node(node)) {
+                (None, _) => return Err(Status::not_found(format!("node {node} not found"))),
+                (Some(NodeState::Down), None) => {
+                    return Err(self.refusal(node, "is down: its tasks cannot be reached"));
+                }
+                (_, Some(session)) if asked_in != Some(session) => {
+                    if self
+                        .sessions
+                        .ability(session)
+                        .is_some_and(|can| !can.tunnels)
+                    {
+                        let why = "runs an older version of Starling, whose tasks cannot be reached from a manager: upgrade it";
+                        return Err(self.refusal(node, why));
+                    }
+                    self.sessions
+                        .send(session, Message::OpenTunnel(OpenTunnel { ticket }));
+                    asked_in = Some(session);
+                }
+                _ => {}
+            }
+            if let Ok(answered) = timeout(LOOK_AGAIN, &mut answer).await {
+                return answered.map_err(|_| Status::unavailable("the node hung up"));
+            }
+        }
+    }
+
+    fn refusal(&self, id: &NodeId, why: &str) -> Status {
+        let view = self.here.machine.view();
+        let description = view.node(id).and_then(|node| node.description.as_ref());
+        let name = description.map_or(id.as_str(), |d| &d.hostname);
+        Status::failed_precondition(format!("node {name} {why}"))
+    }
+}
+
+#[tonic::async_trait]
+impl Tunnel for Exchange {
+    type OpenStream = Chunks;
+    type AnswerStream = Chunks;
+
+    async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+        self.gate.manager(&request)?;
+        let mut incoming = request.into_inner();
+        let node = NodeId::from(first(&mut incoming).await?.node);
+        Ok(carry(self.reach(&node).await?, incoming))
+    }
+
+    async fn answer(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+        let node = self.gate.node(&request)?;
+        let mut incoming = request.into_inner();
+        let ticket = first(&mut incoming).await?.ticket;
+        let (near, far) = pump::ends();
+        let asker = self.waiting().remove(&(node, ticket));
+        match asker.map(|asker| asker.send(near)) {
+            Some(Ok(())) => Ok(carry(far, incoming)),
+            _ => Err(Status::not_found(
+                "nobody waits for this node with this ticket",
+            )),
+        }
+    }
+}
+
+async fn first(incoming: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
+    let first = timeout(CALL_BACK_TIMEOUT, incoming.message()).await;
+    let first = first.unwrap_or(Ok(None))?;
+    first.ok_or_else(|| Status::invalid_argument("a tunnel begins with what it is for"))
+}
+
+fn carry(local: DuplexStream, incoming: Streaming<Chunk>) -> Response<Chunks> {
+    let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
+    tokio::spawn(pump::pump(local, incoming, outgoing));
+    Response::new(ReceiverStream::new(chunks).map(Ok).boxed())
+}

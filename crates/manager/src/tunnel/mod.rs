@@ -1,0 +1,89 @@
+//! Bytes between any manager and the API of any node. Workers listen nowhere: the leader asks the node in its session to
+//! call back, and joins the two calls. A tunnel outlives the session and the leadership, but not a daemon on its way.
+
+mod exchange;
+mod pump;
+
+pub(crate) use exchange::Exchange;
+
+use crate::Connector;
+use crate::control::forward::failed;
+use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
+use model::NodeId;
+use model::control::ControlError;
+use std::io;
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use wire::pb::tunnel::Chunk;
+use wire::pb::tunnel::tunnel_client::TunnelClient;
+
+/// Which end of a tunnel calls the leader.
+pub(crate) enum Side<'a> {
+    /// A manager that wants to reach this node.
+    Open(&'a NodeId),
+    /// The node, with its ticket.
+    Answer(u64),
+}
+
+/// A tunnel from this manager to `node`.
+pub(crate) async fn open(
+    exchange: &Exchange,
+    leader: &LeaderChannel,
+    node: &NodeId,
+) -> Result<DuplexStream, ControlError> {
+    let attempt = |route| async move {
+        let opened = match route {
+            Route::Here => exchange.reach(node).await,
+            Route::There(_) => call(leader.bulk_channel().await?, Side::Open(node)).await,
+        };
+        opened.map_err(|status| match status.code() {
+            Code::Unimplemented => {
+                let text = "the leader's version of Starling is older and cannot reach tasks: upgrade all managers";
+                Failed::Final(ControlError::Unimplemented(text.into()))
+            }
+            _ => failed(&status),
+        })
+    };
+    leader.find(LEADER_WAIT, attempt).await
+}
+
+impl Connector {
+    /// This node's end of the tunnel for which the leader at `addr` has sent `ticket`.
+    ///
+    /// # Errors
+    /// When the leader cannot be reached, or waits no longer.
+    pub async fn answer_tunnel(&self, addr: &str, ticket: u64) -> io::Result<DuplexStream> {
+        let channel = self.bulk_channel(addr).await?;
+        call(channel, Side::Answer(ticket))
+            .await
+            .map_err(io::Error::other)
+    }
+}
+
+pub(crate) async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStream, Status> {
+    let mut client = TunnelClient::new(channel);
+    let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
+    let after = |first| tokio_stream::once(first).chain(ReceiverStream::new(chunks));
+    let mut first = Chunk::default();
+    let answer = match side {
+        Side::Open(node) => {
+            first.node = node.to_string();
+            client.open(after(first)).await?
+        }
+        Side::Answer(ticket) => {
+            first.ticket = ticket;
+            client.answer(after(first)).await?
+        }
+    };
+    let (near, far) = pump::ends();
+    tokio::spawn(async move {
+        pump::pump(far, answer.into_inner(), outgoing).await;
+        // Its pings find a leader that is gone.
+        drop(client);
+    });
+    Ok(near)
+}

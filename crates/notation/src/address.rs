@@ -1,0 +1,64 @@
+//! Where a daemon listens, as `-H` has it.
+
+/// Docker's ports for its API.
+const PLAIN_PORT: u16 = 2375;
+const TLS_PORT: u16 = 2376;
+
+/// Host and port of `tcp://HOST:PORT`; each may be left out. An IPv6 address keeps its brackets.
+///
+/// # Errors
+/// In words, when it is something else.
+pub fn tcp(text: &str, has_tls: bool) -> Result<(&str, u16), String> {
+    let rest = text.strip_prefix("tcp://").unwrap_or(text);
+    let (host, port) = host_and_port(rest.trim_end_matches('/'))
+        .ok_or_else(|| format!("unable to parse docker host `{text}`: write tcp://HOST:PORT"))?;
+    let host = if host.is_empty() { "localhost" } else { host };
+    Ok((
+        host,
+        port.unwrap_or(if has_tls { TLS_PORT } else { PLAIN_PORT }),
+    ))
+}
+
+/// The parts of `HOST`, `HOST:PORT` or `[ADDRESS]:PORT`.
+pub fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
+    let end = match text.starts_with('[') {
+        true => text.find(']')? + 1,
+        false => text.find(':').unwrap_or(text.len()),
+    };
+    let (host, rest) = text.split_at(end);
+    let port = match rest {
+        "" | ":" => None,
+        _ => Some(
+            rest.strip_prefix(':')?
+                .parse()
+                .ok()
+                .filter(|port| *port != 0)?,
+        ),
+    };
+    let is_name = host
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-._[]:%".contains(c));
+    (is_name && !host.starts_with('-')).then_some((host, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_left_out_is_dockers() {
+        assert_eq!(tcp("tcp://", false), Ok(("localhost", 2375)));
+        assert_eq!(tcp("tcp://[::1]", true), Ok(("[::1]", 2376)));
+        assert_eq!(tcp("tcp://a.b:7/", true), Ok(("a.b", 7)));
+        for bad in [
+            "tcp://a:x",
+            "tcp://a:0",
+            "tcp://::1",
+            "tcp://a/b",
+            "tcp://[::1",
+            "tcp://-a",
+        ] {
+            assert!(tcp(bad, false).is_err(), "{bad}");
+        }
+    }
+}

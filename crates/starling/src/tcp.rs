@@ -1,0 +1,157 @@
+//! TCP sockets of the API.
+
+use crate::config::{self, TcpConfig, TlsFiles};
+use anyhow::{Context, ensure};
+use api::{Api, Peer, serve_connections};
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use socket2::{SockRef, TcpKeepalive};
+use std::future::ready;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::CancellationToken;
+
+/// Connections of a socket whose handshake is under way: strangers hold no more descriptors than these.
+const MAX_HANDSHAKES: usize = 256;
+/// Time for a handshake, so that silent connections do not use those up.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Silence after which the kernel asks whether a client is still there: streams of events and logs have no other end.
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
+/// The first byte of TLS.
+const HANDSHAKE_RECORD: u8 = 0x16;
+/// What a client hears that forgot TLS: Go's words, which people search for.
+const NOT_TLS: &[u8] =
+    b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
+
+/// Sockets that listen, and are not served yet.
+pub(crate) struct TcpSockets {
+    listeners: Vec<TcpListener>,
+    tls: Option<TlsAcceptor>,
+}
+
+impl TcpSockets {
+    pub(crate) async fn listen(config: &TcpConfig) -> anyhow::Result<TcpSockets> {
+        let tls = config.tls.as_ref().map(acceptor).transpose()?;
+        let mut listeners = Vec::new();
+        for address in &config.addresses {
+            let listener = TcpListener::bind(address).await;
+            listeners.push(listener.with_context(|| format!("cannot listen on tcp://{address}"))?);
+            tracing::info!(address, tls = tls.is_some(), "the API listens on TCP");
+        }
+        Ok(TcpSockets { listeners, tls })
+    }
+
+    /// Each task ends after `stop`.
+    pub(crate) fn serve(self, api: &Api, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+        let serve = |listener| {
+            let plain = TcpListenerStream::new(listener).inspect_ok(tune);
+            let (api, stop) = (api.clone(), stop.clone());
+            match self.tls.clone() {
+                Some(tls) => tokio::spawn(serve_connections(
+                    api,
+                    secured(plain, tls),
+                    Peer::Client,
+                    stop,
+                )),
+                None => tokio::spawn(serve_connections(api, plain, Peer::Client, stop)),
+            }
+        };
+        self.listeners.into_iter().map(serve).collect()
+    }
+}
+
+/// Either fails only for a connection that has ended.
+fn tune(tcp: &TcpStream) {
+    let _ = tcp.set_nodelay(true);
+    let _ = SockRef::from(tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE));
+}
+
+/// The connections of those who were let in.
+fn secured(
+    plain: impl Stream<Item = io::Result<TcpStream>>,
+    tls: TlsAcceptor,
+) -> impl Stream<Item = io::Result<TlsStream<TcpStream>>> {
+    let handshakes = plain.map(move |accepted| {
+        let tls = tls.clone();
+        async move {
+            let done = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, tls)).await;
+            Ok(done.ok().flatten())
+        }
+    });
+    let done = handshakes.buffer_unordered(MAX_HANDSHAKES);
+    done.filter_map(|done: io::Result<_>| ready(done.transpose()))
+}
+
+async fn handshake(mut tcp: TcpStream, tls: TlsAcceptor) -> Option<TlsStream<TcpStream>> {
+    let client = tcp.peer_addr().ok()?;
+    let mut first = [0];
+    tcp.peek(&mut first).await.ok()?;
+    if first == [HANDSHAKE_RECORD] {
+        match tls.accept(tcp).into_fallible().await {
+            Ok(secured) => return Some(secured),
+            Err((error, refused)) => {
+                tracing::info!(%client, %error, "a client of the API was refused");
+                tcp = refused;
+            }
+        }
+    } else {
+        tcp.write_all(NOT_TLS).await.ok()?;
+    }
+    // Closed with its request unread, the client would hear of a reset instead of the reason.
+    tcp.shutdown().await.ok()?;
+    tokio::io::copy(&mut tcp, &mut tokio::io::sink())
+        .await
+        .ok()?;
+    None
+}
+
+fn acceptor(files: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
+    let builder = builder.with_safe_default_protocol_versions()?;
+    let builder = match &files.authority {
+        Some(path) => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(pem::<CertificateDer>(
+                "tlscacert",
+                "certificate",
+                path,
+            )?);
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build();
+            builder.with_client_cert_verifier(verifier.context("tlscacert cannot be used")?)
+        }
+        None => builder.with_no_client_auth(),
+    };
+    let chain = pem("tlscert", "certificate", &files.certificate)?;
+    let key = pem::<PrivateKeyDer>("tlskey", "key without a password", &files.key)?.remove(0);
+    let config = builder.with_single_cert(chain, key);
+    Ok(Arc::new(config.context("tlscert and tlskey cannot be used together")?).into())
+}
+
+/// At least one. What the parser says is left out: it may quote a key.
+fn pem<T: PemObject>(setting: &str, what: &str, path: &Path) -> anyhow::Result<Vec<T>> {
+    let unreadable = || format!("cannot read {setting} {}", path.display());
+    let bytes = std::fs::read(path).with_context(unreadable)?;
+    let text = config::decode(&bytes).with_context(unreadable)?;
+    let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
+    let found = found.unwrap_or_default();
+    ensure!(
+        !found.is_empty(),
+        "{}: it has no {what} in PEM",
+        unreadable()
+    );
+    Ok(found)
+}
