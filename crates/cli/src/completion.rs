@@ -1,6 +1,6 @@
 //! Completion in shells: they ask the program itself, which knows its commands, and asks the daemon for names.
 
-use crate::client::{Client, Environment, Host};
+use crate::client::{Client, Environment};
 use crate::console::Console;
 use crate::error::{Error, Result};
 use crate::{FAILURE, program, registry};
@@ -157,7 +157,13 @@ fn candidates(names: Option<Vec<String>>) -> Vec<CompletionCandidate> {
 /// The names of a list; none when the daemon does not tell them at once.
 fn ask((path, name): Names, host: Option<&str>) -> Option<Vec<String>> {
     let environment = Environment::from_process();
-    let host = Host::choose(host, &environment).ok()?;
+    let choice = crate::docker::Choice {
+        flags: &Default::default(),
+        host,
+        environment: &environment,
+        config: environment.config.as_deref(),
+    };
+    let host = choice.host().ok()?;
     let client = Client::new(host, environment.api_version);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

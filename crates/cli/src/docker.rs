@@ -1,75 +1,108 @@
-//! What people write between `docker` and a command.
+//! What people write between `docker` and a command, and which daemon that means.
 
-use crate::client::Environment;
+use crate::client::{Environment, Host, Tls};
+use crate::context::{DEFAULT_CONTEXT, Store};
 use crate::error::{Error, Result};
-use crate::program;
 use crate::registry::ConfigFile;
 use clap::Args;
-use std::path::Path;
+use clap::builder::BoolishValueParser;
+use std::path::{Path, PathBuf};
 
-/// The context that is the environment itself.
-const DEFAULT_CONTEXT: &str = "default";
-
-/// Flags of Docker's client that say nothing about a unix socket: a log of the client's own, and TLS.
+/// Flags of Docker's client. It has a log of its own, which ours has not.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Flags {
-    #[arg(short, long, hide = true, value_name = "NAME")]
+    /// The context that names the daemon (default: DOCKER_CONTEXT, then that of 'context use')
+    #[arg(short, long, value_name = "NAME")]
     context: Option<String>,
     #[arg(short = 'D', long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     debug: Option<Option<String>>,
     #[arg(short, long, hide = true, value_name = "LEVEL")]
     log_level: Option<String>,
-    #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    tls: Option<Option<String>>,
-    #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    tlsverify: Option<Option<String>>,
-    #[arg(long, hide = true, value_name = "FILE")]
-    tlscacert: Option<String>,
-    #[arg(long, hide = true, value_name = "FILE")]
-    tlscert: Option<String>,
-    #[arg(long, hide = true, value_name = "FILE")]
-    tlskey: Option<String>,
+    /// Use TLS on TCP, and believe any daemon
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true, value_parser = BoolishValueParser::new())]
+    tls: Option<bool>,
+    /// Use TLS on TCP, and check the daemon's certificate (default: DOCKER_TLS_VERIFY)
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true, value_parser = BoolishValueParser::new())]
+    tlsverify: Option<bool>,
+    /// Authority of the daemon's certificate (default: ca.pem in DOCKER_CERT_PATH or ~/.docker)
+    #[arg(long, value_name = "FILE")]
+    tlscacert: Option<PathBuf>,
+    /// Certificate to show to the daemon (default: cert.pem there)
+    #[arg(long, value_name = "FILE")]
+    tlscert: Option<PathBuf>,
+    /// Its key (default: key.pem there)
+    #[arg(long, value_name = "FILE")]
+    tlskey: Option<PathBuf>,
 }
 
-impl Flags {
-    /// Refuses a context that leads elsewhere: a command for another cluster must not reach this one.
-    pub(crate) fn check(
-        &self,
-        host: Option<&str>,
-        environment: &Environment,
-        config: Option<&Path>,
-    ) -> Result<()> {
-        let as_docker = program::name() == program::DOCKER;
-        match self.named(host, environment, config, as_docker) {
-            Some(name) if name != DEFAULT_CONTEXT => Err(Error::usage(format!(
-                "contexts are not available yet, and {name:?} is asked for: name the daemon with -H unix:///PATH or DOCKER_HOST, or say --context {DEFAULT_CONTEXT}"
-            ))),
-            _ => Ok(()),
+/// All that has a say in which daemon is meant.
+pub(crate) struct Choice<'a> {
+    pub(crate) flags: &'a Flags,
+    /// `-H`.
+    pub(crate) host: Option<&'a str>,
+    pub(crate) environment: &'a Environment,
+    pub(crate) config: Option<&'a Path>,
+}
+
+impl Choice<'_> {
+    /// The daemon.
+    pub(crate) fn host(&self) -> Result<Host> {
+        if self.flags.context.is_some() && self.host.is_some() {
+            return Err(Error::usage(
+                "conflicting options: either specify --host or --context, not both",
+            ));
+        }
+        match self.context().as_str() {
+            DEFAULT_CONTEXT => self.default_host(),
+            name => Store::new(self.config)?.read(name)?.host(),
         }
     }
 
-    /// The context that Docker's client would use, in its order.
-    fn named(
-        &self,
-        host: Option<&str>,
-        environment: &Environment,
-        config: Option<&Path>,
-        as_docker: bool,
-    ) -> Option<String> {
-        if self.context.is_some() {
-            return self.context.clone();
+    /// The context, in the order of Docker's client.
+    pub(crate) fn context(&self) -> String {
+        let stored = || {
+            // What is wrong with the file is said by commands that need it.
+            let file = ConfigFile::read(self.config?).ok()?;
+            file.current_context().map(str::to_owned)
+        };
+        let named = match (&self.flags.context, self.address()) {
+            (Some(name), _) => Some(name.clone()),
+            (None, Some(_)) => None,
+            (None, None) => self.environment.docker_context.clone().or_else(stored),
+        };
+        named
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(|| DEFAULT_CONTEXT.to_owned())
+    }
+
+    /// The daemon that flags and variables name, else the one of this host.
+    pub(crate) fn default_host(&self) -> Result<Host> {
+        match self.address() {
+            Some(address) => Host::with_tls(address, self.tls()),
+            None => Ok(Host::local()),
         }
-        let has_host = host
-            .or(environment.starling_host.as_deref())
-            .or(environment.docker_host.as_deref())
-            .is_some();
-        if has_host || !as_docker {
+    }
+
+    fn address(&self) -> Option<&str> {
+        let ours = self.host.or(self.environment.starling_host.as_deref());
+        ours.or(self.environment.docker_host.as_deref())
+    }
+
+    fn tls(&self) -> Option<Tls> {
+        let Choice {
+            flags, environment, ..
+        } = self;
+        let verifies = flags.tlsverify.unwrap_or(environment.tls_verify);
+        if !verifies && flags.tlsverify.is_none() && !flags.tls.unwrap_or(environment.tls) {
             return None;
         }
-        environment.docker_context.clone().or_else(|| {
-            // What is wrong with the file is said by commands that need it.
-            let file = ConfigFile::read(config?).ok()?;
-            file.current_context().map(str::to_owned)
+        let directory = environment.cert_path.as_deref().or(self.config);
+        let found = directory.map(Tls::found_in).unwrap_or_default();
+        Some(Tls {
+            authority: flags.tlscacert.clone().or(found.authority),
+            certificate: flags.tlscert.clone().or(found.certificate),
+            key: flags.tlskey.clone().or(found.key),
+            skips_verify: !verifies,
         })
     }
 }
@@ -79,27 +112,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_is_only_asked_for_where_docker_would() {
-        let environment = Environment {
-            docker_context: Some("far".to_owned()),
+    fn flags_come_before_variables_and_addresses_before_contexts() {
+        let mut environment = Environment {
+            starling_host: Some("unix:///s".into()),
+            docker_host: Some("tcp://d".into()),
+            docker_context: Some("far".into()),
+            tls_verify: true,
             ..Environment::default()
         };
-        let flags = Flags::default();
-        let named =
-            |flags: &Flags, host, as_docker| flags.named(host, &environment, None, as_docker);
-        assert_eq!(named(&flags, None, true).as_deref(), Some("far"));
-        assert_eq!(named(&flags, None, false), None);
-        assert_eq!(named(&flags, Some("unix:///a"), true), None);
-        let flags = Flags {
-            context: Some("other".to_owned()),
-            ..Flags::default()
+        let chosen = |context: Option<&str>, host, environment: &Environment| {
+            let flags = &Flags {
+                context: context.map(str::to_owned),
+                ..Flags::default()
+            };
+            let choice = Choice {
+                flags,
+                host,
+                environment,
+                config: Some(Path::new("/nowhere")),
+            };
+            choice
+                .host()
+                .map_or_else(|err| err.to_string(), |host| host.to_string())
         };
-        let why = flags.check(None, &environment, None).unwrap_err();
-        assert!(why.to_string().contains("\"other\" is asked for"), "{why}");
-        let flags = Flags {
-            context: Some("default".to_owned()),
-            ..Flags::default()
-        };
-        assert!(flags.check(None, &environment, None).is_ok());
+        assert_eq!(chosen(None, Some("/f"), &environment), "unix:///f");
+        assert_eq!(chosen(Some("default"), None, &environment), "unix:///s");
+        assert!(chosen(Some("other"), None, &environment).contains("\"other\" does not exist"));
+        assert!(chosen(Some("other"), Some("/f"), &environment).contains("conflicting"));
+        environment.starling_host = None;
+        assert_eq!(chosen(None, None, &environment), "tcp://d:2376");
+        environment.docker_host = None;
+        assert!(chosen(None, None, &environment).contains("\"far\" does not exist"));
     }
 }

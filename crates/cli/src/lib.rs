@@ -9,6 +9,7 @@ pub mod completion;
 mod confirm;
 pub mod console;
 pub mod container;
+pub mod context;
 mod docker;
 pub mod error;
 pub mod image;
@@ -79,6 +80,7 @@ This host:
   inspect     Show all details of anything
   version     Show versions
   login       Log in to a registry (also: logout)
+  context     Names for the daemons of other hosts
   daemon      Run the daemon
   completion  Scripts that complete commands in bash, zsh and fish
 
@@ -92,7 +94,7 @@ Run 'starling COMMAND --help' for more on a command.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "starling", version, disable_version_flag = true, help_template = HELP, override_usage = "starling [OPTIONS] COMMAND")]
 pub struct Cli {
-    /// The daemon's socket (default: STARLING_HOST, then DOCKER_HOST, then unix:///run/starling.sock)
+    /// The daemon, as unix://PATH, tcp://HOST:PORT or ssh://USER@HOST (default: STARLING_HOST, DOCKER_HOST, the context, unix:///run/starling.sock)
     #[arg(short = 'H', long, value_name = "SOCKET")]
     pub host: Option<String>,
     /// Directory of the credentials for registries (default: DOCKER_CONFIG, then ~/.docker)
@@ -164,6 +166,12 @@ pub enum TopCommand {
         /// The verb
         #[command(subcommand)]
         command: volume::VolumeCommand,
+    },
+    /// Names for the daemons of other hosts
+    Context {
+        /// The verb
+        #[command(subcommand)]
+        command: context::ContextCommand,
     },
     /// The engine as a whole
     System {
@@ -317,12 +325,16 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
         return finish(&mut console, done);
     }
     let config = cli.config.clone().or_else(|| environment.config.clone());
-    let host = cli
-        .docker
-        .check(cli.host.as_deref(), environment, config.as_deref())
-        .and_then(|()| Host::choose(cli.host.as_deref(), environment));
-    let host = match host {
+    let choice = docker::Choice {
+        flags: &cli.docker,
+        host: cli.host.as_deref(),
+        environment,
+        config: config.as_deref(),
+    };
+    let host = match choice.host() {
         Ok(host) => host,
+        // These ask no daemon, and are how a broken context is mended.
+        Err(_) if matches!(cli.command, TopCommand::Context { .. }) => Host::local(),
         Err(err) => {
             console.complain(err.to_string());
             return FAILURE;
@@ -331,7 +343,7 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     let mut session = Session {
         client: Client::new(host, environment.api_version.clone()),
         console,
-        config,
+        config: config.clone(),
     };
     let console = &session.console;
     session
@@ -347,7 +359,7 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
             return FAILURE;
         }
     };
-    let done = runtime.block_on(execute(&mut session, &cli.command));
+    let done = runtime.block_on(execute(&mut session, &choice, &cli.command));
     // A read from standard input that nobody waits for any more must not keep us from leaving.
     runtime.shutdown_background();
     finish(&mut session.console, done)
@@ -369,10 +381,18 @@ fn finish(console: &mut Console, done: Result<()>) -> i32 {
     }
 }
 
-async fn execute(session: &mut Session, command: &TopCommand) -> Result<()> {
+async fn execute(
+    session: &mut Session,
+    choice: &docker::Choice<'_>,
+    command: &TopCommand,
+) -> Result<()> {
     use image::ImageCommand;
     match command {
         TopCommand::Swarm { command } => swarm::run(session, command).await,
+        TopCommand::Context { command } => context::run(session, choice, command).await,
+        TopCommand::System {
+            command: system::SystemCommand::DialStdio,
+        } => system::dial_stdio(session).await,
         TopCommand::Node { command } => node::run(session, command).await,
         TopCommand::Service { command } => service::run(session, command).await,
         TopCommand::Secret { command } => payload::secret(session, command).await,

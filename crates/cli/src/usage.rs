@@ -14,7 +14,6 @@ const NOT_YET: &[&str] = &[
     "checkpoint",
     "commit",
     "compose",
-    "context",
     "cp",
     "connect",
     "create",

@@ -1,12 +1,15 @@
-//! A small HTTP client for the daemon's unix socket.
+//! A small HTTP client for the daemon.
 
 mod frames;
 mod host;
 mod slow;
+mod ssh;
+mod tls;
 mod url;
 
 pub use frames::{Frame, FrameDecoder, Stream};
 pub use host::{Environment, Host};
+pub(crate) use tls::Tls;
 pub use url::escape;
 
 use crate::console::Tell;
@@ -25,7 +28,6 @@ use serde::de::DeserializeOwned;
 use slow::Slow;
 use std::cell::{Cell, RefCell};
 use std::io;
-use tokio::net::UnixStream;
 
 /// The most that is read of an answer that is no stream; the largest real ones are lists of some ten thousand tasks.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
@@ -69,6 +71,11 @@ impl Client {
     /// Says with `tell` what the daemon does when a plain request takes long, sooner when somebody sits before it.
     pub fn tell_when_slow(&self, tell: Tell, somebody_sits: bool) {
         self.slow.set(Some(tell), somebody_sits);
+    }
+
+    /// Where the daemon is.
+    pub fn host(&self) -> &Host {
+        &self.host
     }
 
     /// Says nothing more of slow requests.
@@ -310,17 +317,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<SendRequest<Body>> {
-        let stream = UnixStream::connect(&self.host.path)
-            .await
-            .map_err(|source| match source.kind() {
-                io::ErrorKind::PermissionDenied => Error::Permission {
-                    host: self.host.to_string(),
-                },
-                _ => Error::Connect {
-                    host: self.host.to_string(),
-                    source,
-                },
-            })?;
+        let stream = self.host.connect().await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(transport)?;
         // The task ends with the connection; its errors come out of the requests too.
         tokio::spawn(connection);
@@ -412,7 +409,7 @@ fn request(method: Method, uri: &str, body: Body) -> Result<Request<Body>> {
 }
 
 fn transport(err: hyper::Error) -> Error {
-    Error::Transport(err.to_string())
+    tls::refusal(&err).unwrap_or_else(|| Error::Transport(err.to_string()))
 }
 
 async fn refusal(response: Response<Incoming>) -> Error {

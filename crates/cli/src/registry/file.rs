@@ -100,6 +100,14 @@ impl ConfigFile {
         self.root.get("currentContext").and_then(Value::as_str)
     }
 
+    /// None is the default one.
+    pub(crate) fn set_current_context(&mut self, name: Option<&str>) {
+        match name {
+            Some(name) => self.root.insert("currentContext".into(), name.into()),
+            None => self.root.remove("currentContext"),
+        };
+    }
+
     /// The registries that the file knows of.
     pub(crate) fn registries(&self) -> Vec<String> {
         let keys = |name: &str| self.root.get(name).and_then(Value::as_object).into_iter();

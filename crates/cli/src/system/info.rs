@@ -25,7 +25,7 @@ pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
     if let Some(format) = args.format.as_deref().filter(|format| !format.is_empty()) {
         let mut info: Value = session.client.get("/info", &[]).await?;
         if let Value::Object(fields) = &mut info {
-            fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": env!("CARGO_PKG_VERSION"), "Context": "default", "Plugins": [], "Warnings": null}));
+            fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": env!("CARGO_PKG_VERSION"), "Context": session.client.host().context, "Plugins": [], "Warnings": null}));
         }
         return session
             .console

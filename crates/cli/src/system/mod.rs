@@ -1,9 +1,11 @@
 //! The engine as a whole: `info`, `version`, `events`, and `inspect` for anything.
 
+mod dial;
 mod events;
 mod info;
 mod version;
 
+pub use dial::dial_stdio;
 pub use events::{EventsArgs, events};
 pub use info::{InfoArgs, info};
 pub use version::{VersionArgs, version};
@@ -30,6 +32,9 @@ const KINDS: [&str; 9] = [
 /// The verbs of the engine.
 #[derive(Debug, Clone, Subcommand)]
 pub enum SystemCommand {
+    /// Connect standard input and output to the daemon, for ssh://
+    #[command(hide = true)]
+    DialStdio,
     /// Show what this host is and has
     Info(InfoArgs),
     /// Show what happens

@@ -31,7 +31,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         "DefaultAPIVersion": api_types::API_VERSION,
         "Os": std::env::consts::OS,
         "Arch": architecture(),
-        "Context": "default",
+        "Context": session.client.host().context,
     });
     match args.format.as_deref().filter(|format| !format.is_empty()) {
         None => print(session, &client, server.as_ref().ok())?,

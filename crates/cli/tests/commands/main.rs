@@ -729,11 +729,7 @@ fn without_a_daemon() {
         &["version", "--format", "{{.Client.DefaultAPIVersion}}"],
     );
     assert_eq!((ran.code, ran.out.as_str()), (1, "1.50\n"));
-    assert!(
-        run_at("tcp://1.2.3.4:2375", &["ps"])
-            .err
-            .contains("not available yet")
-    );
+    assert!(run_at("npipe://x", &["ps"]).err.contains("unable to parse"));
 }
 
 #[test]

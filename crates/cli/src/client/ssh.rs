@@ -1,0 +1,85 @@
+//! `ssh://`: the user's own `ssh` runs `system dial-stdio` on the other host.
+
+use super::host::CONNECT_TIMEOUT;
+use crate::error::{Error, Result};
+use std::io;
+use std::os::fd::OwnedFd;
+use tokio::net::UnixStream;
+use tokio::process::Command;
+
+/// Runs whichever client the other host has. By `sh`, since the user's shell there may be of any kind.
+const REMOTE_CLIENT: &str = r#"sh -c 'exec "$(command -v starling || echo docker)" "$@"' sh"#;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Ssh {
+    /// `[USER@]HOST[:PORT][/SOCKET]`.
+    pub(super) address: String,
+    arguments: Vec<String>,
+}
+
+impl Ssh {
+    pub(super) fn parse(address: &str) -> Result<Ssh> {
+        // Without the address, which may have a password in it.
+        let wrong = || {
+            Error::Host("unable to parse the docker host: write ssh://[USER@]HOST[:PORT][/SOCKET], without a password".into())
+        };
+        let (authority, socket) = address.split_once('/').unwrap_or((address, ""));
+        let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (host, port) = notation::address::host_and_port(host).ok_or_else(wrong)?;
+        if host.is_empty() || user.contains(':') {
+            return Err(wrong());
+        }
+        let timeout = format!("-oConnectTimeout={}", CONNECT_TIMEOUT.as_secs());
+        let mut arguments = vec!["-T".to_owned(), timeout];
+        arguments.extend((!user.is_empty()).then(|| format!("-l{user}")));
+        arguments.extend(port.map(|port| format!("-p{port}")));
+        arguments.extend(["--", host.trim_matches(['[', ']']), REMOTE_CLIENT].map(String::from));
+        if !socket.is_empty() {
+            arguments.push(format!(
+                "'--host=unix:///{}'",
+                socket.replace('\'', r"'\''")
+            ));
+        }
+        arguments.push("system dial-stdio".to_owned());
+        Ok(Ssh {
+            address: address.to_owned(),
+            arguments,
+        })
+    }
+
+    /// `ssh` ends with the connection, and says itself what goes wrong.
+    pub(super) fn connect(&self) -> Result<UnixStream> {
+        self.spawn().map_err(|err| {
+            Error::Host(format!(
+                "ssh:// needs the program ssh, which cannot be run: {err}"
+            ))
+        })
+    }
+
+    fn spawn(&self) -> io::Result<UnixStream> {
+        let (ours, its) = std::os::unix::net::UnixStream::pair()?;
+        let its = OwnedFd::from(its);
+        Command::new("ssh")
+            .args(&self.arguments)
+            .stdin(its.try_clone()?)
+            .stdout(its)
+            .spawn()?;
+        ours.set_nonblocking(true)?;
+        UnixStream::from_std(ours)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_part_of_an_address_becomes_an_option_or_a_command() {
+        let ssh = Ssh::parse("me@[::1]:22/run/it's.sock").unwrap();
+        assert_eq!(ssh.arguments[2..6], ["-lme", "-p22", "--", "::1"]);
+        assert_eq!(ssh.arguments[7], r"'--host=unix:///run/it'\''s.sock'");
+        for bad in ["", "-v", "me:hush@a", "a:b", "a b"] {
+            assert!(!Ssh::parse(bad).unwrap_err().to_string().contains("hush"));
+        }
+    }
+}

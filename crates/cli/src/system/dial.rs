@@ -1,0 +1,25 @@
+//! `system dial-stdio`: standard input and output are a connection to the daemon. It is what `ssh://` runs on the other host.
+
+use crate::error::{Error, Result};
+use crate::session::Session;
+use tokio::io::{AsyncWriteExt, copy, split, stdin, stdout};
+
+/// Ends when the daemon has no more to say.
+pub async fn dial_stdio(session: &Session) -> Result<()> {
+    let (mut from_daemon, mut to_daemon) = split(session.client.host().connect().await?);
+    let input = async {
+        // A daemon that reads no more may still answer.
+        let _ = copy(&mut stdin(), &mut to_daemon).await;
+        let _ = to_daemon.shutdown().await;
+        std::future::pending().await
+    };
+    let mut output = stdout();
+    let copied = tokio::select! {
+        copied = copy(&mut from_daemon, &mut output) => copied,
+        never = input => never,
+    };
+    output.flush().await?;
+    copied
+        .map(drop)
+        .map_err(|err| Error::Transport(err.to_string()))
+}
