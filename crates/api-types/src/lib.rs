@@ -18,6 +18,7 @@ pub mod exec;
 pub mod files;
 pub mod filters;
 pub mod image;
+pub mod life;
 pub mod mount;
 pub mod network;
 pub mod payload;

@@ -5,9 +5,9 @@ use crate::peer::Peer;
 use crate::query::Query;
 use crate::routes::node_engine;
 use crate::routes::{
-    container_files, container_logs, container_usage, containers, doctor, events, images, login,
-    logs, missing, networks, nodes, payloads, service_actions, service_update, services, swarm,
-    system, tasks, volumes,
+    container_files, container_logs, container_usage, containers, doctor, events, images, life,
+    login, logs, missing, networks, nodes, payloads, service_actions, service_update, services,
+    swarm, system, tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, query};
@@ -178,6 +178,14 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["events"]) => events::stream(call),
         ("GET", ["containers", "json"]) => containers::list(call).await,
         ("GET", ["containers", id, "json"]) => containers::inspect(call, id).await,
+        ("POST", ["containers", id, "start"]) => life::start(call, id).await,
+        ("POST", ["containers", id, "stop"]) => life::stop(call, id).await,
+        ("POST", ["containers", id, "restart"]) => life::restart(call, id).await,
+        ("POST", ["containers", id, "kill"]) => life::kill(call, id).await,
+        ("POST", ["containers", id, "pause"]) => life::pause(call, id).await,
+        ("POST", ["containers", id, "unpause"]) => life::unpause(call, id).await,
+        ("POST", ["containers", id, "wait"]) => life::wait(&call, id),
+        ("DELETE", ["containers", id]) => life::remove(call, id).await,
         ("GET", ["volumes"]) => volumes::list(call).await,
         ("POST", ["volumes", "create"]) => volumes::create(call).await,
         ("POST", ["volumes", "prune"]) => volumes::prune(call).await,

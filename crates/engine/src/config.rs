@@ -57,12 +57,20 @@ impl EngineConfig {
     }
 }
 
+fn was_managed() -> bool {
+    true
+}
+
 /// What a container is asked to be, before its image has filled the gaps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerConfig {
     /// Unique on this host, without a leading slash.
     pub name: String,
+    /// Something above the engine leads its life: it runs once, and is stopped when no daemon is there for too long, since
+    /// another one takes its place. So it is with all whose record does not say.
+    #[serde(default = "was_managed")]
+    pub managed: bool,
     /// Reference of the image as it was asked for.
     pub image: String,
     /// Replaces the image's entrypoint, and with it its command, when not empty.

@@ -7,8 +7,9 @@ use crate::record::{ContainerRecord, ContainerView, Phase, State};
 use crate::volumes;
 use images::LayerHold;
 use std::io;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// One container.
@@ -20,14 +21,34 @@ pub(crate) struct Container {
     pub(crate) state: watch::Sender<State>,
     /// Where both are written down.
     file: RecordFile,
-    /// Held by whoever starts, stops or removes it, or writes its end down.
+    /// Held by whoever changes where it is in its life, and never while its end is waited for.
     pub(crate) busy: tokio::sync::Mutex<()>,
     /// Keeps the layers of its root.
     pub(crate) layers: Option<LayerHold>,
     /// Secrets and configs until it starts; none when they have yet to come.
     pub(crate) injected: Mutex<Option<Injected>>,
-    /// Somebody looks after its health.
-    pub(crate) monitored: AtomicBool,
+    /// The last run whose health somebody looks after.
+    pub(crate) monitored: AtomicU64,
+    /// Its state at its last end. In `state` the next run may hide that from whoever is slow.
+    pub(crate) ends: watch::Sender<State>,
+    pending: Mutex<Pending>,
+}
+
+/// What is under way with a container. The next daemon needs none of it.
+#[derive(Default)]
+pub(crate) struct Pending {
+    /// A stop waits for the end of this run.
+    pub(crate) stop: bool,
+    /// Somebody removes it.
+    pub(crate) removal: bool,
+    /// Restarts by hand: the end that they cause does not remove it.
+    pub(crate) restarts: usize,
+    /// The last pause that its restart policy made.
+    pub(crate) restart_delay: Option<Duration>,
+    /// Number of the newest plan to restart it; older ones are void.
+    pub(crate) plan: u64,
+    /// The run whose end the supervisor still holds.
+    pub(crate) unacknowledged: Option<u64>,
 }
 
 impl Container {
@@ -46,8 +67,14 @@ impl Container {
             busy: tokio::sync::Mutex::new(()),
             layers,
             injected: Mutex::new(None),
-            monitored: AtomicBool::new(false),
+            monitored: AtomicU64::new(0),
+            ends: watch::Sender::default(),
+            pending: Mutex::default(),
         }
+    }
+
+    pub(crate) fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What it is now.
@@ -151,4 +178,19 @@ pub(crate) async fn blocking(
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
     done.map_err(|error| error.to_string())
+}
+
+/// Work that goes on when whoever asked for it goes away.
+pub(crate) async fn carried_through<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> T {
+    match tokio::spawn(work)
+        .await
+        .map_err(|error| error.try_into_panic())
+    {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime ends, and the caller with it.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }

@@ -136,7 +136,7 @@ impl Engine {
 
     fn undo(&self, container: &Container) {
         let id = &container.id;
-        self.0.volumes.release(container.volume_names(), id);
+        self.0.volumes.release(container.volume_names(), id, true);
         self.discard(id);
     }
 }
@@ -146,7 +146,12 @@ async fn write_down(paths: &Paths, container: &Container) -> Result<(), CreateEr
     let (paths, record) = (paths.clone(), container.record());
     let work = move || {
         let (directory, root) = (paths.container(&record.id), paths.rootfs(&record.id));
-        file::create(&directory, &root, &file::line(&record, &State::default()))?;
+        let line = file::line(&record, &State::default());
+        if record.config.auto_remove {
+            // It keeps the mark of the unfinished: whatever a power loss leaves of it goes, as it would anyway.
+            return file::write_new(&directory.join(file::NAME), &line).map(drop);
+        }
+        file::create(&directory, &root, &line)?;
         paths.sync()?;
         paths.finished(&record.id)
     };

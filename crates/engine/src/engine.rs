@@ -18,6 +18,7 @@ use sandbox::{Supervisor, SupervisorConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::TcpListener;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::{Notify, broadcast, watch};
 
@@ -40,6 +41,8 @@ pub(crate) struct Inner {
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
     pub(crate) volumes: volumes::Store,
+    /// This daemon ends: restart policies are left to the next one.
+    pub(crate) closing: AtomicBool,
     /// There is something in the trash.
     pub(crate) trash: Arc<Notify>,
     pub(crate) tasks: crate::task::Locks,
@@ -235,12 +238,14 @@ impl Engine {
             index: Mutex::new(index),
             events: broadcast::Sender::new(events::QUEUE),
             volumes,
+            closing: AtomicBool::new(false),
             trash: Arc::new(Notify::new()),
             tasks: crate::task::Locks::default(),
             pulls: crate::image::Pulls::default(),
         }));
         supervise::adopt(&engine).await?;
         engine.end_lost_runs().await?;
+        engine.resume().await;
         let tidied = engine.clone();
         tokio::task::spawn_blocking(move || tidied.0.volumes.tidy());
         tokio::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));
@@ -339,7 +344,7 @@ impl Engine {
         let uses = all.iter().filter(|c| c.record().image_id == image.as_str());
         uses.map(|container| ContainerUse {
             id: container.id.clone(),
-            running: container.phase() == Phase::Running,
+            running: container.state.borrow().is_up(),
         })
         .collect()
     }

@@ -189,7 +189,13 @@ pub enum StartError {
     /// There is none.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// It has run already.
+    /// Docker's text.
+    #[error("cannot start a paused container, try unpause instead")]
+    Paused,
+    /// Docker's text.
+    #[error("container is marked for removal and cannot be started")]
+    Removing,
+    /// It is managed, and has had its one run.
     #[error("container {0} has already run; it cannot be started again")]
     AlreadyRan(String),
     /// Its layers are gone.
@@ -222,6 +228,65 @@ pub enum StartError {
     Supervisor(sandbox::ClientError),
 }
 
+impl StartError {
+    /// What the container's state says of it.
+    pub fn exit_code(&self) -> i32 {
+        match self {
+            StartError::Failed { exit_code, .. } => *exit_code,
+            _ => crate::record::EXIT_NOT_STARTED,
+        }
+    }
+}
+
+/// An error's text with those of its causes, each once.
+pub fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut message = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+        let text = cause.to_string();
+        if !message.contains(&text) {
+            message = format!("{message}: {text}");
+        }
+    }
+    message
+}
+
+/// A container could not be restarted.
+#[derive(Debug, thiserror::Error)]
+pub enum RestartError {
+    /// There is none.
+    #[error(transparent)]
+    Find(#[from] FindError),
+    /// It still runs.
+    #[error(transparent)]
+    Stop(#[from] StopError),
+    /// It does not run.
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+/// A container could not be paused or unpaused. The texts are Docker's.
+#[derive(Debug, thiserror::Error)]
+pub enum PauseError {
+    /// There is none.
+    #[error(transparent)]
+    Find(#[from] FindError),
+    /// It has no processes.
+    #[error("container {0} is not running")]
+    NotRunning(String),
+    /// It is between two runs.
+    #[error("Container {0} is restarting, wait until the container is running")]
+    Restarting(String),
+    /// There is nothing to freeze.
+    #[error("Container {0} is already paused")]
+    Paused(String),
+    /// There is nothing to thaw.
+    #[error("Container {0} is not paused")]
+    NotPaused(String),
+    /// The supervisor could not.
+    #[error(transparent)]
+    Supervisor(#[from] sandbox::ClientError),
+}
+
 /// A container could not be signalled or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
@@ -247,9 +312,20 @@ pub enum RemoveError {
     Find(#[from] FindError),
     /// Docker's text.
     #[error(
-        "cannot remove container \"/{0}\": container is running: stop the container before removing or force remove"
+        "cannot remove container \"/{name}\": container is {state}: stop the container before removing or force remove"
     )]
-    Running(String),
+    Up {
+        /// Its name.
+        name: String,
+        /// Running or restarting.
+        state: &'static str,
+    },
+    /// Docker's text.
+    #[error("cannot remove container \"/{0}\": container is paused and must be unpaused first")]
+    Paused(String),
+    /// Docker's text, which clients look for.
+    #[error("removal of container {0} is already in progress")]
+    InProgress(String),
     /// It could not be stopped by force.
     #[error(transparent)]
     Stop(#[from] StopError),

@@ -35,6 +35,8 @@ pub enum ContainerAction {
     Die {
         /// Exit code.
         exit_code: i32,
+        /// How long it ran.
+        ran: std::time::Duration,
     },
     /// It was stopped on request.
     Stop,
@@ -153,7 +155,10 @@ impl ContainerAction {
     pub fn attributes(&self) -> Vec<(&'static str, String)> {
         match self.clone() {
             Self::Kill { signal } => vec![("signal", signal.to_string())],
-            Self::Die { exit_code } => vec![("exitCode", exit_code.to_string())],
+            Self::Die { exit_code, ran } => vec![
+                ("execDuration", ran.as_secs().to_string()),
+                ("exitCode", exit_code.to_string()),
+            ],
             Self::Rename { old_name } => vec![("oldName", format!("/{old_name}"))],
             Self::Resize { height, width } => {
                 vec![("height", height.to_string()), ("width", width.to_string())]

@@ -25,6 +25,7 @@ mod config;
 mod container;
 pub mod contents;
 mod create;
+mod end;
 mod engine;
 mod error;
 mod events;
@@ -34,15 +35,17 @@ mod health;
 pub mod host;
 mod image;
 mod inject;
-mod lifecycle;
 mod limits;
 pub mod logs;
 mod merge;
 mod paths;
 mod record;
 mod remove;
+mod restart;
 pub mod signal;
 mod spec;
+mod start;
+mod stop;
 mod supervise;
 pub mod task;
 pub mod usage;
@@ -55,10 +58,11 @@ pub use config::{
     VolumeMount,
 };
 pub use config::{IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
+pub use end::WaitCondition;
 pub use engine::Engine;
 pub use error::{
-    CreateError, FindError, ImageError, LogError, OpenError, RemoveError, StartError, StopError,
-    VolumeError,
+    CreateError, FindError, ImageError, LogError, OpenError, PauseError, RemoveError, RestartError,
+    StartError, StopError, VolumeError, with_causes,
 };
 pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
@@ -66,7 +70,9 @@ pub use image::Say;
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
+pub use remove::RemoveOptions;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
+pub use stop::StopOptions;
 pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView,
 };

@@ -24,6 +24,8 @@ pub(crate) struct Paths {
 static TRASH_NUMBER: AtomicU64 = AtomicU64::new(0);
 /// What the name of a removed container's directory ends with, until all that was the container's has gone.
 const REMOVED: &str = ".removed";
+/// The same for a container whose anonymous volumes stay.
+const REMOVED_ALONE: &str = ".removed-alone";
 /// Mark of the directory of a container that is being made: its sticky bit, which means nothing else there. A file would
 /// be deleted at once, and ext4 looks at each file that was deleted lately before it makes a new one.
 const UNFINISHED: u32 = 0o1000;
@@ -118,9 +120,15 @@ impl Paths {
         self.rootfs.join(id)
     }
 
-    /// The id in the name of a removed container's directory.
-    pub(crate) fn removed_id(name: &str) -> Option<&str> {
-        name.strip_suffix(REMOVED)
+    /// The id in the name of a removed container's directory, and whether its anonymous volumes go, too.
+    pub(crate) fn removed_id(name: &str) -> Option<(&str, bool)> {
+        let alone = name.strip_suffix(REMOVED_ALONE).map(|id| (id, false));
+        alone.or_else(|| Some((name.strip_suffix(REMOVED)?, true)))
+    }
+
+    fn removed(&self, id: &str, volumes: bool) -> PathBuf {
+        let mark = if volumes { REMOVED } else { REMOVED_ALONE };
+        self.containers.join(format!("{id}{mark}"))
     }
 
     /// Makes the directory of a container. From here on a crash means that it was never there, until [`Paths::finished`].
@@ -148,19 +156,20 @@ impl Paths {
         self.group.sync()
     }
 
-    /// Removes a container, durably: after a crash, too, the rest of it goes. [`Paths::discard`] comes next.
-    pub(crate) fn remove(&self, id: &str) -> io::Result<()> {
-        let removed = self.containers.join(format!("{id}{REMOVED}"));
+    /// Removes a container: after a crash, too, the rest of it goes. [`Paths::sync`] and [`Paths::discard`] come next.
+    pub(crate) fn remove(&self, id: &str, volumes: bool) -> io::Result<()> {
         // A directory that somebody has deleted is not in the way of the removal.
-        unless_missing(std::fs::rename(self.container(id), removed))?;
-        self.sync()
+        unless_missing(std::fs::rename(
+            self.container(id),
+            self.removed(id, volumes),
+        ))
     }
 
     /// Moves a container's directories out of the way; [`Paths::empty_trash`] deletes them. The one that says that it
     /// was removed, or never finished, comes last.
     pub(crate) fn discard(&self, id: &str) -> io::Result<()> {
-        let removed = self.containers.join(format!("{id}{REMOVED}"));
-        for directory in [self.rootfs(id), self.container(id), removed] {
+        let (removed, alone) = (self.removed(id, true), self.removed(id, false));
+        for directory in [self.rootfs(id), self.container(id), removed, alone] {
             unless_missing(std::fs::rename(&directory, self.trash_name(id)))?;
         }
         Ok(())

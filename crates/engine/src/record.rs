@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 /// Docker's exit code of a container whose end nobody saw.
 pub const EXIT_UNKNOWN: i32 = 255;
+/// Docker's exit code of a start that failed for another reason than its program.
+pub(crate) const EXIT_NOT_STARTED: i32 = 128;
 
 /// What a container is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -101,12 +103,50 @@ pub struct State {
     /// Starts that have failed since this daemon began: who waits for a run sees by it that none comes.
     #[serde(skip)]
     pub failed_starts: u64,
+    /// It should have removed itself, and could not. The next daemon tries again.
+    #[serde(skip)]
+    pub dead: bool,
 }
 
 impl State {
+    /// Whether this run is going on.
+    pub fn is_in(&self, run: u64) -> bool {
+        self.phase == Phase::Running && self.run == run
+    }
+
+    /// A run has begun. Nothing changes unless it is later than all that are known.
+    pub(crate) fn begin(&mut self, run: u64, pid: i32, started_at: u64) -> bool {
+        let begins = run > self.run && self.phase != Phase::Removed;
+        if begins {
+            *self = State {
+                phase: Phase::Running,
+                run,
+                pid,
+                started_at,
+                finished_at: self.finished_at,
+                restart_count: self.restart_count,
+                failed_starts: self.failed_starts,
+                ..State::default()
+            };
+        }
+        begins
+    }
+
+    /// The present run has ended.
+    pub(crate) fn end(&mut self, exit: &sandbox::Exit) {
+        self.phase = Phase::Exited;
+        self.pid = 0;
+        self.paused = false;
+        self.finished_at = exit.finished_at.max(1);
+        self.exit_code = exit.exit_code;
+        self.oom_killed = exit.oom_killed;
+        self.error.clone_from(&exit.error);
+    }
+
     /// The word for it in Docker's API.
     pub fn name(&self) -> &'static str {
         match self.phase {
+            _ if self.dead => "dead",
             Phase::Running if self.paused => "paused",
             Phase::Exited if self.restarting => "restarting",
             phase => phase.name(),

@@ -1,6 +1,7 @@
 //! Removing containers, with the slow part in the background.
 
-use crate::engine::{Container, Engine, Inner};
+use crate::container::{Container, blocking, carried_through};
+use crate::engine::{Engine, Inner};
 use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
 use crate::paths::Paths;
@@ -12,62 +13,115 @@ use tokio::sync::Notify;
 /// The trash is looked through again after this time even when nobody says so: something may not have been deletable.
 const TRASH_PERIOD: Duration = Duration::from_secs(60);
 
+/// How a container is removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemoveOptions {
+    /// One that is up is killed first.
+    pub force: bool,
+    /// Its anonymous volumes go with it.
+    pub volumes: bool,
+}
+
 impl Engine {
-    /// Removes a container with its root file system and logs. Its files are deleted in the background.
+    /// Removes a container with its root file system, logs and anonymous volumes. Its files are deleted in the background.
     ///
     /// # Errors
     /// When there is none, or it runs and is not to be removed by force.
     pub async fn remove(&self, reference: &str, force: bool) -> Result<(), RemoveError> {
-        let engine = self.clone();
-        let container = self.0.find(reference)?;
-        let work = async move {
-            if force {
-                match engine.kill_hard(&container).await {
-                    Ok(()) | Err(StopError::NotRunning(_)) => {}
-                    Err(error) => return Err(error.into()),
-                }
+        let volumes = true;
+        self.remove_with(reference, RemoveOptions { force, volumes })
+            .await
+    }
+
+    /// [`Engine::remove`] that may leave the volumes.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn remove_with(
+        &self,
+        reference: &str,
+        options: RemoveOptions,
+    ) -> Result<(), RemoveError> {
+        let (engine, container) = (self.clone(), self.0.find(reference)?);
+        if std::mem::replace(&mut container.pending().removal, true) {
+            return Err(RemoveError::InProgress(reference.into()));
+        }
+        carried_through(async move {
+            let result = engine.end_and_forget(&container, options).await;
+            container.pending().removal = false;
+            result
+        })
+        .await
+    }
+
+    async fn end_and_forget(
+        &self,
+        container: &Arc<Container>,
+        options: RemoveOptions,
+    ) -> Result<(), RemoveError> {
+        if options.force {
+            match self.kill_hard(container).await {
+                Ok(()) | Err(StopError::NotRunning(_)) => {}
+                Err(error) => return Err(error.into()),
             }
-            let _busy = container.busy.lock().await;
-            let record = &container.record();
-            match container.phase() {
-                Phase::Running => return Err(RemoveError::Running(record.config.name.clone())),
-                Phase::Removed => return Ok(()),
-                Phase::Created | Phase::Exited => {}
-            }
-            engine.remove_durably(&record.id).await?;
-            container
-                .state
-                .send_modify(|state| state.phase = Phase::Removed);
-            engine.0.forget(record);
-            engine.forget_volumes(&container).await;
-            engine.discard(&record.id);
-            engine.0.emit(&container, ContainerAction::Destroy);
-            Ok(())
-        };
-        match tokio::spawn(work).await {
-            Ok(result) => result,
-            Err(error) => Err(RemoveError::Record(error.to_string())),
+        }
+        let _busy = container.busy.lock().await;
+        let (name, state) = (
+            container.record().config.name.clone(),
+            container.view().state,
+        );
+        match state.phase {
+            Phase::Removed => Ok(()),
+            _ if state.paused => Err(RemoveError::Paused(name)),
+            _ if state.is_up() => Err(RemoveError::Up {
+                name,
+                state: state.name(),
+            }),
+            _ => self.forget(container, options.volumes).await,
         }
     }
 
-    async fn remove_durably(&self, id: &str) -> Result<(), RemoveError> {
-        let (paths, id) = (self.0.paths.clone(), id.to_owned());
-        let removed = tokio::task::spawn_blocking(move || paths.remove(&id)).await;
-        let removed = removed.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        removed.map_err(|error| RemoveError::Record(error.to_string()))
+    /// Removes a container that asks for it, unless it runs or is about to. The caller holds `busy`.
+    pub(crate) async fn remove_if_automatic(&self, container: &Arc<Container>) {
+        let is_due = container.record().config.auto_remove
+            && matches!(container.phase(), Phase::Created | Phase::Exited)
+            && container.pending().restarts == 0;
+        if is_due && let Err(error) = self.forget(container, true).await {
+            tracing::error!(container = container.id, %error, "it is not removed");
+            container.state.send_modify(|state| {
+                state.dead = true;
+                state.error = error.to_string();
+            });
+            container.wake_waiters();
+        }
     }
 
-    async fn forget_volumes(&self, container: &Container) {
-        if !container.has_volumes() {
-            return;
+    /// Removes a container that does not run. The caller holds `busy`.
+    async fn forget(&self, container: &Arc<Container>, volumes: bool) -> Result<(), RemoveError> {
+        let (engine, removed) = (self.clone(), Arc::clone(container));
+        let work = blocking(move || engine.remove_files(&removed, volumes));
+        work.await.map_err(RemoveError::Record)?;
+        self.0.forget(&container.record());
+        container.state.send_modify(|state| {
+            state.phase = Phase::Removed;
+            state.dead = false;
+        });
+        self.0.emit(container, ContainerAction::Destroy);
+        container.wake_waiters();
+        self.acknowledge_end(container).await;
+        Ok(())
+    }
+
+    fn remove_files(&self, container: &Container, volumes: bool) -> std::io::Result<()> {
+        let (id, inner) = (&container.id, &*self.0);
+        inner.paths.remove(id, volumes)?;
+        // One that removes itself does so again after a power loss.
+        if !container.record().config.auto_remove {
+            inner.paths.sync()?;
         }
-        self.volumes_started(container, true).await;
-        let (engine, id) = (self.clone(), container.id.clone());
-        let names = container.volume_names();
-        let work = move || engine.0.volumes.release(names, &id);
-        if let Err(error) = tokio::task::spawn_blocking(work).await {
-            tracing::error!(%error, "volumes may count as in use until the next start");
-        }
+        inner.volumes.release(container.volume_names(), id, volumes);
+        self.discard(id);
+        Ok(())
     }
 
     /// Moves a container's files into the trash.

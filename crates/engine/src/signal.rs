@@ -13,7 +13,7 @@ const RTMIN: i32 = 34;
 /// Last real-time signal.
 const RTMAX: i32 = 64;
 /// SIGKILL.
-pub(crate) const KILL: i32 = 9;
+pub const KILL: i32 = 9;
 /// SIGTERM.
 pub(crate) const TERM: i32 = 15;
 

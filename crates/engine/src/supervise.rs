@@ -3,17 +3,15 @@
 use crate::DEFAULT_STOP_TIMEOUT;
 use crate::clock;
 use crate::engine::{Container, Engine, Inner};
-use crate::events::ContainerAction;
-use crate::health;
-use crate::lifecycle::KILL_TIMEOUT;
-use crate::record::{ContainerRecord, EXIT_UNKNOWN, Phase, State};
-use crate::task::TASK_ID_LABEL;
+use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase};
+use crate::stop::KILL_TIMEOUT;
 use sandbox::{
     ContainerState, Event, Exit, Started, Status, StopRule, Supervisor, SupervisorConfig,
 };
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::os::fd::AsFd as _;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -46,7 +44,7 @@ pub(crate) async fn run(
         };
         let engine = Engine(inner);
         match report {
-            Some(Event::Exited { id, exit }) => engine.reported(&id, exit).await,
+            Some(Event::Exited { id, exit }) => drop(tokio::spawn(engine.reported(id, exit))),
             Some(Event::SupervisorLost) | None => {
                 tracing::error!("the supervisor of containers is lost; a new one is started");
                 reports = engine.reconnect(&config).await;
@@ -55,48 +53,39 @@ pub(crate) async fn run(
     }
 }
 
-/// How a container is stopped when no daemon does it. A task of a cluster is replaced then.
+/// How a container is stopped when no daemon does it. A managed one is replaced then.
 pub(crate) fn stop_rule(record: &ContainerRecord) -> StopRule {
     let grace = record.config.stop_timeout.unwrap_or(DEFAULT_STOP_TIMEOUT);
     StopRule {
         signal: record.process.stop_signal,
         grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
-        replaced: record.config.labels.contains_key(TASK_ID_LABEL),
+        replaced: record.config.managed,
     }
 }
 
 /// Takes up what the supervisor holds. Once, before anybody else uses the engine, and after each reconnection.
 pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
     let supervisor = engine.0.supervisor();
+    // Before the list: a run that begins meanwhile is not in it, and is not lost.
+    let known = engine.list();
     let list = settled_list(&supervisor).await?;
     let mut held: BTreeMap<&str, &ContainerState> = list
         .iter()
         .map(|state| (state.id.as_str(), state))
         .collect();
     let mut running = Vec::new();
-    for container in engine.0.all() {
-        if let Some(state) = held.get(container.id.as_str())
-            && state.status == Status::Running
-        {
-            running.push(((*state).clone(), stop_rule(&container.record())));
+    let mut work = Vec::new();
+    for view in known {
+        let held = held.remove(view.record.id.as_str());
+        if let Some(state) = held.filter(|state| state.status == Status::Running) {
+            running.push((state.clone(), stop_rule(&view.record)));
         }
-        match held.remove(container.id.as_str()) {
-            Some(state) => take(engine, &container, state).await,
-            None if container.phase() == Phase::Running => {
-                let exit = Exit {
-                    run: container.state.borrow().run,
-                    exit_code: EXIT_UNKNOWN,
-                    oom_killed: false,
-                    finished_at: clock::now(),
-                    error: HOST_RESTARTED.into(),
-                };
-                engine.exited(&container, exit);
-            }
-            None => {}
-        }
+        work.push(adopt_one(engine, view, held));
     }
-    // What belongs to a container that is there but cannot be read is left alone.
-    held.retain(|id, _| !engine.0.unreadable.contains(*id));
+    // Together: each end waits for the disk.
+    futures_util::future::join_all(work).await;
+    // What belongs to a container that is new, or is there but cannot be read, is left alone.
+    held.retain(|id, _| !engine.0.unreadable.contains(*id) && engine.0.get(id).is_none());
     for (id, state) in held {
         tracing::warn!(
             container = id,
@@ -109,6 +98,27 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
         }
     }
     supervisor.watch_over(running).await
+}
+
+async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&ContainerState>) {
+    let Some(container) = engine.0.get(&known.record.id) else {
+        return;
+    };
+    let _busy = container.busy.lock().await;
+    match held {
+        Some(held) => take(engine, &container, held).await,
+        None if known.state.phase == Phase::Running => {
+            let exit = Exit {
+                run: known.state.run,
+                exit_code: EXIT_UNKNOWN,
+                oom_killed: false,
+                finished_at: clock::now(),
+                error: HOST_RESTARTED.into(),
+            };
+            engine.exited(&container, exit).await;
+        }
+        None => {}
+    }
 }
 
 /// The supervisor's list, once starts that an earlier daemon asked for are over.
@@ -126,100 +136,38 @@ async fn settled_list(
     }
 }
 
-/// Brings a container to the state in which the supervisor has it.
+/// Brings a container to the state in which the supervisor has it. The caller holds `busy`.
 pub(crate) async fn take(engine: &Engine, container: &Arc<Container>, held: &ContainerState) {
     let started = Started {
         pid: held.pid,
         start_time: held.start_time,
         started_at: held.started_at,
     };
-    match &held.status {
-        Status::Starting => {}
-        Status::Running => {
-            engine.now_running(container, started).await;
-            health::watch(engine, container);
-            if container.has_volumes() {
-                let names = container.volume_names();
-                engine.0.volumes.adopt(names, &container.id);
-            }
-        }
-        Status::Exited(exit) => {
-            container.state.send_modify(|state| {
-                if state.started_at == 0 {
-                    state.started_at = held.started_at;
-                }
-            });
-            engine.exited(container, exit.clone());
-        }
+    if held.status == Status::Starting {
+        return;
+    }
+    let run = held.run;
+    engine.now_running(container, run, started);
+    if let Status::Exited(exit) = &held.status {
+        engine.exited(container, exit.clone()).await;
+    } else if container.state.borrow().is_in(run) {
+        container
+            .state
+            .send_modify(|state| state.paused = held.frozen);
+        engine
+            .0
+            .volumes
+            .adopt(container.volume_names(), &container.id);
     }
 }
 
 impl Engine {
-    async fn reported(&self, id: &str, exit: Exit) {
-        match self.0.get(id) {
-            Some(container) => self.exited(&container, exit),
-            None => self.acknowledge(id, exit.run).await,
-        }
-    }
-
-    /// The container has ended: everybody is told at once; it is written down before the supervisor may forget it.
-    fn exited(&self, container: &Arc<Container>, exit: Exit) {
-        let mut before = Phase::Exited;
-        container.state.send_if_modified(|state| {
-            before = state.phase;
-            let ends = matches!(before, Phase::Created | Phase::Running);
-            if ends {
-                *state = State {
-                    phase: Phase::Exited,
-                    run: state.run.max(1),
-                    pid: 0,
-                    started_at: match state.started_at {
-                        0 => exit.finished_at,
-                        at => at,
-                    },
-                    finished_at: exit.finished_at.max(1),
-                    exit_code: exit.exit_code,
-                    oom_killed: exit.oom_killed,
-                    error: exit.error.clone(),
-                    health: state.health.take(),
-                    ..State::default()
-                };
-            }
-            ends
-        });
-        // It ended before the answer to its start came.
-        if before == Phase::Created {
-            self.0.emit(container, ContainerAction::Start);
-        }
-        if matches!(before, Phase::Created | Phase::Running) {
-            if exit.oom_killed {
-                self.0.emit(container, ContainerAction::Oom);
-            }
-            let exit_code = exit.exit_code;
-            self.0.emit(container, ContainerAction::Die { exit_code });
-        }
-        let (engine, container) = (self.clone(), Arc::clone(container));
-        tokio::spawn(async move {
-            // Not while it is being removed: its row must not come back.
-            let _busy = container.busy.lock().await;
-            if container.phase() == Phase::Exited
-                && let Err(error) = container.write().await
-            {
-                tracing::error!(container = container.id, %error, "its end is not written down");
-                return;
-            }
-            engine.acknowledge(&container.id, exit.run).await;
-            if container.phase() == Phase::Exited && container.has_volumes() {
-                engine.volumes_started(&container, true).await;
-            }
-        });
-    }
-
-    /// A supervisor that is lost meanwhile reports the end again.
-    async fn acknowledge(&self, id: &str, run: u64) {
-        if let Err(error) = self.0.supervisor().acknowledge(id, run).await {
-            tracing::debug!(container = id, %error, "not acknowledged");
-        }
+    async fn reported(self, id: String, exit: Exit) {
+        let Some(container) = self.0.get(&id) else {
+            return self.acknowledge(&id, exit.run).await;
+        };
+        let _busy = container.busy.lock().await;
+        self.exited(&container, exit).await;
     }
 
     async fn reconnect(&self, config: &SupervisorConfig) -> mpsc::UnboundedReceiver<Event> {
@@ -296,6 +244,7 @@ impl Engine {
     /// This daemon ends, and containers run on. Those of services are stopped unless a daemon is back within
     /// [`Engine::absence_limit`] from now.
     pub async fn leave(&self) {
+        self.0.closing.store(true, Ordering::Release);
         if let Err(error) = self.0.supervisor().leave().await {
             // It sees the end of the connection, too.
             tracing::debug!(%error, "the supervisor does not hear that this daemon ends");
@@ -305,6 +254,7 @@ impl Engine {
     /// The host shuts down: stops all containers at once, each with its stop signal and grace, and returns when they
     /// have ended and that is written down.
     pub async fn stop_with_host(&self) {
+        self.0.closing.store(true, Ordering::Release);
         let all = self.0.all().into_iter();
         let running = all.filter(|c| c.phase() == Phase::Running);
         let graces = running.map(|c| stop_rule(&c.record()).grace_ms);

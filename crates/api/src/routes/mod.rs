@@ -7,6 +7,7 @@ pub(crate) mod containers;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod images;
+pub(crate) mod life;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod missing;

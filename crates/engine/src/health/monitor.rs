@@ -25,22 +25,21 @@ pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
         }
         news
     });
-    let runs = container.phase() == Phase::Running;
-    if runs && !container.monitored.swap(true, Ordering::AcqRel) {
+    let state = container.view().state;
+    if state.phase == Phase::Running
+        && container.monitored.swap(state.run, Ordering::AcqRel) != state.run
+    {
         let (engine, container) = (Arc::downgrade(&engine.0), Arc::clone(container));
-        tokio::spawn(async move {
-            monitor(engine, &container, probe).await;
-            container.monitored.store(false, Ordering::Release);
-        });
+        tokio::spawn(async move { monitor(engine, &container, state.run, probe).await });
     }
 }
 
-/// Runs until the container has ended, or the engine is gone.
-async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, probe: Probe) {
+/// Runs until this run has ended, or the engine is gone.
+async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, probe: Probe) {
     let mut states = container.state.subscribe();
     let ended = async {
         // An error means that the container is forgotten, which is an end, too.
-        let _ = states.wait_for(|state| state.phase != Phase::Running).await;
+        let _ = states.wait_for(|state| !state.is_in(number)).await;
     };
     let probes = async {
         loop {
@@ -53,9 +52,15 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, probe: Probe) 
             let Some(engine) = engine.upgrade().map(Engine) else {
                 return;
             };
-            let result = run(&engine, container, &probe).await;
+            // What is frozen cannot answer, and is none the worse for it.
+            let mut states = container.state.subscribe();
+            let result = tokio::select! {
+                biased;
+                _ = states.wait_for(|state| state.paused) => None,
+                result = run(&engine, container, &probe) => result,
+            };
             if let Some(result) = result {
-                judge(&engine, container, &probe, result).await;
+                judge(&engine, container, number, &probe, result);
             }
         }
     };
@@ -121,10 +126,16 @@ async fn too_slow(timeout: Duration, program: Option<ExecHandle>) -> String {
     }
 }
 
-async fn judge(engine: &Engine, container: &Arc<Container>, probe: &Probe, result: ProbeResult) {
+fn judge(
+    engine: &Engine,
+    container: &Arc<Container>,
+    run: u64,
+    probe: &Probe,
+    result: ProbeResult,
+) {
     let mut change = None;
     container.state.send_if_modified(|state| {
-        if state.phase != Phase::Running {
+        if !state.is_in(run) {
             return false;
         }
         let running = Duration::from_nanos(result.start.saturating_sub(state.started_at));

@@ -198,7 +198,7 @@ pub(crate) fn replace(path: &Path, line: &[u8]) -> io::Result<()> {
 }
 
 /// Writes a line as the only one of a file.
-fn write_new(path: &Path, line: &[u8]) -> io::Result<File> {
+pub(crate) fn write_new(path: &Path, line: &[u8]) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(MODE);
     let mut file = options.open(path)?;

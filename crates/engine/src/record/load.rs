@@ -18,6 +18,8 @@ pub(crate) struct Loaded {
     pub(crate) containers: Vec<(ContainerRecord, State)>,
     /// Half made or half removed: the rest of them goes.
     pub(crate) gone: BTreeSet<String>,
+    /// Those of them whose anonymous volumes stay.
+    pub(crate) leave_volumes: BTreeSet<String>,
     /// Left alone.
     pub(crate) unreadable: BTreeSet<String>,
 }
@@ -28,7 +30,12 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
     let mut ids = BTreeSet::new();
     for name in paths.containers()? {
         match Paths::removed_id(&name) {
-            Some(id) => loaded.gone.insert(id.to_owned()),
+            Some((id, volumes)) => {
+                loaded
+                    .leave_volumes
+                    .extend((!volumes).then(|| id.to_owned()));
+                loaded.gone.insert(id.to_owned())
+            }
             None => ids.insert(name),
         };
     }
@@ -37,7 +44,7 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
     for id in ids.difference(&loaded.gone.clone()) {
         match read(&paths.container(id), id) {
             Ok(content) => {
-                if paths.is_unfinished(id) {
+                if !content.record.config.auto_remove && paths.is_unfinished(id) {
                     paths.finished(id)?;
                 }
                 loaded.containers.push((content.record, content.state));
@@ -64,7 +71,11 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
         );
     }
     loaded.unreadable = unreadable.into_keys().collect();
-    for (record, _) in &mut loaded.containers {
+    for (record, state) in &mut loaded.containers {
+        if state.phase != super::Phase::Created {
+            // Version 0.1.0 gave its one run no number.
+            state.run = state.run.max(1);
+        }
         // The data root may have been moved.
         record.log_path = paths.log(&record.id);
     }

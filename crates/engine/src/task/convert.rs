@@ -103,6 +103,7 @@ pub fn container_config(
         stop_timeout: spec.stop_grace_period.or(defaults.stop_timeout),
         drain_period: spec.drain_period,
         network,
+        managed: true,
         mounts: super::mounts::mounts(&spec.mounts, text)?,
         read_only: spec.read_only,
         no_new_privileges: privileges.no_new_privileges || defaults.no_new_privileges,

@@ -113,7 +113,9 @@ impl Store {
                 }
             };
             if let Some(owner) = &volume.owner {
-                if containers.gone.contains(owner) {
+                let stays = containers.leave_volumes.contains(owner)
+                    || index.users.contains_key(&volume.name);
+                if containers.gone.contains(owner) && !stays {
                     store.discard(&volume);
                     continue;
                 }
@@ -234,7 +236,12 @@ impl Store {
     }
 
     /// The container is gone: so are the volumes that belonged to it.
-    pub(crate) fn release(&self, names: impl Iterator<Item = String>, container: &str) {
+    pub(crate) fn release(
+        &self,
+        names: impl Iterator<Item = String>,
+        container: &str,
+        with_own: bool,
+    ) {
         let mut index = lock(&self.index);
         for name in names {
             if let Some(users) = index.users.get_mut(&name) {
@@ -245,7 +252,7 @@ impl Store {
             }
             let owned = index.entries.get(&name);
             let owned = owned.is_some_and(|e| e.volume.owner.as_deref() == Some(container));
-            if owned && !index.users.contains_key(&name) {
+            if with_own && owned && !index.users.contains_key(&name) {
                 let entry = index.entries.remove(&name);
                 if let Some(entry) = entry {
                     self.discard(&entry.volume);

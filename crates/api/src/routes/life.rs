@@ -1,0 +1,218 @@
+//! A container's life from its start to its removal. Clients read the statuses and texts, so they are Docker's.
+
+use crate::ApiError;
+use crate::body::{self, Body};
+use crate::query::Query;
+use crate::router::Call;
+use api_types::life::{WaitError, WaitResponse};
+use engine::{
+    ContainerView, PauseError, RemoveError, RemoveOptions, RestartError, StartError, StopError,
+    StopOptions, WaitCondition, signal, with_causes,
+};
+use http::{Response, StatusCode, header};
+use std::time::Duration;
+
+type Answer = Result<Response<Body>, ApiError>;
+
+/// Bytes that a start may come with: old clients send `null` or `{}`.
+const MAX_START_BODY: u64 = 7;
+
+fn done() -> Answer {
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+pub(crate) async fn start(call: Call, name: &str) -> Answer {
+    let length = call.headers.get(header::CONTENT_LENGTH);
+    let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    if length > Some(MAX_START_BODY) {
+        return Err(ApiError::bad_request(
+            "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24",
+        ));
+    }
+    if !call.query.get("checkpoint").is_empty() {
+        return Err(ApiError::not_built("starting from a checkpoint"));
+    }
+    let engine = call.engine()?;
+    let view = engine.inspect(name)?;
+    if view.state.is_up() && !view.state.paused {
+        return Ok(body::empty(StatusCode::NOT_MODIFIED));
+    }
+    refuse_task(&view)?;
+    engine.start(&view.record.id).await?;
+    done()
+}
+
+/// Its addresses, ports and slot may be another task's by the time it would run again.
+fn refuse_task(view: &ContainerView) -> Result<(), ApiError> {
+    if !view.record.config.managed {
+        return Ok(());
+    }
+    let name = &view.record.config.name;
+    let text = format!(
+        "container {name} is a task of a service, and only the swarm starts those: stop it to have it replaced, or use 'service update --force'"
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, text))
+}
+
+pub(crate) async fn stop(call: Call, name: &str) -> Answer {
+    let (options, engine) = (stop_options(&call.query)?, call.engine()?);
+    let view = engine.inspect(name)?;
+    // Also one that does not run yet: its start may be under way.
+    let stopped = engine.stop_with(&view.record.id, options).await;
+    stopped.map_err(|error| about(&format!("cannot stop container: {name}"), error))?;
+    match view.state.is_up() {
+        true => done(),
+        false => Ok(body::empty(StatusCode::NOT_MODIFIED)),
+    }
+}
+
+pub(crate) async fn restart(call: Call, name: &str) -> Answer {
+    let (options, engine) = (stop_options(&call.query)?, call.engine()?);
+    let view = engine.inspect(name)?;
+    refuse_task(&view)?;
+    let what = format!("Cannot restart container {name}");
+    match engine.restart(&view.record.id, options).await {
+        Ok(()) => done(),
+        Err(RestartError::Find(error)) => Err(error.into()),
+        Err(RestartError::Stop(error)) => Err(about(&what, error)),
+        Err(RestartError::Start(error)) => Err(about(&what, error)),
+    }
+}
+
+pub(crate) async fn kill(call: Call, name: &str) -> Answer {
+    let signal = asked_signal(&call.query)?.unwrap_or(signal::KILL);
+    let killed = call.engine()?.kill(name, signal).await;
+    killed.map_err(|error| about(&format!("cannot kill container: {name}"), error))?;
+    done()
+}
+
+pub(crate) async fn pause(call: Call, name: &str) -> Answer {
+    call.engine()?.pause(name).await?;
+    done()
+}
+
+pub(crate) async fn unpause(call: Call, name: &str) -> Answer {
+    call.engine()?.unpause(name).await?;
+    done()
+}
+
+/// The headers leave at once: they tell the client that it may start the container now and miss no end.
+pub(crate) fn wait(call: &Call, name: &str) -> Answer {
+    let condition = match call.query.get("condition") {
+        "" | "not-running" => WaitCondition::NotRunning,
+        "next-exit" => WaitCondition::NextExit,
+        "removed" => WaitCondition::Removed,
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "invalid condition: {other:?}"
+            )));
+        }
+    };
+    let met = call.engine()?.wait_for(name, condition)?;
+    let answer = futures_util::stream::once(async {
+        let state = met.await;
+        let mut line = serde_json::to_vec(&WaitResponse {
+            status_code: state.exit_code.into(),
+            error: state.dead.then_some(WaitError {
+                message: state.error,
+            }),
+        })?;
+        line.push(b'\n');
+        Ok(line.into())
+    });
+    Ok(body::stream("application/json", answer))
+}
+
+pub(crate) async fn remove(call: Call, name: &str) -> Answer {
+    if call.query.flag("link") {
+        return Err(ApiError::not_built("removing a link (rm --link)"));
+    }
+    let options = RemoveOptions {
+        force: call.query.flag("force"),
+        volumes: call.query.flag("v"),
+    };
+    call.engine()?.remove_with(name, options).await?;
+    done()
+}
+
+fn asked_signal(query: &Query) -> Result<Option<i32>, ApiError> {
+    match query.get("signal") {
+        "" => Ok(None),
+        text => signal::parse(text).map(Some).map_err(ApiError::bad_request),
+    }
+}
+
+fn stop_options(query: &Query) -> Result<StopOptions, ApiError> {
+    let text = query.get("t");
+    let timeout = match text.parse::<i64>() {
+        Ok(seconds) => Some(u64::try_from(seconds).map_or(Duration::MAX, Duration::from_secs)),
+        Err(_) if text.is_empty() => None,
+        Err(_) => {
+            return Err(ApiError::bad_request(format!(
+                "invalid value '{text}' of t: send seconds, or -1 to wait for ever"
+            )));
+        }
+    };
+    let signal = asked_signal(query)?;
+    Ok(StopOptions { signal, timeout })
+}
+
+fn about(what: &str, error: impl Into<ApiError>) -> ApiError {
+    let error = error.into();
+    ApiError::new(error.status, format!("{what}: {error}"))
+}
+
+impl From<StartError> for ApiError {
+    fn from(error: StartError) -> ApiError {
+        let status = match error {
+            StartError::Find(error) => return error.into(),
+            StartError::Paused | StartError::Removing | StartError::AlreadyRan(_) => {
+                StatusCode::CONFLICT
+            }
+            // Its program is not there, or cannot be executed.
+            StartError::Failed {
+                exit_code: 126 | 127,
+                ..
+            } => StatusCode::BAD_REQUEST,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, with_causes(&error))
+    }
+}
+
+impl From<StopError> for ApiError {
+    fn from(error: StopError) -> ApiError {
+        let status = match error {
+            StopError::Find(error) => return error.into(),
+            StopError::NotRunning(_) => StatusCode::CONFLICT,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, with_causes(&error))
+    }
+}
+
+impl From<PauseError> for ApiError {
+    fn from(error: PauseError) -> ApiError {
+        let status = match error {
+            PauseError::Find(error) => return error.into(),
+            PauseError::NotRunning(_) | PauseError::Restarting(_) | PauseError::Paused(_) => {
+                StatusCode::CONFLICT
+            }
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, with_causes(&error))
+    }
+}
+
+impl From<RemoveError> for ApiError {
+    fn from(error: RemoveError) -> ApiError {
+        let status = match error {
+            RemoveError::Find(error) => return error.into(),
+            RemoveError::Up { .. } | RemoveError::Paused(_) | RemoveError::InProgress(_) => {
+                StatusCode::CONFLICT
+            }
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, with_causes(&error))
+    }
+}

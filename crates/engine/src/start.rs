@@ -1,0 +1,222 @@
+//! The beginning of a run.
+//!
+//! Runs are numbered from 1. A run begins here and ends in `end.rs`, both while the container's `busy` is held: its end is
+//! never seen before its start, nor the next start before its end is done with.
+
+use crate::container::{Container, carried_through};
+use crate::engine::Engine;
+use crate::error::{FindError, StartError};
+use crate::events::ContainerAction;
+use crate::health;
+use crate::record::{ContainerView, Phase};
+use crate::spec;
+use crate::volumes;
+use sandbox::Started;
+use std::sync::Arc;
+
+impl Engine {
+    /// Starts a container, also one that has run before; returns when its program has been executed. One that is up
+    /// already is no error. Once begun it is carried through even when the caller goes away.
+    ///
+    /// # Errors
+    /// When its program cannot be executed, or the supervisor cannot be asked.
+    pub async fn start(&self, reference: &str) -> Result<ContainerView, StartError> {
+        let engine = self.clone();
+        let container = self.0.find(reference)?;
+        carried_through(async move {
+            let _busy = container.busy.lock().await;
+            engine.start_by_hand(&container).await?;
+            Ok(container.view())
+        })
+        .await
+    }
+
+    /// The caller holds `busy`.
+    pub(crate) async fn start_by_hand(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let ContainerView { record, state } = container.view();
+        match state.phase {
+            Phase::Removed => return Err(FindError::NotFound(record.id.clone()).into()),
+            _ if state.dead || container.pending().removal => return Err(StartError::Removing),
+            _ if state.paused => return Err(StartError::Paused),
+            _ if state.is_up() => return Ok(()),
+            Phase::Exited if record.config.managed => {
+                return Err(StartError::AlreadyRan(record.id.clone()));
+            }
+            _ => {}
+        }
+        container.pending().restart_delay = None;
+        container.state.send_modify(|state| state.restart_count = 0);
+        let result = self.run(container).await;
+        match result {
+            Ok(()) => container.write_for_policy().await,
+            Err(_) => self.remove_if_automatic(container).await,
+        }
+        result
+    }
+
+    /// Begins the next run of a container that does not run. The caller holds `busy`.
+    pub(crate) async fn run(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let result = self.launch(container).await;
+        if let Err(error) = &result {
+            self.release(container).await;
+            container.state.send_modify(|state| {
+                state.failed_starts += 1;
+                state.exit_code = error.exit_code();
+                state.error = crate::error::with_causes(error);
+            });
+            container.write_later();
+        } else if container.has_volumes() {
+            self.volumes_started(container, false).await;
+        }
+        result
+    }
+
+    /// Gets what a container has only while it runs. [`Engine::release`] follows, also when this fails.
+    async fn acquire(&self, container: &Arc<Container>) -> Result<spec::Sources, StartError> {
+        self.mount_volumes(container).await
+    }
+
+    /// Gives back what [`Engine::acquire`] got, here or in an earlier daemon, before anybody hears of the end.
+    pub(crate) async fn release(&self, container: &Arc<Container>) {
+        if container.has_volumes() {
+            self.volumes_started(container, true).await;
+        }
+    }
+
+    async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let spec = self.next_spec(container).await?;
+        let run = spec.run;
+        match self.0.supervisor().start(spec).await {
+            Ok(started) => {
+                self.now_running(container, run, started);
+                Ok(())
+            }
+            Err(sandbox::StartError::Client(error)) => Err(StartError::Supervisor(error)),
+            // An earlier start whose answer was lost.
+            Err(sandbox::StartError::AlreadyExists(_)) => self.already_there(container, run).await,
+            Err(error) => Err(StartError::Failed {
+                message: error.to_string(),
+                exit_code: error.exit_code(),
+            }),
+        }
+    }
+
+    async fn next_spec(
+        &self,
+        container: &Arc<Container>,
+    ) -> Result<sandbox::ContainerSpec, StartError> {
+        let inner = &*self.0;
+        let injected = container.injected();
+        if container.record().config.injects && injected.is_none() {
+            return Err(StartError::NotInjected(container.id.clone()));
+        }
+        let lower = self.lower(container)?;
+        let sources = self.acquire(container).await?;
+        let record = &container.record();
+        let spec = spec::build(
+            record,
+            &inner.paths,
+            lower,
+            &sources,
+            injected.unwrap_or_default(),
+        );
+        let mut spec = spec.map_err(|error| StartError::Failed {
+            message: error.to_string(),
+            exit_code: crate::record::EXIT_NOT_STARTED,
+        })?;
+        spec.run = container.state.borrow().run + 1;
+        spec.cgroup_parent.clone_from(&inner.config.cgroup_parent);
+        spec.stop = crate::supervise::stop_rule(record);
+        Ok(spec)
+    }
+
+    /// Where its volumes are on the host, by their targets.
+    pub(crate) async fn mount_volumes(
+        &self,
+        container: &Container,
+    ) -> Result<spec::Sources, StartError> {
+        if !container.has_volumes() {
+            return Ok(spec::Sources::new());
+        }
+        let engine = self.clone();
+        let record = container.record();
+        let work = move || {
+            let store = &engine.0.volumes;
+            let volumes = volumes::of(&record.config).enumerate();
+            let mounted = volumes.map(|(number, (target, volume))| {
+                let source = store.mount(volume, &record.id, number)?;
+                Ok((target.to_owned(), source))
+            });
+            mounted.collect::<Result<spec::Sources, crate::VolumeError>>()
+        };
+        let mounted = tokio::task::spawn_blocking(work).await;
+        let mounted = mounted.unwrap_or_else(|e| Err(crate::VolumeError::Invalid(e.to_string())));
+        if mounted.is_err() {
+            self.volumes_started(container, true).await;
+        }
+        Ok(mounted?)
+    }
+
+    /// The container has its mounts; or it has ended, and needs none.
+    pub(crate) async fn volumes_started(&self, container: &Container, ended: bool) {
+        let engine = self.clone();
+        let id = container.id.clone();
+        let names = container.volume_names();
+        let work = move || {
+            engine.0.volumes.started(&id);
+            if ended {
+                engine.0.volumes.unmount(names, &id);
+            }
+        };
+        if let Err(error) = tokio::task::spawn_blocking(work).await {
+            tracing::error!(%error, "volumes may stay mounted");
+        }
+    }
+
+    pub(crate) fn lower(
+        &self,
+        container: &Container,
+    ) -> Result<Vec<std::path::PathBuf>, StartError> {
+        if let Some(layers) = &container.layers {
+            return Ok(layers.lower.clone());
+        }
+        let Some(layers) = &container.record().layers else {
+            return Ok(Vec::new());
+        };
+        let held = self.0.images.hold_layers(layers);
+        held.map(|held| held.lower.clone())
+            .map_err(|source| StartError::Layers {
+                id: container.id.clone(),
+                source,
+            })
+    }
+
+    async fn already_there(&self, container: &Arc<Container>, run: u64) -> Result<(), StartError> {
+        let list = self.0.supervisor().list().await;
+        let list = list.map_err(StartError::Supervisor)?;
+        if let Some(held) = list.iter().find(|held| held.id == container.id) {
+            crate::supervise::take(self, container, held).await;
+        }
+        match container.state.borrow().run >= run {
+            true => Ok(()),
+            false => Err(StartError::Supervisor(sandbox::ClientError::Lost)),
+        }
+    }
+
+    /// The supervisor says that this run has begun, which may be known already.
+    pub(crate) fn now_running(&self, container: &Arc<Container>, run: u64, started: Started) {
+        let begins = container
+            .state
+            .send_if_modified(|state| state.begin(run, started.pid, started.started_at));
+        container.forget_injected();
+        health::watch(self, container);
+        if !begins {
+            return;
+        }
+        self.0.emit(container, ContainerAction::Start);
+        // Nobody waits for it: after a crash the supervisor says what runs.
+        if !container.record().config.auto_remove {
+            container.write_later();
+        }
+    }
+}
