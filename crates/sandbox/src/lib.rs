@@ -23,6 +23,7 @@ pub mod spec;
 pub mod state;
 mod stopping;
 mod storage;
+pub mod streams;
 mod supervisor;
 mod sys;
 

@@ -9,7 +9,7 @@
 //! | 1 | 0.1.0 | start, list, signals, acknowledgements, programs that join |
 //! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: containers end without a daemon |
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
-//! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw` |
+//! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -18,6 +18,7 @@ use crate::identity::FileIdentity;
 use crate::spec::{ContainerSpec, ExecSpec};
 use crate::state::{ContainerState, ExecResult, Exit};
 use crate::stopping::StopRule;
+use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
 /// The oldest protocol that both sides still speak.
 pub(crate) const OLDEST_PROTOCOL: u32 = 1;
@@ -72,6 +73,25 @@ pub(crate) enum Request {
     Exec {
         id: String,
         exec: Box<ExecSpec>,
+        /// Without one it ends with this connection.
+        #[serde(default)]
+        session: Option<Session>,
+    },
+    /// Those that run, and the last ones that ended.
+    Sessions,
+    /// Answered when it has ended.
+    AwaitSession {
+        id: String,
+    },
+    /// A copy of this socket of the client's process gets the streams of a process, now or when that starts.
+    Attach {
+        target: Target,
+        descriptor: i32,
+        wanted: Wanted,
+    },
+    Resize {
+        target: Target,
+        size: TerminalSize,
     },
     /// `exec` is the `seq` of its request.
     KillExec {
@@ -105,6 +125,13 @@ pub(crate) enum Request {
     Forget {
         name: String,
     },
+}
+
+/// A process on this host.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub(crate) container: String,
+    pub(crate) process: Process,
 }
 
 /// A container of another supervisor.
@@ -164,6 +191,13 @@ pub(crate) enum Reply {
         pid: i32,
     },
     Kept(Vec<(String, i32)>),
+    Attached {
+        at: u64,
+    },
+    Sessions(Vec<SessionState>),
+    SessionEnded {
+        exit_code: i32,
+    },
 }
 
 /// Why a request was not done.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::container::{self, capabilities};
 use crate::stopping::StopRule;
+use crate::streams::TerminalSize;
 
 /// Docker's default size of `/dev/shm`: 64 MiB.
 pub const DEFAULT_SHM_SIZE: u64 = 64 << 20;
@@ -63,10 +64,13 @@ pub struct ContainerSpec {
     #[serde(default)]
     pub init: bool,
     /// A terminal of the container's own devpts as standard input, output and error, also at
-    /// `/dev/console`. What is written to it goes to the log as `stdout`. Its size is 0x0.
+    /// `/dev/console`. What is written to it goes to the log as `stdout`.
     #[serde(default)]
     pub tty: bool,
-    /// Standard input stays open (nothing comes from it); otherwise it is `/dev/null`.
+    /// Its size at the start.
+    #[serde(default)]
+    pub terminal_size: TerminalSize,
+    /// Standard input is what attached clients send; otherwise it is `/dev/null`.
     #[serde(default)]
     pub open_stdin: bool,
     /// Supplementary groups, by number or by name in the container's own `/etc/group`.
@@ -309,9 +313,18 @@ pub struct ExecSpec {
     /// As [`ContainerSpec::user`]; "" is the container's.
     #[serde(default)]
     pub user: String,
-    /// A terminal. Not built yet: `true` is refused.
+    /// A terminal of the container's devpts as standard input, output and error.
     #[serde(default)]
     pub tty: bool,
+    /// Its size at the start.
+    #[serde(default)]
+    pub terminal_size: TerminalSize,
+    /// As [`ContainerSpec::open_stdin`].
+    #[serde(default)]
+    pub open_stdin: bool,
+    /// All capabilities that the host's root has; all else stays the container's.
+    #[serde(default)]
+    pub privileged: bool,
     /// How many bytes of its output (standard output and error together) are kept, the first ones;
     /// at most [`MAX_EXEC_OUTPUT`]. The rest is read and dropped.
     #[serde(default)]
@@ -440,6 +453,7 @@ impl ContainerSpec {
             readonly_root: false,
             init: false,
             tty: false,
+            terminal_size: TerminalSize::default(),
             open_stdin: false,
             groups: Vec::new(),
             devices: Vec::new(),

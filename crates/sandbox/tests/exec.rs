@@ -135,14 +135,8 @@ async fn what_cannot_be_executed() {
         error.to_string().starts_with("unable to find user nobody"),
         "{error}"
     );
-    let tty = ExecSpec {
-        tty: true,
-        ..run(&["true"])
-    };
-    for wrong in [run(&[]), tty] {
-        let error = host.supervisor.exec(&spec.id, wrong).await.unwrap_err();
-        assert!(matches!(error, ExecError::InvalidSpec(_)), "{error:?}");
-    }
+    let error = host.supervisor.exec(&spec.id, run(&[])).await.unwrap_err();
+    assert!(matches!(error, ExecError::InvalidSpec(_)), "{error:?}");
     let error = host
         .supervisor
         .exec("nobody", run(&["true"]))

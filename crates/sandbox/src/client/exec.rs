@@ -1,4 +1,4 @@
-//! Programs that run in containers beside the container's own: health checks, `docker exec`.
+//! Programs that run in containers beside the container's own, as long as their asker waits: health checks.
 
 use tokio::sync::oneshot;
 
@@ -108,6 +108,7 @@ impl Link {
         let request = Request::Exec {
             id: container_id.to_owned(),
             exec: Box::new(spec),
+            session: None,
         };
         let reply = self.request_as(seq, request).await;
         let reply = reply.map_err(ExecError::Client)?;

@@ -13,12 +13,14 @@
 //!            --signal, exec, ...--> link to the one that holds the container
 //! ```
 
+mod attach;
 mod connect;
 mod error;
 mod exec;
 mod freezing;
 mod keeping;
 mod link;
+mod sessions;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -27,6 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
 
+pub use attach::{Attachment, Input, Output};
 pub use connect::SupervisorConfig;
 pub use error::{ClientError, ConnectError, ExecError, StartError};
 pub use exec::ExecHandle;

@@ -12,15 +12,16 @@ use rustix::net::{
 
 use super::error::{Context, SetupError};
 use super::root::{Kind, Root, attach, clone_mount};
+use crate::streams::TerminalSize;
 use crate::sys::check;
 
-/// Makes a terminal, mounts it on `/dev/console` and sends its master through `socket`. Returns
-/// its other end.
-pub(super) fn make(root: &Root, socket: BorrowedFd<'_>) -> Result<OwnedFd, SetupError> {
+/// Master and other end of a new terminal of the container with this root.
+fn open(root: impl AsFd, size: TerminalSize) -> Result<(OwnedFd, OwnedFd), SetupError> {
     let steps = || -> io::Result<(OwnedFd, OwnedFd)> {
         let flags = OFlags::RDWR | OFlags::NOCTTY;
-        let master = root.open(Path::new("dev/pts/ptmx"), flags)?;
+        let master = rooted::open(root, "dev/pts/ptmx", flags, rooted::Links::InRoot)?;
         rustix::pty::unlockpt(&master)?;
+        resize(&master, size)?;
         // By the master's descriptor, not by a path of the container.
         let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
         // SAFETY: this ioctl takes flags and no pointers.
@@ -28,7 +29,38 @@ pub(super) fn make(root: &Root, socket: BorrowedFd<'_>) -> Result<OwnedFd, Setup
         // SAFETY: the kernel has just given us this descriptor.
         Ok((master, unsafe { OwnedFd::from_raw_fd(slave as i32) }))
     };
-    let (master, slave) = steps().context(|| "cannot make a terminal in the container")?;
+    steps().context(|| "cannot make a terminal in the container")
+}
+
+/// The kernel tells the program in the foreground.
+pub(crate) fn resize(master: &OwnedFd, size: TerminalSize) -> rustix::io::Result<()> {
+    let size = rustix::termios::Winsize {
+        ws_row: size.height,
+        ws_col: size.width,
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    };
+    rustix::termios::tcsetwinsize(master, size)
+}
+
+/// For a process that has joined a container, and whose standard input is the socket for the master: makes a terminal its
+/// standard streams.
+pub(super) fn make_inside(size: TerminalSize) -> Result<(), SetupError> {
+    let root = std::fs::File::open("/").context(|| "cannot open the container's root")?;
+    let (master, slave) = open(root, size)?;
+    send(io::stdin().as_fd(), master.as_fd())
+        .context(|| "cannot give the terminal to the supervisor")?;
+    make_standard(&slave)
+}
+
+/// Makes a terminal, mounts it on `/dev/console` and sends its master through `socket`. Returns
+/// its other end.
+pub(super) fn make(
+    root: &Root,
+    socket: BorrowedFd<'_>,
+    size: TerminalSize,
+) -> Result<OwnedFd, SetupError> {
+    let (master, slave) = open(root.fd(), size)?;
     // SAFETY: all zeroes are valid; the pointers are valid for the calls.
     let number = unsafe {
         let mut number: libc::c_uint = 0;
@@ -54,16 +86,22 @@ pub(super) fn make(root: &Root, socket: BorrowedFd<'_>) -> Result<OwnedFd, Setup
 
 /// Makes the terminal this session's, and standard input, output and error.
 pub(super) fn take(slave: &OwnedFd) -> Result<(), SetupError> {
-    let steps = || -> io::Result<()> {
-        // SAFETY: with 0, "do not steal", this ioctl takes no pointers.
-        check(unsafe { libc::ioctl(slave.as_raw_fd(), libc::TIOCSCTTY, 0) })?;
-        for target in 0..=2 {
-            // SAFETY: dup3 takes no pointers; the targets are standard streams, looked up by number.
-            check(unsafe { libc::dup3(slave.as_raw_fd(), target, 0) })?;
-        }
-        Ok(())
-    };
-    steps().context(|| "cannot take the terminal")
+    make_standard(slave)?;
+    control()
+}
+
+fn make_standard(slave: &OwnedFd) -> Result<(), SetupError> {
+    for target in 0..=2 {
+        // SAFETY: dup3 takes no pointers; the targets are standard streams, looked up by number.
+        check(unsafe { libc::dup3(slave.as_raw_fd(), target, 0) })
+            .context(|| "cannot take the terminal")?;
+    }
+    Ok(())
+}
+
+/// Makes the terminal on standard input this session's.
+pub(super) fn control() -> Result<(), SetupError> {
+    rustix::process::ioctl_tiocsctty(io::stdin()).context(|| "cannot take the terminal")
 }
 
 fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {

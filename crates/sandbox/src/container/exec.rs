@@ -8,7 +8,7 @@ use super::error::{Context, SetupError};
 use super::labels::Labels;
 use super::process::{self, Birth, ChildStreams, Given, Program};
 use super::userns::Users;
-use super::{Host, Plan, RootId};
+use super::{Host, Plan, RootId, capabilities, console};
 use crate::cgroup;
 use crate::spec::ExecSpec;
 use crate::sys::check;
@@ -24,9 +24,6 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
 
 /// In words, what is wrong with the request.
 pub(crate) fn validate(exec: &ExecSpec) -> Result<(), String> {
-    if exec.tty {
-        return Err("a terminal for a program in a running container is not supported yet".into());
-    }
     if exec.args.is_empty() {
         return Err("no command specified".into());
     }
@@ -61,6 +58,10 @@ fn join(
     cgroup::join(&host.layout, &plan.group).map_err(|error| SetupError::new(error.to_string()))?;
     let labels = Labels::choose(spec, &AppArmor::new())?;
     let users = Users::of(host, plan)?;
+    let capabilities = match exec.privileged {
+        true => capabilities::available().context(|| "cannot read the capabilities")?,
+        false => plan.capabilities,
+    };
     let first = given.extra.take();
     let first = first.ok_or_else(|| SetupError::new("the container's process is not known"))?;
     // SAFETY: takes no pointers.
@@ -72,6 +73,9 @@ fn join(
         return Err(SetupError::new(
             "the container's root cannot be entered: it was mounted over, or Starling runs in a chroot",
         ));
+    }
+    if exec.tty {
+        console::make_inside(exec.terminal_size)?;
     }
     let env = environment(&spec.env, &exec.env);
     // Before the container's filter is in force, which may forbid it.
@@ -92,19 +96,25 @@ fn join(
         },
         labels,
         users,
-        birth: Birth::Sibling(known, tell),
+        capabilities,
+        birth: Birth::Sibling {
+            known,
+            tell,
+            terminal: exec.tty,
+        },
     };
     process::become_program(host, plan, program, given)
 }
 
-/// The container's, with those of the request in place of the same names.
+/// The container's, with those of the request in place of the same names. A name alone removes.
 fn environment(container: &[String], asked: &[String]) -> Vec<String> {
     let name = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
     let replaced: std::collections::HashSet<String> = asked.iter().map(|e| name(e)).collect();
     let kept = container
         .iter()
         .filter(|entry| !replaced.contains(&name(entry)));
-    kept.chain(asked).cloned().collect()
+    let set = asked.iter().filter(|entry| entry.contains('='));
+    kept.chain(set).cloned().collect()
 }
 
 #[cfg(test)]
@@ -131,7 +141,6 @@ mod tests {
             change(&mut exec);
             validate(&exec).unwrap_err()
         };
-        assert!(refused(|e| e.tty = true).contains("not supported yet"));
         assert_eq!(refused(|e| e.args.clear()), "no command specified");
         assert!(refused(|e| e.user = "a\0".into()).contains("NUL byte"));
         assert!(refused(|e| e.cwd = "tmp".into()).contains("absolute path"));

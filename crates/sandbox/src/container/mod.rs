@@ -177,6 +177,7 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
         user: &spec.user,
         labels,
         users,
+        capabilities: plan.capabilities,
         birth: init.map_or(Birth::Here, Birth::Init),
     };
     process::become_program(host, plan, program, given)
@@ -226,7 +227,7 @@ fn build_root(
     }
     devices::make(&root, devices)?;
     files::mount(&root, &mounted.dev, &spec.files, users)?;
-    let terminal = socket.map(|socket| console::make(&root, socket.as_fd()));
+    let terminal = socket.map(|socket| console::make(&root, socket.as_fd(), spec.terminal_size));
     let terminal = terminal.transpose()?;
     limits::apply_sysctls(spec, &mounted.proc)?;
     if !spec.privileged {

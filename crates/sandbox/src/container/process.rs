@@ -55,6 +55,7 @@ pub(super) struct Program<'a> {
     pub(super) user: &'a str,
     pub(super) labels: Labels<'a>,
     pub(super) users: Users<'a>,
+    pub(super) capabilities: capabilities::CapabilitySet,
     pub(super) birth: Birth,
 }
 
@@ -66,7 +67,12 @@ pub(super) enum Birth {
     Init(Init),
     /// One that is born now in the PID namespace for this one's children, a child of the supervisor; with
     /// a pipe, whose ends are for it and for this one.
-    Sibling(OwnedFd, OwnedFd),
+    Sibling {
+        known: OwnedFd,
+        tell: OwnedFd,
+        /// Its standard input is one, which it takes for its session.
+        terminal: bool,
+    },
 }
 
 /// The whole life of a child. It must not return into the supervisor's code, nor unwind into it.
@@ -192,7 +198,7 @@ pub(super) fn become_program(
     program::enter_directory(program.cwd)?;
     own_streams(program.users.uid(user.uid));
     program.users.enter(&user)?;
-    drop_privileges(host, plan, &user)?;
+    drop_privileges(host, plan, &user, program.capabilities)?;
     let path = program::find(&program.args[0], &env)?;
     let RootId(device, inode) = RootId::own()?;
     let mut about_to = vec![REPORT_EXEC];
@@ -204,7 +210,16 @@ pub(super) fn become_program(
         .context(|| "the supervisor does not listen")?;
     match program.birth {
         Birth::Here => {}
-        Birth::Sibling(known, tell) => be_born(known, tell, &mut given.report)?,
+        Birth::Sibling {
+            known,
+            tell,
+            terminal,
+        } => {
+            be_born(known, tell, &mut given.report)?;
+            if terminal {
+                super::console::control()?;
+            }
+        }
         Birth::Init(init) => init.split(program.args, &env, &program.labels)?,
     }
     program.labels.apply()?;
@@ -268,7 +283,12 @@ fn own_streams(uid: u32) {
 /// Last of all, the order matters: the filter while we may install it without no_new_privs, then
 /// the bounding set while we have CAP_SETPCAP, the user while we have CAP_SETUID, and the
 /// capabilities at the end.
-fn drop_privileges(host: &Host, plan: &Plan, user: &User) -> Result<(), SetupError> {
+fn drop_privileges(
+    host: &Host,
+    plan: &Plan,
+    user: &User,
+    kept: capabilities::CapabilitySet,
+) -> Result<(), SetupError> {
     // SAFETY: takes no pointers and cannot fail; Docker's mask.
     unsafe { libc::umask(0o022) };
     if plan.spec.no_new_privileges {
@@ -285,8 +305,7 @@ fn drop_privileges(host: &Host, plan: &Plan, user: &User) -> Result<(), SetupErr
         FilterChoice::Custom(filter) => seccomp::install(filter),
     };
     filtered.context(|| "cannot install the seccomp filter")?;
-    capabilities::limit_bounding_set(plan.capabilities)
-        .context(|| "cannot limit the capabilities")?;
+    capabilities::limit_bounding_set(kept).context(|| "cannot limit the capabilities")?;
     user::apply(user).context(|| format!("cannot become user {}:{}", user.uid, user.gid))?;
-    capabilities::apply(plan.capabilities).context(|| "cannot set the capabilities")
+    capabilities::apply(kept).context(|| "cannot set the capabilities")
 }

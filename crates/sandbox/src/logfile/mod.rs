@@ -9,9 +9,11 @@ pub(crate) use writer::LogWriter;
 
 /// Which of the program's outputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StreamName {
-    Stdout,
-    Stderr,
+pub enum StreamName {
+    /// Standard output, or a terminal's.
+    Stdout = 1,
+    /// Standard error.
+    Stderr = 2,
 }
 
 impl StreamName {

@@ -5,26 +5,15 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::io::Errno;
 
-use super::launch::Launched;
-use crate::container::console;
 use crate::container::{
     Plan, REPORT_EXEC, REPORT_FAILURE, REPORT_PID, RootId, error::START_FAILED,
 };
-use crate::logfile::{LogWriter, Splitter, StreamName};
 use crate::protocol::{Refusal, RefusalKind};
 use crate::state::ContainerState;
 use crate::sys;
 
 /// Longest report of a failure in bytes; the rest of it is not read.
 const MAX_REPORT: usize = 64 << 10;
-/// Reads of one stream before others have their turn.
-const READS_PER_TURN: u32 = 1;
-/// Reads of a terminal, each of at most 4 KiB.
-const TERMINAL_READS_PER_TURN: u32 = 16;
-/// Reads of a stream whose container ended: more than a pipe (64 KiB at once) or a terminal (640 KiB in
-/// pieces of 4 KiB) holds, but an end, should a process outside of the container have got hold of its
-/// output and write on.
-pub(super) const READS_AT_END: u32 = 256;
 
 /// Who waits for a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,31 +31,14 @@ pub(super) struct Container {
 
 /// What a container has while its processes live.
 pub(super) struct Live {
-    /// Open as long as the container lives, if it asked for that.
-    _stdin: Option<OwnedFd>,
-    /// Or a terminal's master.
-    stdout: Stream,
-    stderr: Stream,
-    /// Whether standard output is a terminal.
-    pub(super) terminal: bool,
-    /// Through which the terminal's master comes; `None` after that.
-    console: Option<OwnedFd>,
     /// For programs that join it.
     pub(super) plan: Box<Plan>,
-    pub(super) log: LogWriter,
     /// Until its program is executed.
     pub(super) start: Option<Start>,
     /// A daemon has sent its stop signal.
     pub(super) asked_to_stop: bool,
     /// Why the supervisor stops it by itself, if it does.
     pub(super) stopped: Option<&'static str>,
-}
-
-#[derive(Default)]
-struct Stream {
-    /// `None` after its end.
-    fd: Option<OwnedFd>,
-    splitter: Splitter,
 }
 
 /// A set-up under way.
@@ -97,123 +69,17 @@ pub(super) enum More {
 }
 
 impl Live {
-    pub(super) fn new(launched: Launched, plan: Box<Plan>, log: LogWriter, asker: Asker) -> Live {
-        let stream = |fd| Stream {
-            fd,
-            splitter: Splitter::default(),
-        };
-        let ends = launched.ends;
+    pub(super) fn new(plan: Box<Plan>, start: Start) -> Live {
         Live {
-            _stdin: ends.stdin,
-            stdout: stream(ends.stdout),
-            stderr: stream(ends.stderr),
-            terminal: ends.console.is_some(),
-            console: ends.console,
             plan,
-            log,
-            start: Some(Start::new(asker, launched.report)),
+            start: Some(start),
             asked_to_stop: false,
             stopped: None,
         }
     }
 
-    pub(super) fn console_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.console.as_ref().map(AsFd::as_fd)
-    }
-
-    /// Takes the terminal's master as standard output. Returns what of the socket's is done: then take
-    /// it out of the poller, and call [`Live::end_console`].
-    pub(super) fn take_console(&mut self) -> More {
-        let Some(socket) = &self.console else {
-            return More::Ended;
-        };
-        match console::receive(socket.as_fd()) {
-            Ok(master) => self.stdout.fd = master,
-            Err(Errno::AGAIN | Errno::INTR) => return More::Later,
-            Err(error) => eprintln!("a container's terminal does not come: {error}"),
-        }
-        More::Ended
-    }
-
-    /// Closes the socket. Take it out of the poller before.
-    pub(super) fn end_console(&mut self) {
-        self.console = None;
-    }
-
-    /// The open descriptors, for the poller.
-    pub(super) fn stream_fd(&self, name: StreamName) -> Option<BorrowedFd<'_>> {
-        let stream = match name {
-            StreamName::Stdout => &self.stdout,
-            StreamName::Stderr => &self.stderr,
-        };
-        stream.fd.as_ref().map(AsFd::as_fd)
-    }
-
     pub(super) fn report_fd(&self) -> Option<BorrowedFd<'_>> {
         self.start.as_ref()?.report_fd()
-    }
-
-    /// Moves what a stream has to the log. At its end, call [`Live::end`].
-    pub(super) fn read(
-        &mut self,
-        name: StreamName,
-        scratch: &mut [u8],
-        buffer: &mut Vec<u8>,
-    ) -> More {
-        let times = match self.terminal {
-            true => TERMINAL_READS_PER_TURN,
-            false => READS_PER_TURN,
-        };
-        self.read_times(name, times, scratch, buffer)
-    }
-
-    /// The container ended: moves the rest to the log and closes both streams.
-    pub(super) fn drain(&mut self, scratch: &mut [u8], buffer: &mut Vec<u8>) {
-        for name in [StreamName::Stdout, StreamName::Stderr] {
-            self.read_times(name, READS_AT_END, scratch, buffer);
-            self.end(name, buffer);
-        }
-    }
-
-    /// Closes a stream and logs a last line without a newline. Take it out of the poller before.
-    pub(super) fn end(&mut self, name: StreamName, buffer: &mut Vec<u8>) {
-        let (stream, log) = self.stream_and_log(name);
-        if stream.fd.take().is_some() {
-            log.write(None, (name, &mut stream.splitter), sys::now(), buffer);
-        }
-    }
-
-    fn read_times(
-        &mut self,
-        name: StreamName,
-        times: u32,
-        scratch: &mut [u8],
-        buffer: &mut Vec<u8>,
-    ) -> More {
-        let (stream, log) = self.stream_and_log(name);
-        let Some(fd) = &stream.fd else {
-            return More::Ended;
-        };
-        for _ in 0..times {
-            match rustix::io::read(fd, &mut *scratch) {
-                Ok(0) => return More::Ended,
-                Ok(count) => {
-                    let to = (name, &mut stream.splitter);
-                    log.write(Some(&scratch[..count]), to, sys::now(), buffer);
-                }
-                Err(Errno::AGAIN | Errno::INTR) => return More::Later,
-                Err(_) => return More::Ended,
-            }
-        }
-        More::Now
-    }
-
-    fn stream_and_log(&mut self, name: StreamName) -> (&mut Stream, &mut LogWriter) {
-        let stream = match name {
-            StreamName::Stdout => &mut self.stdout,
-            StreamName::Stderr => &mut self.stderr,
-        };
-        (stream, &mut self.log)
     }
 }
 

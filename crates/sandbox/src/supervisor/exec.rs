@@ -1,20 +1,18 @@
-//! Programs that join a container which runs: starting them, their output, and their end.
+//! Programs that join a container which runs: starting them, and their end.
 
-use std::os::fd::{AsFd, OwnedFd};
-
-use rustix::io::Errno;
-
-use super::container::{Asker, More, Outcome, READS_AT_END, Start, silent_failure};
+use super::container::{Asker, More, Outcome, Start, silent_failure};
 use super::launch::Joined;
 use super::poller::Token;
 use super::server::{Answer, Server};
+use super::streams::Sink;
 use crate::container::exec;
-use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame};
+use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::{ExecSpec, MAX_EXEC_OUTPUT};
 use crate::state::{ExecResult, Status};
+use crate::streams::{Process, Session};
 use crate::sys;
 
-/// Programs at once, on the whole host, that run or wait: each takes two descriptors and some memory
+/// Programs at once, on the whole host, that run or wait: each takes up to four descriptors and some memory
 /// here. A health check of each of 1000 containers fits.
 const MAX_EXECS: usize = 4096;
 
@@ -24,6 +22,7 @@ pub(super) struct QueuedExec {
     /// The container's.
     pub(super) id: String,
     pub(super) exec: Box<ExecSpec>,
+    pub(super) session: Option<Session>,
 }
 
 /// One that was cloned.
@@ -38,34 +37,11 @@ pub(super) struct Exec {
     killed: bool,
     /// Until it is executed.
     start: Option<Start>,
-    /// `None` after its end.
-    output: Option<OwnedFd>,
-    kept: Vec<u8>,
-    max_output: usize,
-    truncated: bool,
+    /// Id of its session; without one it ends when its asker goes.
+    session: Option<String>,
 }
 
 impl Exec {
-    /// Keeps what there is room for, and reads the rest, too: the program must not wait for us.
-    fn read(&mut self, times: u32, scratch: &mut [u8]) -> More {
-        let Some(output) = &self.output else {
-            return More::Ended;
-        };
-        for _ in 0..times {
-            match rustix::io::read(output, &mut *scratch) {
-                Ok(0) => return More::Ended,
-                Ok(count) => {
-                    let room = self.max_output - self.kept.len();
-                    self.kept.extend_from_slice(&scratch[..count.min(room)]);
-                    self.truncated |= count > room;
-                }
-                Err(Errno::AGAIN | Errno::INTR) => return More::Later,
-                Err(_) => return More::Ended,
-            }
-        }
-        More::Now
-    }
-
     /// With its process group, to which what it started belongs by default. A program that is not known
     /// yet dies with its helper, or when it becomes known.
     fn kill(&mut self) {
@@ -98,52 +74,64 @@ impl Server {
 
     pub(super) fn start_queued_execs(&mut self) {
         while self.starting_execs < self.max_starting {
-            let Some(QueuedExec { asker, id, exec }) = self.exec_queue.pop_front() else {
+            let Some(queued) = self.exec_queue.pop_front() else {
                 return;
             };
-            if let Err(refusal) = self.start_exec(asker, &id, &exec) {
-                self.reply(asker, Err(refusal));
+            match self.start_exec(&queued) {
+                Ok(joined) => self.insert_exec(queued, joined),
+                Err(refusal) => self.reply(queued.asker, Err(refusal)),
             }
         }
     }
 
-    fn start_exec(&mut self, asker: Asker, id: &str, exec: &ExecSpec) -> Result<(), Refusal> {
+    /// With the container's number.
+    fn start_exec(&self, queued: &QueuedExec) -> Result<(u64, Joined), Refusal> {
+        let QueuedExec {
+            id, exec, session, ..
+        } = queued;
         let (number, container) = self.find(id)?;
-        let running = container.state.status == Status::Running;
+        let running = container.state.status == Status::Running && !container.state.frozen;
         let Some(live) = container.live.as_ref().filter(|_| running) else {
-            let text = format!("container {id} is not running");
-            return Err(Refusal::new(RefusalKind::NotRunning, text));
+            return Err(Refusal::not_running(id));
         };
         exec::validate(exec).map_err(|text| Refusal::new(RefusalKind::InvalidSpec, text))?;
-        let joined = self.launcher.join(&live.plan, container.state.pid, exec);
-        let joined = joined.map_err(|error| not_joined(id, &error))?;
-        let max_output = exec.max_output.min(MAX_EXEC_OUTPUT);
-        self.insert_exec(asker, number, joined, max_output);
-        Ok(())
+        let joined = self
+            .launcher
+            .join(&live.plan, container.state.pid, exec, session.is_none());
+        Ok((number, joined.map_err(|error| not_joined(id, &error))?))
     }
 
-    fn insert_exec(&mut self, asker: Asker, container: u64, joined: Joined, max_output: usize) {
+    fn insert_exec(&mut self, queued: QueuedExec, (container, joined): (u64, Joined)) {
         let number = self.number();
-        let watched = self
-            .poller
-            .add(&joined.output, Token::ExecOutput(number))
-            .and_then(|()| self.poller.add(&joined.report, Token::ExecReport(number)));
-        if let Err(error) = watched {
+        if let Err(error) = self.poller.add(&joined.report, Token::ExecReport(number)) {
             // Out of memory for watches: it is still read when it ends.
             eprintln!("cannot watch a program in a container: {error}");
         }
         let exec = Exec {
-            asker,
+            asker: queued.asker,
             number: container,
             helper: joined.helper,
             pid: None,
             killed: false,
-            start: Some(Start::new(asker, joined.report)),
-            output: Some(joined.output),
-            kept: Vec::new(),
-            max_output,
-            truncated: false,
+            start: Some(Start::new(queued.asker, joined.report)),
+            session: queued.session.as_ref().map(|session| session.id.clone()),
         };
+        let sink = match queued.session {
+            Some(session) => {
+                self.sessions.begin(number, &queued.id, session);
+                Sink::Missed(Default::default())
+            }
+            None => Sink::First {
+                bytes: Vec::new(),
+                max: queued.exec.max_output.min(MAX_EXEC_OUTPUT),
+                truncated: false,
+            },
+        };
+        let target = exec.session.clone().map(|id| Target {
+            container: queued.id,
+            process: Process::Session(id),
+        });
+        self.open_streams(number, target, joined.ends, sink);
         self.starting_execs += 1;
         self.by_pid.insert(exec.helper, number);
         self.execs.insert(number, exec);
@@ -161,6 +149,9 @@ impl Server {
         if let (None, Some(pid)) = (exec.pid, start.pid()) {
             exec.pid = Some(pid);
             self.by_pid.insert(pid, number);
+            if let Some(id) = &exec.session {
+                self.sessions.born(id, pid);
+            }
             if exec.killed {
                 exec.kill();
             }
@@ -198,15 +189,11 @@ impl Server {
         self.by_pid.remove(&pid)
     }
 
-    pub(super) fn read_exec_output(&mut self, number: u64) {
-        let Some(exec) = self.execs.get_mut(&number) else {
-            return;
-        };
-        if exec.read(1, &mut self.scratch) == More::Ended
-            && let Some(output) = exec.output.take()
-        {
-            self.poller.remove(output.as_fd());
-        }
+    /// Whether a program is on its way into this container.
+    pub(super) fn is_being_joined(&self, container: u64) -> bool {
+        self.execs
+            .values()
+            .any(|exec| exec.number == container && exec.start.is_some())
     }
 
     /// Its helper or its program was reaped.
@@ -222,13 +209,9 @@ impl Server {
     }
 
     fn exec_ended(&mut self, number: u64, status: i32) {
-        let Some(mut exec) = self.execs.remove(&number) else {
+        let Some(exec) = self.execs.remove(&number) else {
             return;
         };
-        exec.read(READS_AT_END, &mut self.scratch);
-        if let Some(output) = &exec.output {
-            self.poller.remove(output.as_fd());
-        }
         let asker = exec.asker;
         if let Some(start) = exec.start {
             self.starting_execs -= 1;
@@ -239,12 +222,27 @@ impl Server {
                 Outcome::Failed(refusal) => refusal,
                 _ => silent_failure(status, false),
             };
+            self.finish_streams(number);
+            if let Some(id) = &exec.session {
+                self.session_ended(id, refusal.exit_code);
+            }
             return self.reply(asker, Err(refusal));
         }
+        let exit_code = sys::exit_code(status);
+        if let Some(id) = &exec.session {
+            self.let_streams_linger(number);
+            return self.session_ended(id, exit_code);
+        }
+        let (output, truncated) = match self.finish_streams(number) {
+            Sink::First {
+                bytes, truncated, ..
+            } => (bytes, truncated),
+            _ => (Vec::new(), false),
+        };
         let result = ExecResult {
-            exit_code: sys::exit_code(status),
-            output: exec.kept,
-            truncated: exec.truncated,
+            exit_code,
+            output,
+            truncated,
         };
         let ended = ServerFrame::ExecEnded {
             exec: asker.seq,
@@ -277,13 +275,13 @@ impl Server {
             .for_each(Exec::kill);
     }
 
-    /// A client is gone: nobody waits for its programs.
+    /// A client is gone: nobody waits for its programs. Sessions go on.
     pub(super) fn leave_execs(&mut self, connection: u64) {
         self.exec_queue
             .retain(|queued| queued.asker.connection != connection);
         let execs = self.execs.values_mut();
         execs
-            .filter(|exec| exec.asker.connection == connection)
+            .filter(|exec| exec.asker.connection == connection && exec.session.is_none())
             .for_each(Exec::kill);
     }
 }
@@ -291,10 +289,7 @@ impl Server {
 /// The container may end at any moment: then its namespaces take nobody any more.
 fn not_joined(id: &str, error: &std::io::Error) -> Refusal {
     match error.raw_os_error() {
-        Some(libc::ESRCH | libc::ENOENT) => {
-            let text = format!("container {id} is not running");
-            Refusal::new(RefusalKind::NotRunning, text)
-        }
+        Some(libc::ESRCH | libc::ENOENT) => Refusal::not_running(id),
         _ => {
             let text = format!("cannot enter container {id}: {error}");
             Refusal::new(RefusalKind::SetupFailed, text)

@@ -26,6 +26,10 @@ impl Container {
 impl Server {
     pub(super) fn set_frozen(&mut self, id: &str, frozen: bool) -> Answer {
         let (number, _) = self.find(id)?;
+        // A child that is frozen before its program is executed would hold copies of our descriptors, and others' turn to start.
+        if frozen && self.is_being_joined(number) {
+            return Ok(Reply::NotYet);
+        }
         let container = self.containers.get_mut(&number);
         let Some(container) = container.filter(|c| c.state.status == Status::Running) else {
             return Err(Refusal::not_running(id));

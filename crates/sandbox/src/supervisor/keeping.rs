@@ -94,7 +94,7 @@ impl Server {
 }
 
 /// Of a descriptor of the process at the other end.
-fn copy(client: BorrowedFd<'_>, descriptor: i32) -> io::Result<OwnedFd> {
+pub(super) fn copy(client: BorrowedFd<'_>, descriptor: i32) -> io::Result<OwnedFd> {
     let process = pidfd_open(socket_peercred(client)?.pid, PidfdFlags::empty())?;
     Ok(pidfd_getfd(process, descriptor, PidfdGetfdFlags::empty())?)
 }

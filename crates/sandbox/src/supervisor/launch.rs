@@ -36,10 +36,9 @@ pub(super) struct Launched {
     pub(super) report: OwnedFd,
 }
 
-/// The supervisor's ends of a container's streams.
+/// The supervisor's ends of a process's streams; none blocks.
 #[derive(Default)]
 pub(super) struct Ends {
-    /// Nothing is written to it: it only stays open.
     pub(super) stdin: Option<OwnedFd>,
     pub(super) stdout: Option<OwnedFd>,
     pub(super) stderr: Option<OwnedFd>,
@@ -51,7 +50,7 @@ pub(super) struct Ends {
 pub(super) struct Joined {
     /// Enters the container and makes the program's process there.
     pub(super) helper: i32,
-    pub(super) output: OwnedFd,
+    pub(super) ends: Ends,
     pub(super) report: OwnedFd,
 }
 
@@ -111,7 +110,7 @@ impl Launcher {
 
     fn clone(&self, plan: &Plan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
         let (report, child_report) = pipe()?;
-        let (ends, streams) = streams(&plan.spec, child_report)?;
+        let (ends, streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
         let flags = container::clone_flags(&plan.spec.network);
         // SAFETY: start-up made sure that there is one thread, and nothing here starts another.
         match unsafe { sys::clone3(flags, directory.map(AsFd::as_fd)) }? {
@@ -126,9 +125,15 @@ impl Launcher {
         }
     }
 
-    /// Clones a process that joins the container whose first process is `first`, our child.
-    pub(super) fn join(&self, plan: &Plan, first: i32, exec: &ExecSpec) -> io::Result<Joined> {
-        let (output, child_output) = pipe()?;
+    /// Clones a process that joins the container whose first process is `first`, our child. With `one_output`, its standard
+    /// output and error are one pipe, which keeps their order.
+    pub(super) fn join(
+        &self,
+        plan: &Plan,
+        first: i32,
+        exec: &ExecSpec,
+        one_output: bool,
+    ) -> io::Result<Joined> {
         let (report, child_report) = pipe()?;
         let first = Pid::from_raw(first).ok_or(io::ErrorKind::NotFound)?;
         let first = rustix::process::pidfd_open(first, PidfdFlags::empty())?;
@@ -136,29 +141,29 @@ impl Launcher {
             Some(path) => Some(OwnedFd::from(File::open(path)?)),
             None => None,
         };
-        let streams = ChildStreams {
-            stdin: File::open("/dev/null")?.into(),
-            stdout: child_output.try_clone()?,
-            stderr: child_output,
-            report: child_report,
-            extra: Some(first),
-        };
+        let (mut ends, mut streams) = streams(exec.tty, exec.open_stdin, child_report)?;
+        if let Some(console) = streams.extra.replace(first) {
+            streams.stdin = console;
+        }
+        if one_output {
+            (ends.stderr, streams.stderr) = (None, streams.stdout.try_clone()?);
+        }
         // SAFETY: start-up made sure that there is one thread, and nothing here starts another.
         match unsafe { sys::clone3(0, directory.as_ref().map(AsFd::as_fd)) }? {
             Cloned::Child => exec::run(&self.host, plan, exec, &streams),
             Cloned::Parent(helper) => Ok(Joined {
                 helper,
-                output,
+                ends,
                 report,
             }),
         }
     }
 }
 
-/// Both ends of what a container asked for.
-fn streams(spec: &ContainerSpec, report: OwnedFd) -> io::Result<(Ends, ChildStreams)> {
+/// Both ends of what a process asked for.
+fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, ChildStreams)> {
     let null = || File::open("/dev/null").map(OwnedFd::from);
-    if spec.tty {
+    if tty {
         let flags = SocketFlags::CLOEXEC;
         let kind = SocketType::SEQPACKET;
         let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
@@ -177,10 +182,13 @@ fn streams(spec: &ContainerSpec, report: OwnedFd) -> io::Result<(Ends, ChildStre
         };
         return Ok((ends, streams));
     }
-    let (child_stdin, stdin) = match spec.open_stdin {
+    let (child_stdin, stdin) = match open_stdin {
         true => rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(r, w)| (r, Some(w)))?,
         false => (null()?, None),
     };
+    if let Some(stdin) = &stdin {
+        rustix::io::ioctl_fionbio(stdin, true)?;
+    }
     let (stdout, child_stdout) = pipe()?;
     let (stderr, child_stderr) = pipe()?;
     let ends = Ends {

@@ -1,18 +1,20 @@
-//! What happens to containers: starting, output, and their end.
+//! What happens to containers: starting, and their end.
 
 use std::mem::offset_of;
 
 use crate::cgroup::Group;
-use crate::logfile::{LogWriter, StreamName};
+use crate::logfile::LogWriter;
 use crate::places;
-use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame};
+use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::ContainerSpec;
 use crate::state::{ContainerState, Exit, Status};
+use crate::streams::Process;
 use crate::sys;
 
-use super::container::{Asker, Container, Live, More, Outcome, silent_failure};
+use super::container::{Asker, Container, Live, More, Outcome, Start, silent_failure};
 use super::poller::Token;
 use super::server::{Queued, Server};
+use super::streams::Sink;
 
 /// Process id of the host's init.
 const INIT: u32 = 1;
@@ -85,25 +87,28 @@ impl Server {
         plan.shrink();
         state.pid = launched.pid;
         state.start_time = launched.start_time;
-        let live = Box::new(Live::new(launched, Box::new(plan), log, asker));
-        self.insert(state, live);
+        let live = Live::new(Box::new(plan), Start::new(asker, launched.report));
+        let number = self.number();
+        let target = Target {
+            container: state.id.clone(),
+            process: Process::Run(state.run),
+        };
+        self.open_streams(
+            number,
+            Some(target),
+            launched.ends,
+            Sink::Log(log, Default::default()),
+        );
+        self.insert(number, state, Box::new(live));
         Ok(())
     }
 
-    fn insert(&mut self, state: ContainerState, live: Box<Live>) {
-        let number = self.number();
-        let fds = [
-            (live.stream_fd(StreamName::Stdout), Token::Stdout(number)),
-            (live.stream_fd(StreamName::Stderr), Token::Stderr(number)),
-            (live.console_fd(), Token::Console(number)),
-            (live.report_fd(), Token::Report(number)),
-        ];
-        for (fd, token) in fds {
-            let added = fd.map_or(Ok(()), |fd| self.poller.add(fd, token));
-            if let Err(error) = added {
-                // Out of memory for watches: its output is still read when it ends.
-                eprintln!("cannot watch container {}: {error}", state.id);
-            }
+    fn insert(&mut self, number: u64, state: ContainerState, live: Box<Live>) {
+        if let Some(fd) = live.report_fd()
+            && let Err(error) = self.poller.add(fd, Token::Report(number))
+        {
+            // Out of memory for watches: it is still read when the container ends.
+            eprintln!("cannot watch container {}: {error}", state.id);
         }
         self.starting += 1;
         self.by_id.insert(state.id.clone(), number);
@@ -154,51 +159,6 @@ impl Server {
         };
         self.reply(asker, Ok(started));
         None
-    }
-
-    /// A terminal comes.
-    pub(super) fn take_console(&mut self, number: u64) {
-        let live = self
-            .containers
-            .get_mut(&number)
-            .and_then(|c| c.live.as_mut());
-        let Some(live) = live else { return };
-        if live.console_fd().is_none() || live.take_console() == More::Later {
-            return;
-        }
-        if let Some(fd) = live.console_fd() {
-            self.poller.remove(fd);
-        }
-        live.end_console();
-        if let Some(fd) = live.stream_fd(StreamName::Stdout)
-            && let Err(error) = self.poller.add_changes(fd, Token::Stdout(number))
-        {
-            // Out of memory for watches: its output is still read when it ends.
-            eprintln!("cannot watch a container's terminal: {error}");
-        }
-    }
-
-    pub(super) fn log(&mut self, number: u64, name: StreamName) {
-        let live = self
-            .containers
-            .get_mut(&number)
-            .and_then(|c| c.live.as_mut());
-        let Some(live) = live else { return };
-        let more = live.read(name, &mut self.scratch, &mut self.entries);
-        if live.terminal {
-            // "Ended" may be only for now: the program may open its terminal again, and closing ours
-            // would hang up.
-            if let (More::Now, Some(fd)) = (more, live.stream_fd(name))
-                && let Err(error) = self.poller.again(fd, Token::Stdout(number))
-            {
-                eprintln!("cannot watch a container's terminal: {error}");
-            }
-        } else if more == More::Ended {
-            if let Some(fd) = live.stream_fd(name) {
-                self.poller.remove(fd);
-            }
-            live.end(name, &mut self.entries);
-        }
     }
 
     pub(super) fn take_signals(&mut self) {
@@ -258,7 +218,7 @@ impl Server {
 
     fn ended(&mut self, number: u64, status: i32) {
         self.read_report(number);
-        self.take_console(number);
+        let sink = self.finish_streams(number);
         self.end_helpers(number);
         let Some(container) = self.containers.get_mut(&number) else {
             return;
@@ -266,12 +226,15 @@ impl Server {
         let Some(mut live) = container.live.take() else {
             return;
         };
-        let streams = [StreamName::Stdout, StreamName::Stderr].map(|name| live.stream_fd(name));
-        let others = [live.console_fd(), live.report_fd()];
-        for fd in streams.into_iter().chain(others).flatten() {
+        if let Some(fd) = live.report_fd() {
             self.poller.remove(fd);
         }
-        live.drain(&mut self.scratch, &mut self.entries);
+        if let Sink::Log(log, _) = sink
+            && log.lost() > 0
+        {
+            let (id, lost) = (&container.state.id, log.lost());
+            eprintln!("{lost} bytes of the log of container {id} could not be written");
+        }
         self.entries = Vec::new();
         let group = Group::from_name(&container.state.cgroup);
         let oom_killed = group.oom_killed(&self.launcher.host.layout);
@@ -294,10 +257,6 @@ impl Server {
         let Some(container) = self.containers.get_mut(&number) else {
             return;
         };
-        if live.log.lost() > 0 {
-            let (id, lost) = (&container.state.id, live.log.lost());
-            eprintln!("{lost} bytes of the log of container {id} could not be written");
-        }
         container.state.frozen = false;
         let exit = Exit {
             run: container.state.run,

@@ -3,10 +3,11 @@
 //! ```text
 //! start-up   startup   own session and name, sealed executable, lock, orphans, socket
 //! loop       server    epoll (poller): clients (connection) and their requests
-//! containers lifecycle starting, output, reaping
+//! containers lifecycle starting, reaping; freezing
 //!            launch    checks, cgroup, pipes, clone; the child does its own set-up (crate::container)
-//!            container one in memory: streams, log, the report of its set-up
-//! programs   exec      that join a container: health checks
+//!            container one in memory: its plan, the report of its set-up
+//! programs   exec      that join a container; sessions: those that outlive a daemon
+//! bytes      streams   of one process, with its log and its clients; attaching: all of them
 //! end        absence   what it stops by itself: without a daemon for too long, or when the host shuts down
 //!            idle      when nobody needs it any more
 //! ```
@@ -16,6 +17,7 @@
 //! container nor a daemon. Everything that may block for long is the child's business.
 
 mod absence;
+mod attaching;
 mod connection;
 mod container;
 mod exec;
@@ -26,7 +28,9 @@ mod launch;
 mod lifecycle;
 mod poller;
 mod server;
+mod sessions;
 mod startup;
+mod streams;
 
 use std::ffi::OsString;
 

@@ -4,8 +4,8 @@ use std::io;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::time::Duration;
 
-use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 
 use crate::sys::check;
@@ -17,14 +17,13 @@ pub(super) enum Token {
     Listener,
     Signals,
     Connection(u64),
-    Stdout(u64),
-    Stderr(u64),
+    /// Any descriptor of the streams of a process.
+    Streams(u64),
+    /// A client that waits for a process.
+    EarlyClient(u64),
     /// A container's report of its set-up.
     Report(u64),
-    /// The socket through which a container's terminal comes.
-    Console(u64),
     /// Of a program that joined a container.
-    ExecOutput(u64),
     ExecReport(u64),
     /// Of a socket on which this supervisor shows that it lives.
     Caller(u64),
@@ -39,13 +38,11 @@ impl Token {
             Token::Listener => (0, 0),
             Token::Signals => (1, 0),
             Token::Connection(number) => (2, number),
-            Token::Stdout(number) => (3, number),
-            Token::Stderr(number) => (4, number),
+            Token::Streams(number) => (3, number),
+            Token::EarlyClient(number) => (4, number),
             Token::Report(number) => (5, number),
-            Token::Console(number) => (6, number),
-            Token::ExecOutput(number) => (7, number),
-            Token::ExecReport(number) => (8, number),
-            Token::Caller(number) => (9, number),
+            Token::ExecReport(number) => (6, number),
+            Token::Caller(number) => (7, number),
         };
         kind << KIND_SHIFT | number
     }
@@ -56,12 +53,10 @@ impl Token {
             0 => Token::Listener,
             1 => Token::Signals,
             2 => Token::Connection(number),
-            3 => Token::Stdout(number),
-            4 => Token::Stderr(number),
+            3 => Token::Streams(number),
+            4 => Token::EarlyClient(number),
             5 => Token::Report(number),
-            6 => Token::Console(number),
-            7 => Token::ExecOutput(number),
-            8 => Token::ExecReport(number),
+            6 => Token::ExecReport(number),
             _ => Token::Caller(number),
         }
     }
@@ -84,7 +79,7 @@ impl Poller {
         Ok(epoll::add(&self.epoll, fd, data, EventFlags::IN)?)
     }
 
-    /// Tells only changes: a terminal that nobody has open is "ready" all the time. Read until there is
+    /// Tells only changes. Read until there is
     /// nothing more, or call [`Poller::again`].
     pub(super) fn add_changes(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
         let data = EventData::new_u64(token.encode());
@@ -94,6 +89,19 @@ impl Poller {
             data,
             EventFlags::IN | EventFlags::ET,
         )?)
+    }
+
+    /// Tells changes of input and of room for output.
+    pub(super) fn add_both_ways(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
+        let data = EventData::new_u64(token.encode());
+        let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET;
+        Ok(epoll::add(&self.epoll, fd, data, flags)?)
+    }
+
+    /// Tells only that the other side of a socket sends no more.
+    pub(super) fn add_end(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
+        let data = EventData::new_u64(token.encode());
+        Ok(epoll::add(&self.epoll, fd, data, EventFlags::RDHUP)?)
     }
 
     /// Tells of it once more if it is ready, after [`Poller::add_changes`].
@@ -157,6 +165,13 @@ impl Poller {
     }
 }
 
+/// Whether a descriptor is in this state now.
+pub(super) fn is(fd: impl AsFd, state: PollFlags) -> bool {
+    let mut asked = [PollFd::new(&fd, state)];
+    let polled = rustix::event::poll(&mut asked, Some(&Timespec::default()));
+    polled.is_ok() && asked[0].revents().contains(state)
+}
+
 /// A descriptor that is readable when a child ended or someone asks us to end; both signals are
 /// blocked from now on.
 pub(super) fn signals() -> io::Result<OwnedFd> {
@@ -190,11 +205,9 @@ mod tests {
             Token::Listener,
             Token::Signals,
             Token::Connection(1),
-            Token::Stdout(u64::from(u32::MAX) + 7),
-            Token::Stderr(2),
+            Token::Streams(u64::from(u32::MAX) + 7),
+            Token::EarlyClient(2),
             Token::Report(3),
-            Token::Console(4),
-            Token::ExecOutput(5),
             Token::ExecReport(6),
             Token::Caller(7),
         ] {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::event::epoll::EventFlags;
 
 use super::absence::Absence;
+use super::attaching::AllStreams;
 use super::connection::Connection;
 use super::container::{Asker, Container};
 use super::exec::{Exec, QueuedExec};
@@ -18,10 +19,10 @@ use super::idle::{Idle, Verdict};
 use super::keeping::Kept;
 use super::launch::Launcher;
 use super::poller::{self, Poller, Token};
+use super::sessions::Sessions;
 use super::startup::StartupError;
 use crate::cgroup::Group;
 use crate::identity::FileIdentity;
-use crate::logfile::StreamName;
 use crate::protocol::{
     FEATURE_LEVEL, NEWEST_PROTOCOL, OLDEST_PROTOCOL, Refusal, RefusalKind, Reply, Request,
     RequestFrame, ServerFrame,
@@ -32,7 +33,7 @@ use crate::state::{ContainerState, Status};
 use crate::sys;
 
 /// Bytes read at once, from containers and clients: what a pipe holds.
-const SCRATCH: usize = 64 << 10;
+const SCRATCH: usize = crate::streams::MAX_PIECE;
 /// Set-ups at once for each CPU: more only wait for each other (the kernel's locks on namespaces
 /// and mounts).
 const STARTS_PER_CPU: usize = 2;
@@ -69,6 +70,8 @@ pub(super) struct Server {
     pub(super) execs: HashMap<u64, Exec>,
     pub(super) exec_queue: VecDeque<QueuedExec>,
     pub(super) starting_execs: usize,
+    pub(super) sessions: Sessions,
+    pub(super) streams: AllStreams,
     pub(super) max_starting: usize,
     /// Cgroups that could not be removed yet, and how often that was tried.
     pub(super) removals: Vec<(Group, u32)>,
@@ -118,6 +121,8 @@ impl Server {
             execs: HashMap::new(),
             exec_queue: VecDeque::new(),
             starting_execs: 0,
+            sessions: Sessions::default(),
+            streams: AllStreams::default(),
             max_starting: (cpus * STARTS_PER_CPU).max(MIN_STARTS),
             removals: Vec::new(),
             absence: Absence::default(),
@@ -143,7 +148,12 @@ impl Server {
         let mut ready = Vec::new();
         loop {
             let removal = (!self.removals.is_empty()).then_some(REMOVAL_PAUSE);
-            let pauses = [self.look_after_absence(), self.idle_pause(), removal];
+            let pauses = [
+                self.look_after_absence(),
+                self.idle_pause(),
+                self.streams.pause(),
+                removal,
+            ];
             let timeout = pauses.into_iter().flatten().min();
             if let Err(source) = self.poller.wait(&mut ready, timeout) {
                 let doing = "cannot wait for events".to_owned();
@@ -152,6 +162,7 @@ impl Server {
             for (token, flags) in &ready {
                 self.dispatch(*token, *flags);
             }
+            self.pump_streams();
             self.retry_removals();
             self.start_queued();
             self.start_queued_execs();
@@ -185,11 +196,9 @@ impl Server {
             Token::Listener => self.accept(),
             Token::Signals => self.take_signals(),
             Token::Connection(number) => self.serve(number, flags),
-            Token::Stdout(number) => self.log(number, StreamName::Stdout),
-            Token::Stderr(number) => self.log(number, StreamName::Stderr),
+            Token::Streams(number) => self.streams.wake(number),
+            Token::EarlyClient(number) => self.early_client_left(number),
             Token::Report(number) => self.read_report(number),
-            Token::Console(number) => self.take_console(number),
-            Token::ExecOutput(number) => self.read_exec_output(number),
             Token::ExecReport(number) => self.read_exec_report(number),
             Token::Caller(number) => self.answer_callers(number),
         }
@@ -339,10 +348,22 @@ impl Server {
             Request::Freeze { id } => self.set_frozen(&id, true),
             Request::Thaw { id } => self.set_frozen(&id, false),
             Request::Shutdown => self.shutdown(asker),
-            Request::Exec { id, exec } => {
-                self.queue_exec(QueuedExec { asker, id, exec });
-                return;
+            Request::Exec { id, exec, session } => {
+                return self.queue_exec(QueuedExec {
+                    asker,
+                    id,
+                    exec,
+                    session,
+                });
             }
+            Request::Sessions => Ok(Reply::Sessions(self.sessions.list())),
+            Request::AwaitSession { id } => return self.await_session(asker, &id),
+            Request::Attach {
+                target,
+                descriptor,
+                wanted,
+            } => self.attach(connection, target, descriptor, wanted),
+            Request::Resize { target, size } => self.resize(&target, size),
             Request::KillExec { exec } => self.kill_exec(connection, exec),
             Request::Greet {
                 protocol,

@@ -1,0 +1,55 @@
+//! Programs in containers that outlive the daemon: `docker exec`.
+
+use super::error::{ClientError, ExecError, exec_error, unexpected};
+use super::{INTERACTS, Supervisor};
+use crate::protocol::{Reply, Request};
+use crate::spec::ExecSpec;
+use crate::streams::{Session, SessionState};
+
+impl Supervisor {
+    /// As [`Supervisor::start_exec`], but only the container's end ends it, and its streams are for those who attach. Returns
+    /// its process id.
+    pub async fn start_session(
+        &self,
+        container: &str,
+        spec: ExecSpec,
+        session: Session,
+    ) -> Result<i32, ExecError> {
+        let link = self.modern_link_of(container).map_err(ExecError::Client)?;
+        let request = Request::Exec {
+            id: container.into(),
+            exec: Box::new(spec),
+            session: Some(session),
+        };
+        match link.request(request).await.map_err(ExecError::Client)? {
+            Ok(Reply::ExecStarted { pid }) => Ok(pid),
+            Err(refusal) => Err(exec_error(refusal)),
+            other => Err(ExecError::Client(unexpected(other))),
+        }
+    }
+
+    /// Waits for the end of a session that was started, and returns its exit code.
+    pub async fn await_session(&self, container: &str, id: &str) -> Result<i32, ClientError> {
+        let request = Request::AwaitSession { id: id.into() };
+        match self.modern_link_of(container)?.request(request).await? {
+            Ok(Reply::SessionEnded { exit_code }) => Ok(exit_code),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Those that run, and the last ones that ended.
+    pub async fn sessions(&self) -> Result<Vec<SessionState>, ClientError> {
+        let older = self.0.older_ones().map(|older| &older.link);
+        let links: Vec<_> = older.chain([&self.0.current]).collect();
+        let mut all = Vec::new();
+        for link in links {
+            if link.hello.protocol >= INTERACTS {
+                match link.request(Request::Sessions).await? {
+                    Ok(Reply::Sessions(list)) => all.extend(list),
+                    other => return Err(unexpected(other)),
+                }
+            }
+        }
+        Ok(all)
+    }
+}

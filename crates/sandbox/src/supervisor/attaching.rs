@@ -1,0 +1,172 @@
+//! The streams of all processes, and clients that come for them.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::io;
+use std::time::{Duration, Instant};
+
+use super::container::More;
+use super::keeping::copy;
+use super::launch::Ends;
+use super::poller::Token;
+use super::server::{Answer, Server};
+use super::streams::{Client, Shared, Sink, Streams};
+use crate::protocol::{Refusal, RefusalKind, Reply, Target};
+use crate::streams::{Process, TerminalSize, Wanted};
+use crate::sys;
+
+/// How long the clients of a session that has ended still get what its children write; Docker's.
+const LINGER: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct AllStreams {
+    /// By the number of their process, which they outlive until their clients have everything.
+    open: HashMap<u64, Streams>,
+    /// Those that may have something to move.
+    due: BTreeSet<u64>,
+    /// Those of sessions that have ended, and when their clients are dismissed.
+    lingering: VecDeque<(Instant, u64)>,
+    /// Clients that came before their process, each by a number of its own.
+    early: HashMap<u64, (Target, Client)>,
+}
+
+impl AllStreams {
+    pub(super) fn wake(&mut self, number: u64) {
+        self.due.insert(number);
+    }
+
+    /// When to look again though nothing happens.
+    pub(super) fn pause(&self) -> Option<Duration> {
+        if !self.due.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let (at, _) = self.lingering.front()?;
+        Some(at.saturating_duration_since(Instant::now()))
+    }
+}
+
+impl Server {
+    /// Of a process that was just cloned; with those who wait for it, before its first byte.
+    pub(super) fn open_streams(
+        &mut self,
+        number: u64,
+        target: Option<Target>,
+        ends: Ends,
+        sink: Sink,
+    ) {
+        let mut streams = Streams::new(Token::Streams(number), ends, sink, &self.poller);
+        let early = &mut self.streams.early;
+        for (_, (_, client)) in
+            early.extract_if(|_, (awaited, _)| Some(&*awaited) == target.as_ref())
+        {
+            self.poller.remove(&client);
+            streams.attach(client, &self.poller);
+        }
+        self.streams.open.insert(number, streams);
+    }
+
+    /// See [`Streams::finish`].
+    pub(super) fn finish_streams(&mut self, number: u64) -> Sink {
+        self.streams.wake(number);
+        self.with_streams(number, Streams::finish)
+            .unwrap_or_default()
+    }
+
+    /// See [`Streams::end`].
+    pub(super) fn let_streams_linger(&mut self, number: u64) {
+        self.streams.wake(number);
+        self.with_streams(number, Streams::end);
+        self.streams
+            .lingering
+            .push_back((Instant::now() + LINGER, number));
+    }
+
+    /// Gives each one turn.
+    pub(super) fn pump_streams(&mut self) {
+        while let Some(&(at, number)) = self.streams.lingering.front()
+            && at <= Instant::now()
+        {
+            self.streams.lingering.pop_front();
+            self.with_streams(number, Streams::dismiss_clients);
+            self.streams.wake(number);
+        }
+        for number in std::mem::take(&mut self.streams.due) {
+            match self.with_streams(number, Streams::pump) {
+                Some(More::Now) => self.streams.wake(number),
+                Some(More::Ended) => drop(self.streams.open.remove(&number)),
+                Some(More::Later) | None => {}
+            }
+        }
+    }
+
+    fn with_streams<T>(
+        &mut self,
+        number: u64,
+        work: impl FnOnce(&mut Streams, &mut Shared<'_>) -> T,
+    ) -> Option<T> {
+        let mut shared = Shared {
+            poller: &self.poller,
+            scratch: &mut self.scratch,
+            entries: &mut self.entries,
+        };
+        Some(work(self.streams.open.get_mut(&number)?, &mut shared))
+    }
+
+    pub(super) fn attach(
+        &mut self,
+        connection: u64,
+        target: Target,
+        descriptor: i32,
+        wanted: Wanted,
+    ) -> Answer {
+        let attach = || -> io::Result<()> {
+            let daemon = self.connections.get(&connection);
+            let daemon = daemon.ok_or(io::ErrorKind::NotConnected)?;
+            let client = Client::new(copy(daemon.fd(), descriptor)?, wanted)?;
+            if let Some(number) = self.number_of(&target) {
+                self.with_streams(number, |streams, shared| {
+                    streams.attach(client, shared.poller)
+                });
+                return Ok(());
+            }
+            let number = self.number();
+            self.poller.add_end(&client, Token::EarlyClient(number))?;
+            self.streams.early.insert(number, (target, client));
+            Ok(())
+        };
+        attach().map_err(|error| {
+            Refusal::new(RefusalKind::SetupFailed, format!("cannot attach: {error}"))
+        })?;
+        Ok(Reply::Attached { at: sys::now() })
+    }
+
+    /// It waits no longer.
+    pub(super) fn early_client_left(&mut self, number: u64) {
+        if let Some((_, client)) = self.streams.early.remove(&number) {
+            self.poller.remove(client);
+        }
+    }
+
+    pub(super) fn resize(&mut self, target: &Target, size: TerminalSize) -> Answer {
+        let number = self.number_of(target);
+        let streams = number.and_then(|number| self.streams.open.get_mut(&number));
+        let streams = streams.ok_or_else(|| Refusal::not_running(&target.container))?;
+        streams.resize(size).map_err(|error| {
+            Refusal::new(
+                RefusalKind::Conflict,
+                format!("cannot resize the terminal: {error}"),
+            )
+        })?;
+        Ok(Reply::Done)
+    }
+
+    /// While it lives.
+    fn number_of(&self, target: &Target) -> Option<u64> {
+        match &target.process {
+            Process::Run(run) => {
+                let (number, container) = self.find(&target.container).ok()?;
+                (container.state.run == *run && container.live.is_some()).then_some(number)
+            }
+            Process::Session(id) => self.sessions.number_of(id),
+        }
+    }
+}
