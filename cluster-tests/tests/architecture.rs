@@ -40,7 +40,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["notation", "rooted", "model", "sandbox", "images"],
     ),
     ("api-types", &["notation"]),
-    ("api", &["api-types", "model", "images", "engine"]),
+    (
+        "api",
+        &["notation", "api-types", "model", "images", "engine"],
+    ),
     ("cli", &["notation", "api-types"]),
 ];
 

@@ -1,7 +1,7 @@
 //! The query string, as Go's handlers read it.
 
 use crate::ApiError;
-use api_types::Filters;
+use api_types::{Filters, Timestamp};
 use std::collections::BTreeMap;
 
 /// Parameters of a request. The first of several equal ones counts, but for [`Query::all`].
@@ -72,6 +72,22 @@ impl Query {
             ))
         })
     }
+}
+
+/// The filter `until` of lists and prunes, in nanoseconds since 1970.
+pub(crate) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
+    let mut values = filters.values("until");
+    let Some(text) = values.next() else {
+        return Ok(None);
+    };
+    if values.next().is_some() {
+        return Err(ApiError::bad_request(
+            "more than one until filter specified",
+        ));
+    }
+    let point = notation::time::point(text, Timestamp::now().unix_nanos());
+    let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
+    Ok(Some(Timestamp::new(seconds, nanos).unix_nanos()))
 }
 
 /// `%41` and `+` to bytes; what is not UTF-8 then is replaced.

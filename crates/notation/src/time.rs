@@ -166,6 +166,43 @@ fn civil_from_days(days: i64) -> (i64, u32, u32) {
     )
 }
 
+/// A point as flags and filters give it: Unix seconds, a date with or without a time, or a duration that long before `now`
+/// (nanoseconds). Gives seconds and nanoseconds.
+pub fn point(text: &str, now: i64) -> Result<(i64, u32), String> {
+    const SECOND: i64 = 1_000_000_000;
+    let bad = || {
+        format!(
+            "{text:?} is no point in time: write for example 2026-11-21T10:00:00Z, 1795255200, or 10m for ten minutes ago"
+        )
+    };
+    let number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    if number(whole) && number(fraction) {
+        return whole
+            .parse()
+            .ok()
+            .zip(format!("{fraction:0<9.9}").parse().ok())
+            .ok_or_else(bad);
+    }
+    if let Ok(ago) = crate::units::parse_duration(text) {
+        let at = now.saturating_sub(ago);
+        return Ok((at.div_euclid(SECOND), at.rem_euclid(SECOND) as u32));
+    }
+    // A date alone, or a time without seconds or zone, is in UTC.
+    let zoned = text.ends_with(['Z', 'z'])
+        || text
+            .get(10..)
+            .is_some_and(|clock| clock.contains(['+', '-']));
+    let full = match text.len() {
+        10 => format!("{text}T00:00:00Z"),
+        13 if !zoned => format!("{text}:00:00Z"),
+        16 if !zoned => format!("{text}:00Z"),
+        _ if !zoned => format!("{text}Z"),
+        _ => text.to_owned(),
+    };
+    parse(&full).ok_or_else(bad)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,6 +5,7 @@ use crate::ApiError;
 use crate::body::{Body, json};
 use crate::error::image_error;
 use crate::pattern::Pattern;
+use crate::query::until;
 use crate::router::Call;
 use crate::version::Version;
 use api_types::Filters;
@@ -73,11 +74,6 @@ pub(super) fn dangling(filters: &Filters) -> Result<Option<bool>, ApiError> {
     filters
         .boolean("dangling")
         .map_err(|error| ApiError::bad_request(error.to_string()))
-}
-
-pub(super) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
-    let text = filters.values("until").next().unwrap_or_default();
-    Ok(crate::routes::logs::point(text)?.map(|time| time.0))
 }
 
 /// The names that match with or without their tag or digest.

@@ -1,10 +1,11 @@
 //! `DELETE /images/{name}` and `POST /images/prune`.
 
-use super::list::{dangling, until};
+use super::list::dangling;
 use super::{blocking, users};
 use crate::body::{Body, json};
 use crate::error::image_error;
 use crate::events::{event, of_removal};
+use crate::query::until;
 use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::StringMap;
