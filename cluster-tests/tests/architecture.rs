@@ -39,6 +39,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         "engine",
         &["notation", "rooted", "model", "sandbox", "images"],
     ),
+    (
+        "executor",
+        &["model", "notation", "agent", "engine", "images", "sandbox"],
+    ),
     ("api-types", &["notation"]),
     (
         "api",
@@ -198,6 +202,34 @@ fn unsafe_code_is_forbidden_away_from_the_kernel() {
             let content = std::fs::read_to_string(path).expect("a target has a source");
             if !content.contains("#![forbid(unsafe_code)]") {
                 wrong.push(format!("{path} does not forbid unsafe code"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_engine_knows_containers_and_no_tasks() {
+    let words = [
+        "TaskId",
+        "TaskSpec",
+        "ServiceId",
+        "model::assignment",
+        "model::service",
+        "com.docker.swarm",
+    ];
+    let engine = root().join("crates/engine/src");
+    let mut wrong = Vec::new();
+    for (path, content) in sources()
+        .iter()
+        .filter(|(path, _)| path.starts_with(&engine))
+    {
+        for (number, line) in code_lines(content) {
+            for word in words.iter().filter(|word| line.contains(**word)) {
+                wrong.push(format!(
+                    "{}:{number}: {word} is for the crate executor",
+                    path.display()
+                ));
             }
         }
     }

@@ -10,10 +10,8 @@ use crate::paths::Paths;
 use crate::record::load::{Loaded, load};
 use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, State};
 use crate::supervise;
-use crate::task::TASK_ID_LABEL;
 use crate::volumes;
 use images::{ContainerUse, ImageId, Images};
-use model::TaskId;
 use sandbox::{Supervisor, SupervisorConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -45,8 +43,6 @@ pub(crate) struct Inner {
     pub(crate) closing: AtomicBool,
     /// There is something in the trash.
     pub(crate) trash: Arc<Notify>,
-    pub(crate) tasks: crate::task::Locks,
-    pub(crate) pulls: crate::image::Pulls,
 }
 
 #[derive(Default)]
@@ -54,17 +50,11 @@ struct Index {
     by_id: BTreeMap<String, Arc<Container>>,
     /// Ids by name; also of containers that are being made.
     by_name: BTreeMap<String, String>,
-    /// Ids by task.
-    by_task: BTreeMap<TaskId, String>,
 }
 
 impl Index {
     fn insert(&mut self, container: Arc<Container>) {
         let record = container.record();
-        if let Some(task) = record.config.labels.get(TASK_ID_LABEL) {
-            let task = task.as_str().into();
-            self.by_task.insert(task, record.id.clone());
-        }
         let name = record.config.name.clone();
         self.by_name.insert(name, record.id.clone());
         self.by_id.insert(record.id.clone(), container);
@@ -84,9 +74,6 @@ impl Index {
     fn remove(&mut self, record: &ContainerRecord) {
         self.by_id.remove(&record.id);
         self.by_name.remove(&record.config.name);
-        if let Some(task) = record.config.labels.get(TASK_ID_LABEL) {
-            self.by_task.remove(task.as_str());
-        }
     }
 }
 
@@ -139,11 +126,6 @@ impl Inner {
 
     pub(crate) fn forget(&self, record: &ContainerRecord) {
         self.index().remove(record);
-    }
-
-    /// The container of a task.
-    pub(crate) fn task_index(&self, task: &TaskId) -> Option<String> {
-        self.index().by_task.get(task).cloned()
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<Arc<Container>> {
@@ -240,8 +222,6 @@ impl Engine {
             volumes,
             closing: AtomicBool::new(false),
             trash: Arc::new(Notify::new()),
-            tasks: crate::task::Locks::default(),
-            pulls: crate::image::Pulls::default(),
         }));
         supervise::adopt(&engine).await?;
         engine.end_lost_runs().await?;
@@ -306,7 +286,20 @@ impl Engine {
             .unwrap_or_else(|poisoned| poisoned.get_mut()) = defaults;
     }
 
-    pub(crate) fn defaults(&self) -> ContainerDefaults {
+    /// What it was opened with.
+    pub fn config(&self) -> &EngineConfig {
+        &self.0.config
+    }
+
+    /// Gives a container that an earlier daemon made what that one had in memory for its start.
+    pub fn inject(&self, id: &str, injected: crate::Injected) {
+        if let Some(container) = self.0.get(id).filter(|c| c.phase() == Phase::Created) {
+            container.inject(injected);
+        }
+    }
+
+    /// What containers get now where nobody says otherwise.
+    pub fn defaults(&self) -> ContainerDefaults {
         let defaults = self.0.defaults.read();
         defaults.unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -167,22 +167,6 @@ pub enum VolumeError {
     },
 }
 
-/// An image for a container could not be had.
-#[derive(Debug, thiserror::Error)]
-pub enum ImageError {
-    /// It is not here, and its registry did not give it.
-    #[error("No such image: {image}: {pull}")]
-    Pull {
-        /// The reference.
-        image: String,
-        /// Why not.
-        pull: images::PullError,
-    },
-    /// It is not here and has no registry.
-    #[error(transparent)]
-    Lookup(#[from] images::LookupError),
-}
-
 /// A container did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {

@@ -2,7 +2,7 @@
 //!
 //! [`Engine`] keeps containers under the data root, each with a file that says what it is, and has the supervisor (crate
 //! `sandbox`) run them. It knows nothing of services or clusters; what tasks of a
-//! service need is in [`task`].
+//! service need is in the crate `executor`.
 //!
 //! # On disk
 //! ```text
@@ -33,7 +33,6 @@ mod files;
 mod group_sync;
 mod health;
 pub mod host;
-mod image;
 mod inject;
 mod limits;
 pub mod logs;
@@ -47,7 +46,6 @@ mod spec;
 mod start;
 mod stop;
 mod supervise;
-pub mod task;
 pub mod usage;
 mod volumes;
 
@@ -61,12 +59,11 @@ pub use config::{IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
 pub use end::WaitCondition;
 pub use engine::Engine;
 pub use error::{
-    CreateError, FindError, ImageError, LogError, OpenError, PauseError, RemoveError, RestartError,
-    StartError, StopError, VolumeError, with_causes,
+    CreateError, FindError, LogError, OpenError, PauseError, RemoveError, RestartError, StartError,
+    StopError, VolumeError, with_causes,
 };
 pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
-pub use image::Say;
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};

@@ -149,7 +149,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));
     let (tunnels, of_managers) = mpsc::channel(1);
+    let tasks = executor::Tasks::new(engine.clone());
     let parts = Parts {
+        tasks: tasks.clone(),
         swarm: swarm.clone(),
         engine: engine.clone(),
         host: host.clone(),
@@ -173,7 +175,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let api = Api {
         swarm: Arc::new(SwarmBackend::new(
             swarm.clone(),
-            engine.clone(),
+            tasks,
             host.clone(),
             agent_runs,
         )),

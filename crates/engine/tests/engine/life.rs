@@ -19,16 +19,10 @@ async fn a_life_is_told_in_events() {
     let state = in_time("its end", engine.wait(&id)).await.unwrap();
     assert_eq!(state.exit_code, 3);
     engine.remove(&id, false).await.unwrap();
-    let expected = [
-        ContainerAction::Create,
-        ContainerAction::Start,
-        ContainerAction::Die { exit_code: 3 },
-        ContainerAction::Destroy,
-    ];
-    for action in expected {
+    for action in ["create", "start", "die", "destroy"] {
         let event = in_time("an event", events.recv()).await.unwrap();
         assert_eq!(
-            (event.action, event.container.id.as_str()),
+            (event.action.name().as_str(), event.container.id.as_str()),
             (action, id.as_str())
         );
     }

@@ -6,10 +6,9 @@ mod health;
 mod life;
 mod older_kernels;
 mod options;
-mod pulls;
 mod records;
 mod restart;
-mod secrets;
 mod support;
-mod tasks;
 mod volumes;
+
+const SUPERVISOR: &str = env!("CARGO_BIN_EXE_engine-supervisor");

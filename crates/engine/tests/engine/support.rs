@@ -107,7 +107,7 @@ impl Host {
         let config = EngineConfig {
             data_root: self.directory.path().join("data"),
             exec_root: self.exec_root(),
-            supervisor_binary: env!("CARGO_BIN_EXE_engine-supervisor").into(),
+            supervisor_binary: crate::SUPERVISOR.into(),
             cgroup_parent: self.cgroup_parent.clone(),
             prefer_offline_images: self.offline,
             defaults: ContainerDefaults::default(),

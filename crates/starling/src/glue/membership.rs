@@ -11,8 +11,8 @@ use crate::table::Table;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use api::events::{EventHub, of_leader};
 use async_trait::async_trait;
-use engine::task::TaskContainer;
 use engine::{Engine, Phase};
+use executor::{TaskContainer, Tasks};
 use manager::swarm::Membership;
 use manager::{EventReader, EventsGone, Swarm};
 use model::NodeId;
@@ -40,6 +40,7 @@ const HAND_OVER_POLL: Duration = Duration::from_millis(20);
 pub(crate) struct Parts {
     pub(crate) swarm: Swarm,
     pub(crate) engine: Engine,
+    pub(crate) tasks: Tasks,
     pub(crate) host: Arc<Host>,
     pub(crate) journal: Table,
     pub(crate) events: EventHub,
@@ -114,7 +115,7 @@ async fn hand_over(parts: &Parts, agent: &AgentHandle) {
     agent.leave(Leave::Host).await;
     let runs = |found: &TaskContainer| found.container.state.phase == Phase::Running;
     let ended = async {
-        while parts.engine.task_containers().iter().any(runs) {
+        while parts.tasks.containers().iter().any(runs) {
             tokio::time::sleep(HAND_OVER_POLL).await;
         }
     };
@@ -156,7 +157,7 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
                 // Nobody tells this node any more what to stop, and its tasks run elsewhere. When this daemon ends
                 // meanwhile, the supervisor goes on with that.
                 tokio::select! {
-                    () = leave_nothing(&parts.engine, &parts.host) => {}
+                    () = leave_nothing(&parts.tasks, &parts.host) => {}
                     () = stop.cancelled() => {}
                 }
             }
@@ -195,8 +196,9 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
 }
 
 /// Removes all that the tasks and networks of a cluster have left on this host.
-pub(crate) async fn leave_nothing(engine: &Engine, host: &Arc<Host>) {
-    engine.remove_all_tasks().await;
+pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
+    tasks.remove_all().await;
+    let engine = tasks.engine();
     presence::close(engine).await;
     let dir = host.config().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
@@ -221,7 +223,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     .await?;
     let presence_port = presence::open(&parts.engine, &membership.managers).await;
     let executor = EngineExecutor::new(
-        parts.engine.clone(),
+        parts.tasks.clone(),
         parts.host.clone(),
         membership.node.clone(),
         networks,

@@ -8,7 +8,7 @@ use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use engine::Engine;
+use executor::Tasks;
 use futures_util::stream::BoxStream;
 use manager::Swarm;
 use manager::swarm;
@@ -21,10 +21,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use x509_parser::pem::parse_x509_pem;
 
-/// The swarm, and the engine whose tasks go when the swarm is left.
+/// The swarm, and the tasks that go when the swarm is left.
 pub(crate) struct SwarmBackend {
     swarm: Swarm,
-    engine: Engine,
+    tasks: Tasks,
     host: Arc<Host>,
     agent_runs: watch::Receiver<bool>,
 }
@@ -36,13 +36,13 @@ impl SwarmBackend {
     /// `agent_runs` says whether the agent of a membership still runs.
     pub(crate) fn new(
         swarm: Swarm,
-        engine: Engine,
+        tasks: Tasks,
         host: Arc<Host>,
         agent_runs: watch::Receiver<bool>,
     ) -> SwarmBackend {
         SwarmBackend {
             swarm,
-            engine,
+            tasks,
             host,
             agent_runs,
         }
@@ -126,7 +126,7 @@ impl backend::Swarm for SwarmBackend {
 
     /// In a task of its own: what has begun goes on when the client does not wait for it.
     async fn leave(&self, force: bool) -> Result<(), ControlError> {
-        let (swarm, engine) = (self.swarm.clone(), self.engine.clone());
+        let (swarm, tasks) = (self.swarm.clone(), self.tasks.clone());
         let host = Arc::clone(&self.host);
         let mut agent_runs = self.agent_runs.clone();
         let left = tokio::spawn(async move {
@@ -138,7 +138,7 @@ impl backend::Swarm for SwarmBackend {
             {
                 tracing::warn!("the agent does not end; its containers are removed all the same");
             }
-            leave_nothing(&engine, &host).await;
+            leave_nothing(&tasks, &host).await;
             Ok::<_, ControlError>(())
         });
         left.await

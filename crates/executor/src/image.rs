@@ -1,7 +1,7 @@
 //! Getting an image for a container, as Docker's worker does before every task.
 
-use crate::engine::Engine;
-use crate::error::ImageError;
+use agent::Say;
+use engine::Engine;
 use images::{Auth, ImageRecord, Progress, Reference};
 use model::{ServiceId, TaskSpec};
 use std::collections::BTreeMap;
@@ -21,8 +21,21 @@ const REMEMBERED: usize = 1024;
 /// A pull that takes longer is told to the user; a shorter one is not worth a report to the manager.
 const SAY_AFTER: Duration = Duration::from_millis(500);
 
-/// Told what is being waited for.
-pub type Say<'a> = dyn Fn(String) + Send + Sync + 'a;
+/// An image for a container could not be had.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImageError {
+    /// It is not here, and its registry did not give it.
+    #[error("No such image: {image}: {pull}")]
+    Pull {
+        /// The reference.
+        image: String,
+        /// Why not.
+        pull: images::PullError,
+    },
+    /// It is not here and has no registry.
+    #[error(transparent)]
+    Lookup(#[from] images::LookupError),
+}
 
 /// An image that is wanted.
 pub(crate) struct Wanted<'a> {
@@ -33,9 +46,10 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// When registries were last asked, by reference and service.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Pulls(Mutex<BTreeMap<(String, ServiceId), Asked>>);
 
+#[derive(Debug)]
 struct Asked {
     at: Instant,
     spec: Arc<TaskSpec>,
@@ -78,29 +92,30 @@ enum PullFailure {
     Failed(images::PullError),
 }
 
-impl Engine {
+impl Pulls {
     /// The image of a reference, pulled if that is necessary or usual: a reference with a digest that is here needs no
     /// pull; a tag is asked for at its registry, and the image that is here is used when that fails.
     ///
     /// # Errors
     /// When it is not here and cannot be had; the text says both.
-    pub(crate) async fn pull_for(
+    pub(crate) async fn get(
         &self,
+        engine: &Engine,
         wanted: Wanted<'_>,
-        say: &Say<'_>,
+        say: &Say,
     ) -> Result<Arc<ImageRecord>, ImageError> {
-        let images = &self.0.images;
+        let images = engine.images();
         let reference = wanted.reference;
         let here = images.inspect(reference);
         if let Ok(image) = &here
-            && (self.0.config.prefer_offline_images
+            && (engine.config().prefer_offline_images
                 || !is_tag(reference)
-                || self.0.pulls.asked_lately(&wanted))
+                || self.asked_lately(&wanted))
         {
             return Ok(Arc::clone(image));
         }
-        let pull = self.pull(&wanted, here.is_ok(), say).await;
-        self.0.pulls.asked_now(&wanted);
+        let pull = Self::pull(images, &wanted, here.is_ok(), say).await;
+        self.asked_now(&wanted);
         match (images.inspect(reference), pull) {
             (Ok(image), Ok(())) => Ok(image),
             (Ok(image), Err(error)) => {
@@ -117,10 +132,10 @@ impl Engine {
 
     /// Pulls; a registry that falls silent is waited for only if there is no other way.
     async fn pull(
-        &self,
+        images: &images::Images,
         wanted: &Wanted<'_>,
         here: bool,
-        say: &Say<'_>,
+        say: &Say,
     ) -> Result<(), PullFailure> {
         let started = Instant::now();
         let heard = Arc::new(AtomicU64::new(0));
@@ -128,7 +143,7 @@ impl Engine {
         let millis = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let progress = Progress::new(move |_| listener.store(millis(), Ordering::Relaxed));
         let auth = wanted.auth.clone();
-        let pull = self.0.images.pull(wanted.reference, auth, None, progress);
+        let pull = images.pull(wanted.reference, auth, None, progress);
         tokio::pin!(pull);
         let mut said = false;
         loop {

@@ -1,14 +1,14 @@
 //! Mounts of a task, as mounts of its container.
 
-use crate::config::{MountConfig, MountKind, ReadOnlyRecursion, VolumeMount};
-use crate::error::CreateError;
+use engine::CreateError;
+use engine::{MountConfig, MountKind, ReadOnlyRecursion, VolumeMount};
 use model::Labels;
 use model::container::{BindOptions, Mount, MountKind as Kind, TmpfsOptions, VolumeOptions};
 
 /// Expands a text's placeholders.
 type Text<'a> = &'a dyn Fn(&str) -> Result<String, CreateError>;
 
-pub(super) fn mounts(
+pub(crate) fn mounts(
     mounts: &[Mount],
     text: impl Fn(&str) -> Result<String, CreateError>,
 ) -> Result<Vec<MountConfig>, CreateError> {

@@ -1,14 +1,14 @@
 //! From an assignment to a container.
 
-use super::template::expand;
-use super::{
+use crate::template::expand;
+use crate::{
     NODE_ID_LABEL, SERVICE_ID_LABEL, SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_LABEL, TASK_NAME_LABEL,
 };
-use crate::config::{
+use engine::CreateError;
+use engine::{
     ContainerConfig, ContainerDefaults, DeviceConfig, DnsConfig, HealthConfig, JoinedNetwork,
     NetworkMode, ResourceConfig, SeccompConfig, UlimitConfig,
 };
-use crate::error::CreateError;
 use model::assignment::AssignedTask;
 use model::container::{
     AppArmorMode, ContainerSpec, Device, Healthcheck, SeccompOption, SelinuxContext, Ulimit,
@@ -62,7 +62,7 @@ pub fn container_config(
 ) -> Result<ContainerConfig, CreateError> {
     let spec = &task.spec.container;
     check(spec, node)?;
-    let context = super::template::context(task, node);
+    let context = crate::template::context(task, node);
     let text = |text: &str| expand(text, &context).map_err(CreateError::Invalid);
     let texts = |list: &[String]| list.iter().map(|item| text(item)).collect::<Result<_, _>>();
     let mut env: Vec<String> = texts(&spec.env)?;
@@ -104,7 +104,7 @@ pub fn container_config(
         drain_period: spec.drain_period,
         network,
         managed: true,
-        mounts: super::mounts::mounts(&spec.mounts, text)?,
+        mounts: crate::mounts::mounts(&spec.mounts, text)?,
         read_only: spec.read_only,
         no_new_privileges: privileges.no_new_privileges || defaults.no_new_privileges,
         cap_add: spec.cap_add.clone(),
@@ -115,7 +115,7 @@ pub fn container_config(
         resources: resources(task.spec.limits()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec, &defaults.dns),
-        log: super::logging::log(task.spec.log_driver.as_ref(), defaults.log.clone())?,
+        log: crate::logging::log(task.spec.log_driver.as_ref(), defaults.log.clone())?,
         groups: spec.groups.clone(),
         init: spec.init.unwrap_or(defaults.init),
         tty: spec.tty,
@@ -285,7 +285,7 @@ fn dns(spec: &ContainerSpec, of_host: &DnsConfig) -> DnsConfig {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use model::container::Privileges;
     use model::task::{NetworkAttachment, ResourceRequirements};
@@ -293,7 +293,7 @@ pub(super) mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    pub(in crate::task) fn node() -> NodeContext {
+    pub(crate) fn node() -> NodeContext {
         NodeContext {
             id: "node1".into(),
             hostname: "box".into(),
@@ -307,7 +307,7 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::task) fn task(change: impl FnOnce(&mut TaskSpec)) -> AssignedTask {
+    pub(crate) fn task(change: impl FnOnce(&mut TaskSpec)) -> AssignedTask {
         let mut spec = TaskSpec::default();
         change(&mut spec);
         AssignedTask {
@@ -473,7 +473,7 @@ pub(super) mod tests {
             soft,
             hard: 9,
         };
-        let log = crate::LogConfig {
+        let log = engine::LogConfig {
             max_size: 1000,
             max_files: 1,
             ..Default::default()

@@ -1,9 +1,10 @@
 //! When registries are asked, and as whom.
 
-use crate::support::{Host, IMAGE, in_time};
+use crate::Host;
+use crate::support::{IMAGE, in_time};
 use crate::tasks::{prepare_with, task};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use engine::task::Payloads;
+use executor::Payloads;
 use model::service::RegistryAuth;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -38,7 +39,7 @@ async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
 async fn online() -> Host {
     let mut host = Host::new().await;
     host.close();
-    host.offline = false;
+    host.below.offline = false;
     host.open().await;
     host
 }
@@ -51,7 +52,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
     let json = r#"{"username":"me","password":"hunter2"}"#;
     task.registry_auth = Some(RegistryAuth(BASE64_STANDARD.encode(json)));
     let none = Payloads::new();
-    let prepared = prepare_with(host.engine(), &task, &none);
+    let prepared = prepare_with(host.tasks(), &task, &none);
     let error = in_time("a refusal", prepared).await.unwrap_err();
     assert!(error.permanent);
     let text = error.message.to_ascii_lowercase();
@@ -73,7 +74,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
     // Credentials that cannot be read are said without being shown.
     task.id = "t2".into();
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
-    let error = prepare_with(host.engine(), &task, &Payloads::new())
+    let error = prepare_with(host.tasks(), &task, &Payloads::new())
         .await
         .unwrap_err();
     assert!(error.message.contains("credentials"), "{error}");
@@ -90,7 +91,7 @@ async fn a_tag_is_asked_for_once_for_each_spec() {
     let prepare = async |id: &str, script: &str| {
         let task = task(id, &name, script);
         let none = Payloads::new();
-        let prepared = prepare_with(host.engine(), &task, &none);
+        let prepared = prepare_with(host.tasks(), &task, &none);
         in_time("the preparation", prepared)
             .await
             .expect("it is here");

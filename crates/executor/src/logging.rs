@@ -1,12 +1,12 @@
 //! The log driver of a task: files in the json-file format are the only ones.
 
-use crate::config::LogConfig;
-use crate::error::CreateError;
+use engine::CreateError;
+use engine::LogConfig;
 use model::Driver;
 use model::validate::log_settings;
 
 /// Rotation of the container's log: each option that the task does not name is the host's.
-pub(super) fn log(driver: Option<&Driver>, mut log: LogConfig) -> Result<LogConfig, CreateError> {
+pub(crate) fn log(driver: Option<&Driver>, mut log: LogConfig) -> Result<LogConfig, CreateError> {
     if let Some(driver) = driver {
         let rotation =
             log_settings(driver).map_err(|invalid| CreateError::Invalid(invalid.to_string()))?;

@@ -1,8 +1,9 @@
 //! Secrets of tasks.
 
-use crate::support::{Host, IMAGE, in_time};
+use crate::Host;
+use crate::support::{IMAGE, in_time};
 use crate::tasks::{prepare_with, task};
-use engine::task::Payloads;
+use executor::Payloads;
 use model::assignment::AssignedTask;
 use model::payload::{FileTarget, PayloadData, SecretEnv, SecretRef};
 use model::{Payload, PayloadKind, PayloadSpec};
@@ -61,15 +62,15 @@ async fn secrets_are_files_and_variables_and_nowhere_on_the_disk() {
     let script = "cat /run/secrets/password; echo; echo $PASSWORD | wc -c; \
         stat -c '%u %g %a' /run/secrets/password; sleep 1000";
     let (task, payloads) = with_secret("t1", script);
-    prepare_with(host.engine(), &task, &payloads).await.unwrap();
+    prepare_with(host.tasks(), &task, &payloads).await.unwrap();
     // A new daemon has no secrets until the task is prepared again.
     host.close();
     host.open().await;
-    let error = host.engine().start_task(&task.id).await.unwrap_err();
+    let error = host.tasks().start(&task.id).await.unwrap_err();
     assert!(error.message.contains("prepared again"), "{error}");
-    prepare_with(host.engine(), &task, &payloads).await.unwrap();
-    host.engine().start_task(&task.id).await.unwrap();
-    let id = host.engine().find_task(&task.id).unwrap().record.id.clone();
+    prepare_with(host.tasks(), &task, &payloads).await.unwrap();
+    host.tasks().start(&task.id).await.unwrap();
+    let id = host.tasks().find(&task.id).unwrap().record.id.clone();
     let expected = "hunter2\n8\n7 8 440\n";
     in_time("its output", async {
         while host.output(&id).await != expected {

@@ -1,6 +1,6 @@
 //! Docker's placeholders in a service's host name, environment, mounts and payloads: what they see.
 
-use super::NodeContext;
+use crate::NodeContext;
 use model::assignment::AssignedTask;
 use notation::template::{Value, service};
 
@@ -27,16 +27,16 @@ pub(crate) fn context(task: &AssignedTask, node: &NodeContext) -> Value {
         },
         "Task": {
             "ID": task.id.as_str(),
-            "Name": super::convert::task_name(task, node),
-            "Slot": super::convert::slot(task, node),
+            "Name": crate::convert::task_name(task, node),
+            "Slot": crate::convert::slot(task, node),
         },
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::convert::tests::{node, task};
     use super::*;
+    use crate::convert::tests::{node, task};
 
     #[test]
     fn placeholders_are_replaced() {

@@ -1,8 +1,8 @@
 //! Secrets and configs of a task, as files and variables of its container.
 
-use super::{NodeContext, Payloads};
-use crate::error::CreateError;
-use crate::inject::{Injected, InjectedFile, InjectedVariable};
+use crate::{NodeContext, Payloads};
+use engine::CreateError;
+use engine::{Injected, InjectedFile, InjectedVariable};
 use model::PayloadId;
 use model::assignment::AssignedTask;
 use model::payload::{FileTarget, Payload, PayloadKind, TEMPLATING_GOLANG};
@@ -22,7 +22,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
 }
 
 /// What the task's container is given. `env` is its environment with templates expanded.
-pub(super) fn injected(
+pub(crate) fn injected(
     task: &AssignedTask,
     node: &NodeContext,
     payloads: &Payloads,
@@ -36,7 +36,7 @@ pub(super) fn injected(
         task,
         payloads,
         env,
-        context: super::template::context(task, node),
+        context: crate::template::context(task, node),
     };
     let mut injected = Injected::default();
     for secret in &spec.secrets {
@@ -172,8 +172,8 @@ impl Source<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::convert::tests::{node, task};
     use super::*;
+    use crate::convert::tests::{node, task};
     use model::Driver;
     use model::payload::{ConfigRef, PayloadData, PayloadSpec, SecretEnv, SecretRef};
 

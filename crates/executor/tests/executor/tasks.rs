@@ -1,8 +1,9 @@
 //! Containers of tasks, by task.
 
-use crate::support::{Host, IMAGE, in_time};
-use engine::task::{NodeContext, Payloads, TASK_ID_LABEL};
-use engine::{Engine, Phase};
+use crate::Host;
+use crate::support::{IMAGE, in_time};
+use executor::{NodeContext, Payloads, TASK_ID_LABEL};
+use executor::{Tasks, outcome};
 use futures_util::StreamExt;
 use model::assignment::AssignedTask;
 use model::container::Mount;
@@ -38,15 +39,15 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
     }
 }
 
-async fn prepare(engine: &Engine, task: &AssignedTask) -> Result<(), engine::task::TaskError> {
-    prepare_with(engine, task, &Payloads::new()).await
+async fn prepare(tasks: &Tasks, task: &AssignedTask) -> Result<(), agent::ExecError> {
+    prepare_with(tasks, task, &Payloads::new()).await
 }
 
 pub(crate) async fn prepare_with(
-    engine: &Engine,
+    tasks: &Tasks,
     task: &AssignedTask,
     payloads: &Payloads,
-) -> Result<(), engine::task::TaskError> {
+) -> Result<(), agent::ExecError> {
     let node = NodeContext {
         id: "node1".into(),
         hostname: "box".into(),
@@ -55,7 +56,7 @@ pub(crate) async fn prepare_with(
         namespaces: "/run/namespaces".into(),
         networks: Default::default(),
     };
-    engine.prepare_task(task, &node, payloads, &|_| {}).await
+    tasks.prepare(task, &node, payloads, &|_| {}).await
 }
 
 #[tokio::test]
@@ -64,11 +65,11 @@ async fn a_task_goes_its_way_by_its_id() {
     let task = task("t1", IMAGE, "echo hello; exec sleep 1000");
     let id = TaskId::from("t1");
     for _ in 0..2 {
-        prepare(host.engine(), &task)
+        prepare(host.tasks(), &task)
             .await
             .expect("twice is no error");
     }
-    let status = host.engine().start_task(&id).await.unwrap();
+    let status = host.tasks().start(&id).await.unwrap();
     assert!(status.pid > 0);
     let view = host.engine().inspect("web.1.t1").unwrap();
     assert_eq!(view.record.id, status.id);
@@ -76,20 +77,17 @@ async fn a_task_goes_its_way_by_its_id() {
     // Found again by a new daemon.
     host.close();
     host.open().await;
-    let engine = host.engine();
-    let found = engine.task_containers();
+    let tasks = host.tasks();
+    let found = tasks.containers();
     assert_eq!((found.len(), &found[0].task), (1, &id));
-    assert_eq!(found[0].container.status(), status);
-    in_time("the stop", engine.stop_task(&id)).await.unwrap();
-    let state = in_time("its end", engine.wait_task(&id)).await.unwrap();
-    assert_eq!(state.phase, Phase::Exited);
-    engine.remove_task(&id).await.unwrap();
-    engine.remove_task(&id).await.expect("twice is no error");
-    engine
-        .stop_task(&id)
-        .await
-        .expect("nothing to stop is no error");
-    assert!(engine.find_task(&id).is_none());
+    assert_eq!(outcome::status(&found[0].container), status);
+    in_time("the stop", tasks.stop(&id)).await.unwrap();
+    let exit = in_time("its end", tasks.wait(&id)).await.unwrap();
+    assert_eq!(exit.code, 137);
+    tasks.remove(&id).await.unwrap();
+    tasks.remove(&id).await.expect("twice is no error");
+    tasks.stop(&id).await.expect("nothing to stop is no error");
+    assert!(tasks.find(&id).is_none());
 }
 
 #[tokio::test]
@@ -97,8 +95,8 @@ async fn a_start_that_fails_says_so_in_dockers_words() {
     let host = Host::new().await;
     let mut task = task("t1", IMAGE, "");
     Arc::make_mut(&mut task.spec).container.command = vec!["nope".into()];
-    prepare(host.engine(), &task).await.expect("it is made");
-    let error = host.engine().start_task(&"t1".into()).await.unwrap_err();
+    prepare(host.tasks(), &task).await.expect("it is made");
+    let error = host.tasks().start(&"t1".into()).await.unwrap_err();
     assert!(error.permanent);
     assert_eq!(
         error.message,
@@ -111,7 +109,7 @@ async fn an_image_that_cannot_be_had_is_a_permanent_reason() {
     let host = Host::new().await;
     // Nobody listens on this port.
     let task = task("t1", "127.0.0.1:1/nothere:1", "true");
-    let error = in_time("a refusal", prepare(host.engine(), &task))
+    let error = in_time("a refusal", prepare(host.tasks(), &task))
         .await
         .unwrap_err();
     assert!(error.permanent);
@@ -124,37 +122,37 @@ async fn an_image_that_cannot_be_had_is_a_permanent_reason() {
 async fn an_image_that_is_here_is_used_when_its_registry_is_off() {
     let mut host = Host::new().await;
     host.close();
-    host.offline = false;
+    host.below.offline = false;
     host.open().await;
     let name = "127.0.0.1:1/here:1";
     host.engine().images().tag(IMAGE, name).unwrap();
     in_time("two tasks", async {
         for id in ["t1", "t2"] {
-            prepare(host.engine(), &task(id, name, "true"))
+            prepare(host.tasks(), &task(id, name, "true"))
                 .await
                 .unwrap();
         }
     })
     .await;
-    assert_eq!(host.engine().task_containers().len(), 2);
+    assert_eq!(host.tasks().containers().len(), 2);
 }
 
 #[tokio::test]
 async fn logs_of_a_task_may_be_asked_for_before_it_is_there() {
     let host = Host::new().await;
-    let engine = host.engine().clone();
+    let tasks = host.tasks().clone();
     let id = TaskId::from("t1");
     let mut options = LogOptions {
         stdout: true,
         stderr: true,
         ..LogOptions::default()
     };
-    assert!(engine.task_logs(&id, &options).await.is_err());
+    assert!(tasks.logs(&id, &options).await.is_err());
     options.follow = true;
     let reader = tokio::spawn({
-        let (engine, id) = (engine.clone(), id.clone());
+        let (tasks, id) = (tasks.clone(), id.clone());
         async move {
-            let lines = engine.task_logs(&id, &options).await.unwrap();
+            let lines = tasks.logs(&id, &options).await.unwrap();
             lines
                 .map(|line| line.data)
                 .collect::<Vec<_>>()
@@ -162,10 +160,10 @@ async fn logs_of_a_task_may_be_asked_for_before_it_is_there() {
                 .concat()
         }
     });
-    prepare(&engine, &task("t1", IMAGE, "echo one; sleep 0.2; echo two"))
+    prepare(&tasks, &task("t1", IMAGE, "echo one; sleep 0.2; echo two"))
         .await
         .unwrap();
-    engine.start_task(&id).await.unwrap();
+    tasks.start(&id).await.unwrap();
     let text = in_time("the log", reader).await.unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "one\ntwo\n");
 }
@@ -173,19 +171,19 @@ async fn logs_of_a_task_may_be_asked_for_before_it_is_there() {
 #[tokio::test]
 async fn a_node_that_leaves_its_cluster_keeps_other_containers() {
     let host = Host::new().await;
-    let engine = host.engine();
+    let (engine, tasks) = (host.engine(), host.tasks());
     let own = engine
         .create(host.shell("own", "sleep 1000"))
         .await
         .unwrap();
     engine.start(&own).await.unwrap();
     for id in ["t1", "t2"] {
-        prepare(engine, &task(id, IMAGE, "sleep 1000"))
+        prepare(tasks, &task(id, IMAGE, "sleep 1000"))
             .await
             .unwrap();
     }
-    engine.start_task(&"t1".into()).await.unwrap();
-    in_time("all removals", engine.remove_all_tasks()).await;
+    tasks.start(&"t1".into()).await.unwrap();
+    in_time("all removals", tasks.remove_all()).await;
     let left: Vec<_> = engine
         .list()
         .iter()
@@ -201,7 +199,7 @@ async fn a_task_asks_in_vain_for_what_the_node_does_not_allow() {
     let mut spec = (*task.spec).clone();
     spec.container.privileged = true;
     task.spec = Arc::new(spec);
-    let error = prepare(host.engine(), &task).await.unwrap_err();
+    let error = prepare(host.tasks(), &task).await.unwrap_err();
     assert!(error.permanent);
     assert!(
         error.message.contains("--allow-privileged-services"),
@@ -223,10 +221,19 @@ async fn what_belongs_to_a_task_goes_with_it() {
     };
     spec.container.mounts = vec![mount("", "/own"), mount("data-{{.Task.Slot}}", "/kept")];
     task.spec = Arc::new(spec);
-    prepare(host.engine(), &task).await.unwrap();
+    prepare(host.tasks(), &task).await.unwrap();
     assert_eq!(host.engine().volumes().len(), 2);
-    host.engine().remove_task(&task.id).await.unwrap();
+    host.tasks().remove(&task.id).await.unwrap();
     let left = host.engine().volumes();
     assert_eq!(left.len(), 1);
     assert_eq!(left[0].volume.name, "data-1");
+}
+
+#[tokio::test]
+async fn a_label_makes_no_task() {
+    let host = Host::new().await;
+    let mut copy = host.shell("copy", "true");
+    copy.labels.insert(TASK_ID_LABEL.into(), "t1".into());
+    host.engine().create(copy).await.unwrap();
+    assert!(host.tasks().containers().is_empty());
 }

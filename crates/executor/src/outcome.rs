@@ -1,0 +1,217 @@
+//! What the state of a container means for its task.
+
+use agent::worker::{Existing, Exit, Health};
+use engine::{ContainerView, HealthStatus, Phase, Probe, State};
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use model::Timestamp;
+use model::task::ContainerStatus;
+use tokio::sync::watch;
+
+/// Docker's words for the end of a container whose health check had failed.
+const UNHEALTHY: &str = "dockerexec: unhealthy container";
+/// Bytes of a probe's output that fit into a task's reason.
+const SHOWN_OUTPUT: usize = 100;
+
+/// Docker's `Exit`, with the cause that only its health tells.
+pub(crate) fn exit(state: &State) -> Exit {
+    let unhealthy = state
+        .health
+        .as_ref()
+        .is_some_and(|health| health.status == HealthStatus::Unhealthy);
+    let error = match state.error.as_str() {
+        "" if unhealthy => UNHEALTHY,
+        error => error,
+    };
+    Exit {
+        code: i64::from(state.exit_code),
+        oom_killed: state.oom_killed,
+        at: Timestamp(i64::try_from(state.finished_at).unwrap_or(i64::MAX)),
+        error: error.to_owned(),
+        stopped: [sandbox::STOPPED_WITHOUT_DAEMON, sandbox::STOPPED_WITH_HOST].contains(&error),
+    }
+}
+
+/// What the last probes of a container mean for its task.
+fn health(probe: &Probe, health: &engine::Health) -> Health {
+    let failed = health.log.back().filter(|last| last.exit_code != 0);
+    let why = failed.map_or(String::new(), |last| {
+        let what = match (health.failing_streak, probe.retries()) {
+            (0, _) => "health probe failed (failures do not count in the start period)".into(),
+            (streak, retries) => format!("health probe failed {streak} of {retries} times"),
+        };
+        match last_line(&last.output) {
+            "" => format!("{what}: exit code {}", last.exit_code),
+            line => format!("{what}: {line}"),
+        }
+    });
+    match health.status {
+        HealthStatus::Starting => Health::Starting(why),
+        HealthStatus::Healthy => Health::Healthy,
+        HealthStatus::Unhealthy => Health::Unhealthy(why),
+    }
+}
+
+/// Where a program usually says what went wrong, cut to what fits into a message.
+fn last_line(output: &str) -> &str {
+    let lines = output.lines().map(str::trim);
+    let line = lines.rev().find(|line| !line.is_empty()).unwrap_or("");
+    let end = (0..=SHOWN_OUTPUT.min(line.len())).rfind(|at| line.is_char_boundary(*at));
+    &line[..end.unwrap_or(0)]
+}
+
+/// What of a container's health is news to the managers, who write each down: the verdict; and while it starts the
+/// first failure in the start period, then the first, second, fourth, eighth … that counts. Not what the probe says
+/// in other words each time.
+fn verdict(health: &engine::Health) -> (HealthStatus, Option<Option<u32>>) {
+    let failed = health.log.back().is_some_and(|last| last.exit_code != 0);
+    let starting = health.status == HealthStatus::Starting;
+    let doublings = health.failing_streak.checked_ilog2();
+    (health.status, (starting && failed).then_some(doublings))
+}
+
+/// None when there is nothing to check.
+fn checked(view: &ContainerView) -> Option<Health> {
+    let probe = view.record.process.probe.as_ref()?;
+    let last = view.state.health.clone().unwrap_or_default();
+    Some(health(probe, &last))
+}
+
+/// What an agent that begins is told of it.
+pub fn existing(view: &ContainerView) -> Option<Existing> {
+    match view.state.phase {
+        Phase::Created => Some(Existing::Created),
+        Phase::Running => Some(match checked(view) {
+            None | Some(Health::Healthy) => Existing::Running(status(view)),
+            Some(health) => Existing::Checked(status(view), health),
+        }),
+        Phase::Exited => Some(Existing::Exited(status(view), exit(&view.state))),
+        Phase::Removed => None,
+    }
+}
+
+/// What a manager is told of it.
+pub fn status(view: &ContainerView) -> ContainerStatus {
+    ContainerStatus {
+        id: view.record.id.clone(),
+        pid: view.state.pid.into(),
+        exit_code: view.state.exit_code.into(),
+    }
+}
+
+/// Its health as it is now, and each new [`verdict`] while it runs.
+pub(crate) fn health_news(
+    probe: Probe,
+    states: watch::Receiver<State>,
+) -> BoxStream<'static, Health> {
+    let news = stream::unfold((states, None), |(mut states, told)| async move {
+        let is_news = |state: &State| {
+            state.phase != Phase::Running || state.health.as_ref().map(verdict) != told
+        };
+        let state = states.wait_for(is_news).await.ok()?.clone();
+        let seen = state.health.filter(|_| state.phase == Phase::Running)?;
+        let told = Some(verdict(&seen));
+        Some((seen, (states, told)))
+    });
+    news.map(move |seen| health(&probe, &seen)).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use engine::ProbeResult;
+
+    fn last(status: HealthStatus, failing_streak: u64, exit_code: i32, output: &str) -> Health {
+        let result = ProbeResult {
+            start: 1,
+            end: 2,
+            exit_code,
+            output: output.into(),
+        };
+        let seen = engine::Health {
+            status,
+            failing_streak,
+            log: [result].into(),
+        };
+        let probe = Probe {
+            args: vec![],
+            config: engine::HealthConfig::default(),
+        };
+        health(&probe, &seen)
+    }
+
+    #[test]
+    fn a_check_is_told_in_words() {
+        use HealthStatus::{Healthy, Starting, Unhealthy};
+        let starting = |text: &str| Health::Starting(text.into());
+        let cases = [
+            (last(Starting, 0, 0, ""), starting("")),
+            (
+                last(Starting, 2, 7, "trying\n curl: (7) refused\n \n"),
+                starting("health probe failed 2 of 3 times: curl: (7) refused"),
+            ),
+            (
+                last(Starting, 0, 1, ""),
+                starting(
+                    "health probe failed (failures do not count in the start period): exit code 1",
+                ),
+            ),
+            (last(Healthy, 1, 1, "no"), Health::Healthy),
+            (
+                last(Unhealthy, 3, 1, ""),
+                Health::Unhealthy("health probe failed 3 of 3 times: exit code 1".into()),
+            ),
+        ];
+        for (told, expected) in cases {
+            assert_eq!(told, expected);
+        }
+        let Health::Starting(long) = last(Starting, 1, 1, &"ä".repeat(100)) else {
+            panic!("it is starting");
+        };
+        assert!(long.len() <= SHOWN_OUTPUT + 40, "{long}");
+    }
+
+    #[test]
+    fn only_some_failures_are_news() {
+        let seen = |status, failing_streak, exit_code| {
+            let result = ProbeResult {
+                start: 1,
+                end: 2,
+                exit_code,
+                output: String::new(),
+            };
+            verdict(&engine::Health {
+                status,
+                failing_streak,
+                log: [result].into(),
+            })
+        };
+        use HealthStatus::{Healthy, Starting, Unhealthy};
+        let failures = (0..1000).map(|streak| seen(Starting, streak, 1));
+        let mut told: Vec<_> = failures.collect();
+        told.dedup();
+        assert_eq!(told.len(), 11);
+        assert_ne!(seen(Starting, 0, 0), seen(Starting, 0, 1));
+        assert_ne!(seen(Starting, 2, 1), seen(Unhealthy, 3, 1));
+        assert_eq!(seen(Healthy, 0, 0), seen(Healthy, 2, 1));
+        assert_eq!(seen(Unhealthy, 3, 1), seen(Unhealthy, 4, 1));
+    }
+
+    #[test]
+    fn an_unhealthy_end_has_its_cause() {
+        let mut state = State {
+            exit_code: 137,
+            health: Some(engine::Health {
+                status: HealthStatus::Unhealthy,
+                ..engine::Health::default()
+            }),
+            ..State::default()
+        };
+        assert_eq!(exit(&state).error, UNHEALTHY);
+        state.error = "another cause".into();
+        assert_eq!(exit(&state).error, "another cause");
+        state.health = None;
+        state.error.clear();
+        assert_eq!(exit(&state).error, "");
+    }
+}

@@ -1,0 +1,297 @@
+//! Containers of a service's tasks: from an assignment to a container, and the life of the latter by task id.
+
+use crate::image::{Pulls, Wanted};
+use crate::{NodeContext, Payloads, TASK_ID_LABEL, container_config, outcome, payloads};
+use agent::worker::{Exit, Health};
+use agent::{ExecError, Say};
+use engine::logs::LogLine;
+use engine::{
+    ContainerView, CreateError, Engine, FindError, LogError, Phase, RemoveError, StartError,
+    StopError,
+};
+use futures_util::stream::BoxStream;
+use model::TaskId;
+use model::assignment::AssignedTask;
+use model::logs::LogOptions;
+use model::service::RegistryAuth;
+use model::task::ContainerStatus;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{OwnedMutexGuard, watch};
+
+/// The containers of this host's tasks. Cheap to clone; an engine has one.
+#[derive(Clone, Debug)]
+pub struct Tasks {
+    engine: Engine,
+    /// Ids of containers. A user may have removed some of them.
+    index: watch::Sender<BTreeMap<TaskId, String>>,
+    locks: Arc<Locks>,
+    pulls: Arc<Pulls>,
+}
+
+fn failure(permanent: bool, error: &dyn std::error::Error) -> ExecError {
+    let message = engine::with_causes(error);
+    ExecError { message, permanent }
+}
+
+/// A task's container at the start of the daemon.
+#[derive(Clone, Debug)]
+pub struct TaskContainer {
+    /// The task.
+    pub task: TaskId,
+    /// Its container.
+    pub container: ContainerView,
+}
+
+/// One lock per task that is being prepared or taken down.
+#[derive(Debug, Default)]
+struct Locks(Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>);
+
+impl Locks {
+    async fn lock(&self, task: &TaskId) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            // Those that nobody holds or waits for are of no use any more.
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            Arc::clone(locks.entry(task.clone()).or_default())
+        };
+        lock.lock_owned().await
+    }
+
+    /// Waits until what is under way now is over.
+    async fn settle(&self) {
+        let held: Vec<_> = {
+            let locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.values().cloned().collect()
+        };
+        for lock in held {
+            drop(lock.lock().await);
+        }
+    }
+}
+
+/// The credentials of a service. Their text is not shown when they cannot be read.
+fn auth(auth: Option<&RegistryAuth>) -> Result<Option<images::Auth>, ExecError> {
+    let Some(auth) = auth.filter(|auth| !auth.0.is_empty()) else {
+        return Ok(None);
+    };
+    images::Auth::from_header(&auth.0).map_err(|why| ExecError {
+        message: format!("the service's credentials for the registry cannot be read: {why}"),
+        permanent: true,
+    })
+}
+
+impl Tasks {
+    /// Finds the tasks among an engine's containers. A label alone makes none: anybody may give it to a container.
+    pub fn new(engine: Engine) -> Tasks {
+        let of_task = |view: ContainerView| {
+            let config = &view.record.config;
+            let task = config
+                .labels
+                .get(TASK_ID_LABEL)
+                .filter(|_| config.managed)?;
+            Some((task.as_str().into(), view.record.id.clone()))
+        };
+        let index = engine.list().into_iter().filter_map(of_task).collect();
+        Tasks {
+            engine,
+            index: watch::Sender::new(index),
+            locks: Arc::default(),
+            pulls: Arc::default(),
+        }
+    }
+
+    /// What runs them.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Gets the image and makes the container of a task. One that is there already is no error. The future may be
+    /// dropped: a pull is given up then; a container in the making is finished, and found by [`Tasks::stop`] and
+    /// [`Tasks::remove`].
+    ///
+    /// # Errors
+    /// With Docker's text where it has one.
+    ///
+    /// A container that was made by an earlier daemon gets its secrets and configs, which that one had in memory.
+    pub async fn prepare(
+        &self,
+        task: &AssignedTask,
+        node: &NodeContext,
+        payloads: &Payloads,
+        say: &Say,
+    ) -> Result<(), ExecError> {
+        let failed = |error: CreateError| failure(error.is_permanent(), &error);
+        let config = container_config(task, node, &self.engine.defaults()).map_err(failed)?;
+        let injected = payloads::injected(task, node, payloads, &config.env).map_err(failed)?;
+        if let Some(view) = self.find(&task.id) {
+            self.engine.inject(&view.record.id, injected);
+            return Ok(());
+        }
+        let wanted = Wanted {
+            reference: &config.image,
+            auth: auth(task.registry_auth.as_ref())?,
+            asker: (&task.service, &task.spec),
+        };
+        self.pulls
+            .get(&self.engine, wanted, say)
+            .await
+            .map_err(|error| failure(true, &error))?;
+        let guard = self.locks.lock(&task.id).await;
+        let (tasks, id) = (self.clone(), task.id.clone());
+        let work = async move {
+            let _guard = guard;
+            let container = tasks.engine.create_with(config, injected).await?;
+            tasks
+                .index
+                .send_modify(|index| drop(index.insert(id, container)));
+            Ok(())
+        };
+        let made = tokio::spawn(work).await;
+        match made.unwrap_or_else(|error| Err(CreateError::Record(error.to_string()))) {
+            Ok(()) => Ok(()),
+            Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => Ok(()),
+            Err(error) => Err(failure(error.is_permanent(), &error)),
+        }
+    }
+
+    /// Starts a task's container.
+    ///
+    /// # Errors
+    /// When there is none or its program cannot be executed.
+    pub async fn start(&self, task: &TaskId) -> Result<ContainerStatus, ExecError> {
+        let id = self.container_id(task)?;
+        match self.engine.start(&id).await {
+            Ok(view) => Ok(outcome::status(&view)),
+            Err(error) => {
+                let permanent = !matches!(error, StartError::Supervisor(_));
+                let ExecError { message, .. } = failure(permanent, &error);
+                Err(ExecError {
+                    // Docker's words.
+                    message: format!("starting container failed: {message}"),
+                    permanent,
+                })
+            }
+        }
+    }
+
+    /// Returns how a task's container ended, once it has.
+    ///
+    /// # Errors
+    /// When there is none, or it is removed before it has run.
+    pub async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError> {
+        let id = self.container_id(task)?;
+        let state = self.engine.wait(&id).await;
+        state
+            .map(|state| outcome::exit(&state))
+            .map_err(|error| failure(true, &error))
+    }
+
+    /// Stops a task's container within its grace period. None, or one that does not run, is no error.
+    ///
+    /// # Errors
+    /// When its processes do not end; trying again is of use.
+    pub async fn stop(&self, task: &TaskId) -> Result<(), ExecError> {
+        let _guard = self.locks.lock(task).await;
+        let Some(view) = self.find(task) else {
+            return Ok(());
+        };
+        match self.engine.stop(&view.record.id, None).await {
+            Ok(()) | Err(StopError::Find(_)) => Ok(()),
+            Err(error) => Err(failure(false, &error)),
+        }
+    }
+
+    /// Removes a task's container with its root and logs. None is no error.
+    ///
+    /// # Errors
+    /// When it runs and cannot be killed; trying again is of use.
+    pub async fn remove(&self, task: &TaskId) -> Result<(), ExecError> {
+        let _guard = self.locks.lock(task).await;
+        let Some(id) = self.index.borrow().get(task).cloned() else {
+            return Ok(());
+        };
+        match self.engine.remove(&id, true).await {
+            Ok(()) | Err(RemoveError::Find(_)) => {
+                self.index.send_modify(|index| drop(index.remove(task)));
+                Ok(())
+            }
+            Err(error) => Err(failure(false, &error)),
+        }
+    }
+
+    /// News of the health of a task's container, until it does not run any more. None without a container or a health check.
+    pub fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
+        let record = self.find(task)?.record;
+        let probe = record.process.probe.clone()?;
+        Some(outcome::health_news(
+            probe,
+            self.engine.follow(&record.id).ok()?,
+        ))
+    }
+
+    /// All containers of tasks.
+    pub fn containers(&self) -> Vec<TaskContainer> {
+        let index = self.index.borrow().clone();
+        let found = |(task, id): (TaskId, String)| {
+            let container = self.engine.inspect(&id).ok()?;
+            Some(TaskContainer { task, container })
+        };
+        index.into_iter().filter_map(found).collect()
+    }
+
+    /// The container of a task.
+    pub fn find(&self, task: &TaskId) -> Option<ContainerView> {
+        let id = self.index.borrow().get(task).cloned()?;
+        self.engine.inspect(&id).ok()
+    }
+
+    fn container_id(&self, task: &TaskId) -> Result<String, ExecError> {
+        let view = self.find(task).ok_or_else(|| {
+            let error = FindError::NotFound(task.to_string());
+            failure(true, &error)
+        })?;
+        Ok(view.record.id.clone())
+    }
+
+    /// Lines of a task's log. When it follows, a container that is not there yet is waited for.
+    ///
+    /// # Errors
+    /// When there is no container and none is waited for, or its log cannot be read.
+    pub async fn logs(
+        &self,
+        task: &TaskId,
+        options: &LogOptions,
+    ) -> Result<BoxStream<'static, LogLine>, LogError> {
+        if options.follow {
+            // The sender is here, so the channel stays open.
+            drop(
+                self.index
+                    .subscribe()
+                    .wait_for(|index| index.contains_key(task))
+                    .await,
+            );
+        }
+        let id = self.index.borrow().get(task).cloned();
+        let id = id.ok_or_else(|| FindError::NotFound(task.to_string()))?;
+        self.engine.logs(&id, options)
+    }
+
+    /// Removes all containers of tasks: this node leaves its cluster. To be called when nobody prepares tasks any more.
+    /// What cannot be removed is said in the log.
+    pub async fn remove_all(&self) {
+        self.locks.settle().await;
+        let removals = self.containers().into_iter().map(|found| async move {
+            let task = found.task;
+            if matches!(found.container.state.phase, Phase::Running)
+                && let Err(error) = self.stop(&task).await
+            {
+                tracing::warn!(%task, %error, "not stopped in time");
+            }
+            if let Err(error) = self.remove(&task).await {
+                tracing::error!(%task, %error, "not removed");
+            }
+        });
+        futures_util::future::join_all(removals).await;
+    }
+}

@@ -1,0 +1,49 @@
+//! Tasks as real containers, on the hosts of the engine's tests: these need root and busybox, too.
+
+mod pulls;
+mod secrets;
+#[allow(dead_code, reason = "the engine's own tests use the rest")]
+#[path = "../../../engine/tests/engine/support.rs"]
+mod support;
+mod tasks;
+
+use executor::Tasks;
+use std::cell::OnceCell;
+
+const SUPERVISOR: &str = env!("CARGO_BIN_EXE_executor-supervisor");
+
+/// An engine and its tasks.
+struct Host {
+    tasks: OnceCell<Tasks>,
+    below: support::Host,
+}
+
+impl Host {
+    async fn new() -> Host {
+        Host {
+            tasks: OnceCell::new(),
+            below: support::Host::new().await,
+        }
+    }
+
+    fn tasks(&self) -> &Tasks {
+        self.tasks.get_or_init(|| Tasks::new(self.engine().clone()))
+    }
+
+    fn close(&mut self) {
+        self.tasks.take();
+        self.below.close();
+    }
+
+    async fn open(&mut self) {
+        self.below.open().await;
+    }
+}
+
+impl std::ops::Deref for Host {
+    type Target = support::Host;
+
+    fn deref(&self) -> &support::Host {
+        &self.below
+    }
+}
