@@ -84,6 +84,11 @@ pub(crate) struct Reservation<'a> {
 }
 
 impl Reservation<'_> {
+    /// Keeps it, and frees the name that the container had.
+    pub(crate) fn replace(mut self, old: &str) {
+        self.name = Some(old.into());
+    }
+
     pub(crate) fn keep(mut self) {
         self.name = None;
     }

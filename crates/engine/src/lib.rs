@@ -40,6 +40,7 @@ mod merge;
 mod paths;
 mod record;
 mod remove;
+mod rename;
 mod restart;
 pub mod signal;
 mod spec;
@@ -68,6 +69,7 @@ pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;
+pub use rename::RenameError;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
 pub use stop::StopOptions;
 pub use volumes::{

@@ -5,13 +5,16 @@ use crate::engine::{Engine, Inner};
 use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
 use crate::paths::Paths;
-use crate::record::Phase;
+use crate::record::{ContainerRecord, ContainerView, Phase};
+use futures_util::{StreamExt as _, stream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The trash is looked through again after this time even when nobody says so: something may not have been deletable.
 const TRASH_PERIOD: Duration = Duration::from_secs(60);
+/// Containers that a prune removes at a time: they share a sync, and each takes a thread.
+const PRUNED_AT_ONCE: usize = 16;
 
 /// How a container is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,6 +55,34 @@ impl Engine {
             result
         })
         .await
+    }
+
+    /// Removes those of the wanted containers that are not up, and leaves their volumes. Tells their ids, each with the bytes that
+    /// it had written. A managed one that has not run is about to, and stays.
+    pub async fn prune(&self, wanted: impl Fn(&ContainerRecord) -> bool) -> Vec<(String, u64)> {
+        let mut idle = self.list();
+        idle.retain(|ContainerView { record, state }| {
+            let waits = record.config.managed && state.phase == Phase::Created;
+            !waits && !state.is_up() && wanted(record)
+        });
+        let removals = stream::iter(idle).map(|view| async move {
+            let id = view.record.id.clone();
+            let bytes = self
+                .container_size(&id)
+                .await
+                .map_or(0, |size| size.writable);
+            let removed = self.remove_with(&id, RemoveOptions::default()).await;
+            // Else somebody has started or removed it meanwhile.
+            if let Err(error @ RemoveError::Record(_)) = &removed {
+                tracing::warn!(container = id, %error, "it is not pruned");
+            }
+            removed.ok().map(|()| (id, bytes))
+        });
+        removals
+            .buffered(PRUNED_AT_ONCE)
+            .filter_map(std::future::ready)
+            .collect()
+            .await
     }
 
     async fn end_and_forget(

@@ -2,12 +2,14 @@
 
 use crate::ApiError;
 use crate::body::{self, Body};
+use crate::events::event;
 use crate::query::Query;
 use crate::router::Call;
-use api_types::life::{WaitError, WaitResponse};
+use api_types::life::{ContainerPruneResponse, WaitError, WaitResponse};
 use engine::{
-    ContainerView, PauseError, RemoveError, RemoveOptions, RestartError, StartError, StopError,
-    StopOptions, WaitCondition, signal, with_causes,
+    ContainerRecord, ContainerView, CreateError, PauseError, RemoveError, RemoveOptions,
+    RenameError, RestartError, StartError, StopError, StopOptions, WaitCondition, signal,
+    with_causes,
 };
 use http::{Response, StatusCode, header};
 use std::time::Duration;
@@ -133,6 +135,40 @@ pub(crate) async fn remove(call: Call, name: &str) -> Answer {
     };
     call.engine()?.remove_with(name, options).await?;
     done()
+}
+
+pub(crate) async fn rename(call: Call, name: &str) -> Answer {
+    let renamed = call.engine()?.rename(name, call.query.get("name")).await;
+    let Err(error) = renamed else {
+        return done();
+    };
+    let status = match error {
+        RenameError::Find(error) => return Err(error.into()),
+        RenameError::Name(CreateError::NameInUse { .. }) => StatusCode::CONFLICT,
+        RenameError::Record(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        RenameError::Empty | RenameError::Same | RenameError::Name(_) => StatusCode::BAD_REQUEST,
+    };
+    Err(ApiError::new(status, error.to_string()))
+}
+
+pub(crate) async fn prune(call: Call) -> Answer {
+    let filters = call.query.filters(&["label", "label!", "until"])?;
+    let until = crate::query::until(&filters)?;
+    let goes = |record: &ContainerRecord| {
+        let labels = &record.process.labels;
+        until.is_none_or(|time| i128::from(record.created_at) <= i128::from(time))
+            && filters.labels("label", labels)
+            && !(filters.contains("label!") && filters.labels("label!", labels))
+    };
+    let (ids, bytes): (Vec<_>, Vec<_>) = call.engine()?.prune(goes).await.into_iter().unzip();
+    let space_reclaimed = bytes.into_iter().fold(0, u64::saturating_add);
+    let told = [("reclaimed".into(), space_reclaimed.to_string())].into();
+    let pruned = event("container", "prune", "", told, "local", call.api.host.now());
+    call.api.events.publish(pruned);
+    Ok(body::json(&ContainerPruneResponse {
+        containers_deleted: (!ids.is_empty()).then_some(ids),
+        space_reclaimed,
+    }))
 }
 
 fn asked_signal(query: &Query) -> Result<Option<i32>, ApiError> {

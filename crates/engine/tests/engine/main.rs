@@ -8,6 +8,7 @@ mod older_kernels;
 mod options;
 mod records;
 mod restart;
+mod runs;
 mod support;
 mod volumes;
 

@@ -1,0 +1,78 @@
+//! Another name for a container.
+
+use crate::container::{Container, carried_through};
+use crate::engine::Engine;
+use crate::error::{CreateError, FindError};
+use crate::events::ContainerAction;
+use crate::record::Phase;
+use std::sync::Arc;
+
+/// A container keeps its name.
+#[derive(Debug, thiserror::Error)]
+pub enum RenameError {
+    /// There is none.
+    #[error(transparent)]
+    Find(#[from] FindError),
+    /// Docker's text.
+    #[error("Neither old nor new names may be empty")]
+    Empty,
+    /// Docker's text.
+    #[error("Renaming a container with the same name as its current name")]
+    Same,
+    /// No new container could have that name either.
+    #[error("Error when allocating new name: {0}")]
+    Name(CreateError),
+    /// It could not be written down.
+    #[error("cannot write the new name down: {0}")]
+    Record(String),
+}
+
+impl Engine {
+    /// Renames a container, running or not.
+    ///
+    /// # Errors
+    /// When the name is none, or taken.
+    pub async fn rename(&self, reference: &str, name: &str) -> Result<(), RenameError> {
+        let (engine, container) = (self.clone(), self.0.find(reference)?);
+        let name = name.strip_prefix('/').unwrap_or(name).to_owned();
+        if name.is_empty() {
+            return Err(RenameError::Empty);
+        }
+        check_name(&name).map_err(RenameError::Name)?;
+        carried_through(async move { engine.give_name(&container, name).await }).await
+    }
+
+    async fn give_name(&self, container: &Arc<Container>, name: String) -> Result<(), RenameError> {
+        let _busy = container.busy.lock().await;
+        let old_name = container.record().config.name.clone();
+        if container.phase() == Phase::Removed {
+            return Err(FindError::NotFound(old_name).into());
+        }
+        if name == old_name {
+            return Err(RenameError::Same);
+        }
+        // It has both until the new one is on disk: no crash leaves two containers of one name.
+        let reservation = match self.0.reserve(&name, &container.id) {
+            Ok(reservation) => reservation,
+            Err(id) => return Err(RenameError::Name(CreateError::NameInUse { name, id })),
+        };
+        let changed = container.change(|record| record.config.name = name);
+        changed.await.map_err(RenameError::Record)?;
+        reservation.replace(&old_name);
+        self.0.emit(container, ContainerAction::Rename { old_name });
+        Ok(())
+    }
+}
+
+/// Docker's rule and text.
+pub(crate) fn check_name(name: &str) -> Result<(), CreateError> {
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
+    match name.as_bytes() {
+        [first, rest @ ..] if first.is_ascii_alphanumeric() && rest.iter().all(is_allowed) => {
+            Ok(())
+        }
+        _ => Err(CreateError::Invalid(format!(
+            "Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed"
+        ))),
+    }
+}

@@ -1,0 +1,157 @@
+//! Containers that run more than once.
+
+use crate::support::{Host, eventually, in_time};
+use engine::{ContainerConfig, Phase, RestartPolicy, StopOptions, WaitCondition};
+use std::time::Duration;
+
+const AT_ONCE: StopOptions = StopOptions {
+    signal: None,
+    timeout: Some(Duration::ZERO),
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_run_has_its_own_end() {
+    let host = Host::new().await;
+    let engine = host.engine();
+    let counts = host.shell("a", "echo >> /runs; exit $(wc -l < /runs)");
+    engine.create(counts).await.unwrap();
+    for run in 1..=20_u8 {
+        let end = engine.wait_for("a", WaitCondition::NextExit).unwrap();
+        engine.start("a").await.unwrap();
+        let state = in_time("its end", end).await;
+        assert_eq!((state.run, state.exit_code), (run.into(), run.into()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
+    let mut host = Host::new().await;
+    let id = host
+        .engine()
+        .create(host.shell("a", "sleep 1000"))
+        .await
+        .unwrap();
+    host.engine().start("a").await.unwrap();
+    for run in 1..=5 {
+        let supervisor = host.engine().supervisor();
+        host.close();
+        supervisor.kill_all(&id).await.unwrap();
+        drop(supervisor);
+        // The next daemon hears of this end twice: in the list, and as a report.
+        host.open().await;
+        assert_eq!(
+            in_time("its end", host.engine().wait("a"))
+                .await
+                .unwrap()
+                .run,
+            run
+        );
+        host.engine().start("a").await.unwrap();
+        host.engine()
+            .supervisor()
+            .acknowledge(&id, run)
+            .await
+            .unwrap();
+        host.engine().pause("a").await.expect("it runs");
+        host.engine().unpause("a").await.unwrap();
+        assert!(host.engine().inspect("a").unwrap().state.is_in(run + 1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_at_the_same_time_leave_whole_runs() {
+    let host = Host::new().await;
+    let engine = host.engine();
+    let config = ContainerConfig {
+        restart: RestartPolicy::Always,
+        ..host.shell("a", "sleep 0.02")
+    };
+    engine.create(config).await.unwrap();
+    let mut events = engine.events();
+    for _ in 0..15 {
+        let all = async {
+            tokio::join!(
+                engine.start("a"),
+                engine.restart("a", AT_ONCE),
+                engine.stop_with("a", AT_ONCE),
+                engine.restart("a", AT_ONCE)
+            )
+        };
+        let results = in_time("all commands", all).await;
+        assert!(
+            matches!(results, (Ok(_), Ok(()), Ok(()), Ok(()))),
+            "{results:?}"
+        );
+    }
+    engine.remove("a", true).await.unwrap();
+    let told = std::iter::from_fn(|| Some(events.try_recv().ok()?.action.name()));
+    let told: Vec<_> = told
+        .filter(|name| name == "start" || name == "die")
+        .collect();
+    assert!(
+        told.len() >= 30 && told.chunks(2).all(|run| run == ["start", "die"]),
+        "{told:?}"
+    );
+    assert_eq!(engine.supervisor().list().await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_restart_that_fails_is_tried_again() {
+    let host = Host::new().await;
+    let engine = host.engine();
+    let config = ContainerConfig {
+        restart: RestartPolicy::Always,
+        ..host.shell(
+            "a",
+            "[ -e /ran ] && exec sleep 1000; touch /ran; rm /bin/sh",
+        )
+    };
+    let id = engine.create(config).await.unwrap();
+    engine.start("a").await.unwrap();
+    let state = || engine.inspect("a").unwrap().state;
+    eventually("a failed start", || state().failed_starts > 0).await;
+    assert_eq!((state().name(), state().exit_code), ("restarting", 127));
+    std::fs::remove_file(host.path("data/rootfs").join(id).join("upper/bin/sh")).unwrap();
+    eventually("the second run", || state().is_in(2)).await;
+}
+
+#[tokio::test]
+async fn what_a_power_loss_leaves_of_a_container_that_removes_itself_goes() {
+    let mut host = Host::new().await;
+    let mut id = String::new();
+    for name in ["whole", "cut"] {
+        let config = ContainerConfig {
+            auto_remove: true,
+            ..host.shell(name, "sleep 1000")
+        };
+        id = host.engine().create(config).await.unwrap();
+        assert_eq!(
+            host.engine().start(name).await.unwrap().state.phase,
+            Phase::Running
+        );
+    }
+    host.power_loss().await;
+    std::fs::write(host.path("data/containers").join(id).join("record"), "").unwrap();
+    host.open().await;
+    assert!(host.engine().list().is_empty() && host.engine().unreadable().is_empty());
+    assert!(host.names_in("containers").is_empty() && host.names_in("rootfs").is_empty());
+}
+
+#[tokio::test]
+async fn a_removal_that_was_cut_short_takes_volumes_only_if_it_was_to() {
+    let mut host = Host::new().await;
+    host.import("keeps:1", &["VOLUME /data"]).await;
+    for (mark, left) in [("removed", 0), ("removed-alone", 1)] {
+        let config = ContainerConfig {
+            image: "keeps:1".into(),
+            ..host.shell("a", "true")
+        };
+        let id = host.engine().create(config).await.unwrap();
+        host.close();
+        let directory = host.path("data/containers").join(id);
+        std::fs::rename(&directory, directory.with_extension(mark)).unwrap();
+        host.open().await;
+        assert!(host.names_in("containers").is_empty());
+        assert_eq!(host.engine().volumes().len(), left);
+    }
+}
