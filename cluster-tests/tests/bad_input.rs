@@ -322,8 +322,8 @@ fn not_built_yet(api: &Api) -> Result<()> {
     let container = "/TaskTemplate/ContainerSpec";
     let cases = [
         (
-            valid().with("/TaskTemplate/LogDriver", json!({"Name": "syslog"})),
-            "syslog",
+            valid().with("/TaskTemplate/LogDriver", json!({"Name": "gelf"})),
+            "gelf",
         ),
         (
             valid().with(

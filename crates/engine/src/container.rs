@@ -23,6 +23,8 @@ pub(crate) struct Container {
     file: RecordFile,
     /// Held by whoever changes where it is in its life, and never while its end is waited for.
     pub(crate) busy: tokio::sync::Mutex<()>,
+    /// Held during a commit: the end of one must not end the pause of another.
+    pub(crate) committing: tokio::sync::Mutex<()>,
     /// Keeps the layers of its root.
     pub(crate) layers: Option<LayerHold>,
     /// Secrets and configs until it starts; none when they have yet to come.
@@ -65,6 +67,7 @@ impl Container {
             changing: Arc::default(),
             state: watch::Sender::new(state),
             busy: tokio::sync::Mutex::new(()),
+            committing: tokio::sync::Mutex::new(()),
             layers,
             injected: Mutex::new(None),
             monitored: AtomicU64::new(0),

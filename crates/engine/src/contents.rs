@@ -2,6 +2,7 @@
 
 mod archive;
 mod changes;
+mod commit;
 mod extract;
 mod pack;
 #[cfg(test)]
@@ -54,8 +55,7 @@ impl From<Errno> for FilesError {
 
 impl FilesError {
     fn host(error: impl std::error::Error) -> FilesError {
-        let cause = error.source().map(|cause| format!(": {cause}"));
-        io::Error::other(format!("{error}{}", cause.unwrap_or_default())).into()
+        io::Error::other(crate::with_causes(&error)).into()
     }
 
     fn of_the_kernel() -> FilesError {

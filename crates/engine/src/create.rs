@@ -22,8 +22,6 @@ use std::sync::Arc;
 
 /// Random bytes of an id.
 const ID_BYTES: usize = 32;
-/// Log files that one container may keep at most.
-const MAX_LOG_FILES: u32 = 1000;
 /// Where scripts look to find out that they run in a container.
 const IN_CONTAINER: &str = ".dockerenv";
 
@@ -67,6 +65,8 @@ impl Engine {
             path: "/dev/urandom".into(),
             source,
         })?;
+        let log = self.defaults().log.with(config.log.asked());
+        config.log = log.map_err(CreateError::Invalid)?;
         clean_targets(&mut config);
         let of_image = rootfs.config.volumes.iter();
         let named = volumes::resolve(&mut config, of_image, new_id);
@@ -103,6 +103,7 @@ impl Engine {
         }
         let id = container.id.clone();
         let container = Arc::new(container);
+        self.attend_log(&container);
         inner.insert(Arc::clone(&container));
         reservation.keep();
         inner.emit(&container, ContainerAction::Create);
@@ -193,10 +194,6 @@ fn check_start(record: &ContainerRecord, paths: &Paths) -> Result<(), CreateErro
 /// What can be said without touching anything.
 fn check(config: &ContainerConfig) -> Result<(), CreateError> {
     limits::check(&config.ulimits).map_err(CreateError::Invalid)?;
-    if config.log.max_size == 0 || !(1..=MAX_LOG_FILES).contains(&config.log.max_files) {
-        let text = format!("max-size must be positive and max-file between 1 and {MAX_LOG_FILES}");
-        return Err(CreateError::Invalid(text));
-    }
     let mut targets = BTreeSet::new();
     for mount in &config.mounts {
         if !targets.insert(&mount.target) {

@@ -28,6 +28,7 @@ pub(crate) struct Inner {
     pub(crate) config: EngineConfig,
     pub(crate) paths: Paths,
     pub(crate) images: Images,
+    pub(crate) logs: crate::logs::Watches,
     /// What new containers get where nobody says otherwise.
     defaults: RwLock<ContainerDefaults>,
     /// Containers whose record cannot be read: whatever is theirs is left alone.
@@ -219,6 +220,7 @@ impl Engine {
             config,
             paths,
             images,
+            logs: crate::logs::Watches::new(),
             unreadable: loaded.unreadable,
             supervisor: RwLock::new(supervisor),
             presence: Mutex::default(),
@@ -228,7 +230,14 @@ impl Engine {
             closing: AtomicBool::new(false),
             trash: Arc::new(Notify::new()),
         }));
+        // Before those that have ended meanwhile remove themselves.
+        for container in engine.0.all() {
+            engine.attend_log(&container);
+        }
         supervise::adopt(&engine).await?;
+        for container in engine.0.all() {
+            engine.end_commit(&container).await;
+        }
         engine.end_lost_runs().await?;
         engine.resume().await;
         let tidied = engine.clone();

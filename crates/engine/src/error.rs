@@ -324,6 +324,9 @@ pub enum LogError {
     /// There is no such container.
     #[error(transparent)]
     Find(#[from] FindError),
+    /// Its driver keeps nothing.
+    #[error("configured logging driver does not support reading")]
+    Unreadable,
     /// A file cannot be read.
     #[error("cannot read the log {path}")]
     Read {

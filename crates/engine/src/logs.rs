@@ -1,26 +1,37 @@
-//! Reading containers' logs: Docker's json-file format, through rotations, and on as they grow.
+//! Containers' logs: reading Docker's json-file format, through rotations and on as it grows; and the log drivers.
 
+mod driver;
 mod follow;
+mod forward;
 mod line;
+mod link;
+mod marks;
+mod message;
+mod notices;
+mod parts;
 mod position;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use driver::file;
 pub use line::LogLine;
+pub use marks::{attributes, check_marks};
 
+use crate::container::Container;
 use crate::engine::Engine;
 use crate::error::LogError;
 use crate::record::{Phase, State};
-use follow::Reader;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::logs::LogOptions;
-use std::path::{Path, PathBuf};
-use tokio::sync::{mpsc, watch};
+use notices::Notices;
+use parts::Log;
+use position::Start;
+use rustix::fs::inotify::WatchFlags;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
-
-/// Batches of lines that may wait for a slow reader; then the reading of the file waits.
-const QUEUE: usize = 2;
 
 impl Engine {
     /// Lines of a container's log. When it follows, the stream goes on until the container has ended.
@@ -46,56 +57,88 @@ impl Engine {
         options: &LogOptions,
     ) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
         let container = self.0.find(reference)?;
-        let state = container.state.subscribe();
-        let path = container.record().log_path.clone();
-        let files = container.record().config.log.max_files;
-        read(&path, files, options.clone(), state)
+        let record = container.record();
+        if record.config.log.settings().unreadable {
+            return Err(LogError::Unreadable);
+        }
+        let (path, run) = (
+            record.log_path.clone(),
+            Watched::run(container.state.subscribe()),
+        );
+        let log = Log::open(&path, record.config.log.max_files);
+        match log.and_then(|log| self.0.logs.read(log, options.clone(), run)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Ok(futures_util::stream::empty().boxed())
+            }
+            lines => lines.map_err(|source| LogError::Read { path, source }),
+        }
     }
 }
 
-/// Reads the log at `path` and what was rotated away from it.
-pub(crate) fn read(
-    path: &Path,
-    max_files: u32,
-    options: LogOptions,
-    state: watch::Receiver<State>,
-) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
-    let (lines, queue) = mpsc::channel(QUEUE);
-    let reader = Reader::new(path, max_files, options, lines).map_err(|source| LogError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
-    let path = path.to_owned();
-    tokio::spawn(async move {
-        if let Err(error) = reader.run(Watched(state)).await {
-            tracing::warn!(path = %path.display(), %error, "the log could not be read to its end");
-        }
-    });
-    Ok(ReceiverStream::new(queue).boxed())
+/// How an engine hears of its logs.
+pub(crate) struct Watches {
+    writes: Notices,
+    /// Apart, so that who waits for them is not woken by each line.
+    rotations: Notices,
 }
 
-/// The container whose log is followed.
-pub(crate) struct Watched(watch::Receiver<State>);
+impl Watches {
+    pub(crate) fn new() -> Watches {
+        Watches {
+            writes: Notices::new(WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVED_TO),
+            rotations: Notices::new(WatchFlags::MOVED_TO),
+        }
+    }
+
+    fn read(
+        &self,
+        log: Log,
+        options: LogOptions,
+        run: Watched,
+    ) -> io::Result<BoxStream<'static, Vec<LogLine>>> {
+        let notices = options
+            .follow
+            .then(|| self.writes.subscribe(&log.directory))
+            .transpose()?;
+        let start = Start::tail(&log, options.tail)?;
+        let batches = follow::spawn(Arc::new(log), start, options, notices, run);
+        Ok(ReceiverStream::new(batches)
+            .map(|batch| batch.lines)
+            .boxed())
+    }
+}
+
+/// How long a log is followed.
+struct Watched {
+    state: watch::Receiver<State>,
+    /// To the end of this run; without one until the container is removed.
+    run: Option<u64>,
+}
 
 impl Watched {
+    /// The present run, or the first when there was none yet.
+    fn run(state: watch::Receiver<State>) -> Watched {
+        let run = Some(state.borrow().run.max(1));
+        Watched { state, run }
+    }
+
+    fn life(container: &Container) -> Watched {
+        Watched {
+            state: container.state.subscribe(),
+            run: None,
+        }
+    }
+
+    /// Without a sender the engine is gone, and with it whoever could write more.
     fn is_over(&self) -> bool {
-        matches!(self.0.borrow().phase, Phase::Exited | Phase::Removed)
+        let state = self.state.borrow();
+        let has_ended = |run| state.phase == Phase::Exited || state.run > run;
+        state.phase == Phase::Removed
+            || self.run.is_some_and(has_ended)
+            || self.state.has_changed().is_err()
     }
 
-    /// Returns when the container has ended.
     async fn over(&mut self) {
-        let over = |state: &State| matches!(state.phase, Phase::Exited | Phase::Removed);
-        // Without a sender the engine is gone, and with it whoever could write more.
-        let _ = self.0.wait_for(over).await;
+        while !self.is_over() && self.state.changed().await.is_ok() {}
     }
-}
-
-/// The names of a log's files, the newest first: `path`, `path.1`, …
-pub(crate) fn names(path: &Path, max_files: u32) -> Vec<PathBuf> {
-    let rotated = (1..max_files).map(|number| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(format!(".{number}"));
-        PathBuf::from(name)
-    });
-    std::iter::once(path.to_owned()).chain(rotated).collect()
 }

@@ -7,8 +7,8 @@ use crate::limits::unsigned;
 use crate::paths::Paths;
 use crate::record::ContainerRecord;
 use sandbox::spec::{
-    self, ContainerSpec, Device, InjectedFile, LogFile, Mount, Network, Propagation, Resources,
-    Rlimit, Rootfs, Seccomp,
+    self, ContainerSpec, Device, InjectedFile, Mount, Network, Propagation, Resources, Rlimit,
+    Rootfs, Seccomp,
 };
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -51,12 +51,7 @@ pub(crate) fn build(
         work: root.join("work"),
         merged: root.join("merged"),
     };
-    let log = LogFile::JsonFile {
-        path: record.log_path.clone(),
-        max_size: config.log.max_size,
-        max_files: config.log.max_files,
-        attrs: [].into(),
-    };
+    let log = crate::logs::file(record).map_err(CreateError::Invalid)?;
     let mut spec = ContainerSpec::new(&record.id, rootfs, process.args(), "", log);
     spec.env = environment(&process.env, injected.env);
     spec.files = injected.files.into_iter().map(file).collect();

@@ -115,7 +115,10 @@ pub fn container_config(
         resources: resources(task.spec.limits()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec, &defaults.dns),
-        log: crate::logging::log(task.spec.log_driver.as_ref(), defaults.log.clone())?,
+        log: match task.spec.log_driver.clone() {
+            Some(driver) => defaults.log.with(driver).map_err(CreateError::Invalid)?,
+            None => defaults.log.clone(),
+        },
         groups: spec.groups.clone(),
         init: spec.init.unwrap_or(defaults.init),
         tty: spec.tty,

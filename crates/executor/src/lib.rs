@@ -6,7 +6,6 @@
 
 mod convert;
 mod image;
-mod logging;
 mod mounts;
 pub mod outcome;
 mod payloads;

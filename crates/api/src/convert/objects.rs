@@ -54,8 +54,7 @@ pub(super) fn platform(platform: &Platform) -> json::Platform {
 }
 
 /// Plugins that swarm clients look for in a node's description: all of them are built in.
-const PLUGINS: [(&str, &str); 4] = [
-    ("Log", "json-file"),
+const PLUGINS: [(&str, &str); 3] = [
     ("Network", "host"),
     ("Network", "null"),
     ("Volume", "local"),
@@ -85,8 +84,10 @@ pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
             engine: json::EngineDescription {
                 engine_version: said.engine_version,
                 labels: said.engine_labels,
-                plugins: PLUGINS
+                plugins: model::validate::LOG_DRIVERS
+                    .map(|name| ("Log", name))
                     .iter()
+                    .chain(&PLUGINS)
                     .map(|(kind, name)| json::PluginDescription {
                         kind: (*kind).into(),
                         name: (*name).into(),

@@ -150,12 +150,12 @@ fn what_is_not_built_is_refused_by_its_field() {
             "Aliases",
         ),
         (
-            r#""TaskTemplate":{"LogDriver":{"Name":"journald"}}"#,
-            "LogDriver journald",
+            r#""TaskTemplate":{"LogDriver":{"Name":"fluentd"}}"#,
+            "LogDriver fluentd",
         ),
         (
-            r#""TaskTemplate":{"LogDriver":{"Options":{"labels":"a"}}}"#,
-            "LogDriver log opt 'labels'",
+            r#""TaskTemplate":{"LogDriver":{"Options":{"syslog-tls-key":"a"}}}"#,
+            "LogDriver syslog over TLS",
         ),
         (r#""TaskTemplate":{"Runtime":"plugin"}"#, "PluginSpec"),
     ] {

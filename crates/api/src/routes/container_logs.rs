@@ -6,26 +6,46 @@ use crate::body::{self, Body};
 use crate::frame::frame;
 use crate::router::Call;
 use bytes::Bytes;
-use engine::LogError;
 use engine::logs::LogLine;
+use engine::{ContainerRecord, ContainerView, LogError};
 use futures_util::StreamExt;
-use http::Response;
+use http::{Response, StatusCode};
 
 pub(crate) fn read(call: &Call, id: &str) -> Result<Response<Body>, ApiError> {
     // Docker answers 400 here, and 500 for services.
-    let options = options(call).map_err(|error| ApiError::bad_request(error.message))?;
+    let mut options = options(call).map_err(|error| ApiError::bad_request(error.message))?;
     let engine = call.engine()?;
-    let record = engine.inspect(id)?.record;
+    let ContainerView { record, state } = engine.inspect(id)?;
+    // As in Docker, nobody waits for a first start, nor for a line that is too late anyway.
+    options.follow &= state.is_up()
+        && options
+            .until
+            .is_none_or(|until| until.0 > call.api.host.now());
     let layout = Layout {
         is_terminal: record.config.tty,
         timestamps: call.query.flag("timestamps"),
-        details: call.query.flag("details").then(String::new),
+        details: call.query.flag("details").then(|| details(&record)),
     };
     let batches = engine.log_batches(&record.id, &options)?;
     Ok(body::stream(
         content_type(call, layout.is_terminal),
         batches.map(move |lines| Ok(layout.bytes(&lines))),
     ))
+}
+
+/// `name=value,name=value`, each escaped as in a query.
+fn details(record: &ContainerRecord) -> String {
+    let escape = |byte: u8| match byte {
+        b' ' => "+".into(),
+        _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => char::from(byte).into(),
+        _ => format!("%{byte:02X}"),
+    };
+    let escaped = |text: &str| String::from_iter(text.bytes().map(escape));
+    let attributes = engine::logs::attributes(record).unwrap_or_default();
+    let pairs = attributes
+        .iter()
+        .map(|(name, value)| format!("{}={}", escaped(name), escaped(value)));
+    Vec::from_iter(pairs).join(",")
 }
 
 /// How lines are sent.
@@ -65,6 +85,7 @@ impl From<LogError> for ApiError {
     fn from(error: LogError) -> ApiError {
         match error {
             LogError::Find(error) => error.into(),
+            LogError::Unreadable => ApiError::new(StatusCode::NOT_IMPLEMENTED, error.to_string()),
             LogError::Read { ref source, .. } => ApiError::internal(format!("{error}: {source}")),
         }
     }

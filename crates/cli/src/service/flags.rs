@@ -210,7 +210,7 @@ pub(super) struct SharedFlags {
     /// How other containers find the service: vip or dnsrr (default vip)
     #[arg(long, value_name = "MODE")]
     pub endpoint_mode: Option<String>,
-    /// Driver for the containers' output; json-file is the only one
+    /// Driver for the containers' output: json-file, local, syslog, journald or none
     #[arg(long, value_name = "DRIVER")]
     pub log_driver: Option<String>,
     /// Options of that driver: max-size=10m and max-file=3 bound the files of a container

@@ -1,7 +1,7 @@
 //! Getting at a container's root: through its own mounts while it runs, through new ones otherwise.
 
 use super::{FilesError, blocking};
-use crate::container::Container;
+use crate::container::{Container, carried_through};
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::inject::Injected;
@@ -34,8 +34,7 @@ impl Engine {
         work: impl FnOnce(View) -> Result<T, FilesError> + Send + 'static,
     ) -> Result<T, FilesError> {
         let (engine, container) = (self.clone(), Arc::clone(container));
-        // Carried through when the caller goes away.
-        let task = tokio::spawn(async move {
+        carried_through(async move {
             let (mut view, mut busy) = (enter(&container, scope).await?, None);
             if view.is_none() {
                 busy = Some(container.busy.lock().await);
@@ -47,8 +46,8 @@ impl Engine {
                 None => engine.mount_view(&container, scope).await?,
             };
             blocking(move || work(view)).await
-        });
-        task.await.map_err(FilesError::host)?
+        })
+        .await
     }
 
     async fn mount_view(&self, container: &Container, scope: Scope) -> Result<View, FilesError> {

@@ -1,41 +1,49 @@
 //! Reads a log from its start position on, through rotations, until it ends. A file that was cut short (by logrotate's
-//! copytruncate, or a log that keeps one file only) is read from its beginning.
+//! copytruncate) is read from its beginning.
 
+use super::Watched;
 use super::line::{LogLine, parse, too_late, wanted};
-use super::{Watched, names, position};
+use super::notices::Subscription;
+use super::parts::{Log, Part, PartId};
+use super::position::Start;
 use model::Timestamp;
 use model::logs::{LogOptions, LogStream};
-use rustix::fs::inotify;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
-use tokio::net::unix::pipe::Receiver;
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Bytes that are read at once.
 const CHUNK: usize = 64 << 10;
 /// Bytes before the reader's position by which it knows that the file is still the same: a line's time is among them.
 const REMEMBERED: u64 = 128;
-/// Room for the kernel's notices; what they say does not matter, only that there are some.
-const NOTICES: usize = 4096;
+/// Batches that may wait for a slow reader; then the reading of the file waits.
+const QUEUE: usize = 2;
+
+/// Lines that were read at once.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) lines: Vec<LogLine>,
+    /// Their file, and where each of them ends in it.
+    pub(super) part: PartId,
+    pub(super) ends: Vec<u64>,
+}
 
 /// A reader of one log.
-pub(super) struct Reader {
-    path: PathBuf,
-    max_files: u32,
+struct Reader {
+    log: Arc<Log>,
     options: LogOptions,
-    lines: mpsc::Sender<Vec<LogLine>>,
-    /// Files to read, the oldest first; the last one may still grow.
-    files: VecDeque<File>,
-    /// The file that was read last, when all are read.
-    current: Option<File>,
-    /// What it has before the position up to which it was read.
-    remembered: Vec<u8>,
+    batches: mpsc::Sender<Batch>,
+    /// Files to read, the oldest first. The last one may still grow, and stays.
+    parts: VecDeque<Part>,
+    /// What the first one has before the position up to which it was read, once that was its end.
+    remembered: Option<Vec<u8>>,
     /// Beginning of a line whose end is not written yet.
     partial: Vec<u8>,
-    notices: Option<Receiver>,
+    /// None unless it follows.
+    notices: Option<Subscription>,
 }
 
 /// Whether the reader wants more.
@@ -45,156 +53,167 @@ enum Flow {
     Enough,
 }
 
-impl Reader {
-    pub(super) fn new(
-        path: &Path,
-        max_files: u32,
-        options: LogOptions,
-        lines: mpsc::Sender<Vec<LogLine>>,
-    ) -> io::Result<Reader> {
-        // The watch comes before the look: what is written in between is seen twice rather than never.
-        let notices = if options.follow {
-            path.parent().map(watch).transpose()?
-        } else {
-            None
-        };
-        let start = position::start(&names(path, max_files), options.tail)?;
-        Ok(Reader {
-            path: path.to_owned(),
-            max_files,
-            options,
-            lines,
-            files: start.files.into(),
-            current: None,
-            remembered: Vec::new(),
-            partial: Vec::new(),
-            notices,
-        })
-    }
+/// Reads until the receiver is dropped. The subscription must be older than the start: what is written in between is
+/// noticed needlessly rather than never.
+pub(super) fn spawn(
+    log: Arc<Log>,
+    start: Start,
+    options: LogOptions,
+    notices: Option<Subscription>,
+    container: Watched,
+) -> mpsc::Receiver<Batch> {
+    let (batches, queue) = mpsc::channel(QUEUE);
+    let reader = Reader {
+        log,
+        options,
+        batches,
+        parts: VecDeque::new(),
+        remembered: None,
+        partial: Vec::new(),
+        notices,
+    };
+    tokio::spawn(async move {
+        if let Err(error) = reader.run(start, container).await {
+            tracing::warn!(%error, "a container's log could not be read to its end");
+        }
+    });
+    queue
+}
 
-    pub(super) async fn run(mut self, mut container: Watched) -> io::Result<()> {
+impl Reader {
+    async fn run(mut self, start: Start, mut container: Watched) -> io::Result<()> {
+        let log = Arc::clone(&self.log);
+        self.parts = tokio::task::spawn_blocking(move || start.finish(&log)).await??;
         loop {
-            // Asked before reading: all output is in the file when the container has ended.
+            // Both before reading: a file is whole when there is a newer one, or when the container has ended.
             let over = container.is_over();
-            if self.read_all().await? == Flow::Enough {
+            self.open_newer()?;
+            let is_whole = self.parts.len() > 1;
+            if self.read_first().await? == Flow::Enough {
                 return Ok(());
             }
-            if !self.next_files()?.is_empty() {
+            if is_whole {
+                self.parts.pop_front();
+                (self.remembered, self.partial) = (None, Vec::new());
+            }
+            if is_whole || self.parts.len() > 1 {
                 continue;
             }
-            if std::mem::take(&mut self.options.mark) && self.mark().await == Flow::Enough {
+            if std::mem::take(&mut self.options.mark) && self.send(mark()).await? == Flow::Enough {
                 return Ok(());
             }
-            let Some(notices) = self.notices.as_ref().filter(|_| !over) else {
+            let Some(notices) = self.notices.as_mut().filter(|_| !over) else {
                 return Ok(());
             };
             tokio::select! {
-                noticed = notices.readable() => {
-                    noticed?;
-                    drain(notices)?;
-                }
+                () = notices.next() => {}
                 () = container.over() => {}
-                () = self.lines.closed() => return Ok(()),
+                () = self.batches.closed() => return Ok(()),
             }
         }
     }
 
-    /// Says that what was there is through: a real line has its newline at least.
-    async fn mark(&mut self) -> Flow {
-        let mark = LogLine {
-            stream: LogStream::Stdout,
-            time: Timestamp(0),
-            data: Vec::new(),
+    /// Reads the oldest file to its present end.
+    async fn read_first(&mut self) -> io::Result<Flow> {
+        let Some(mut part) = self.parts.pop_front() else {
+            return Ok(Flow::More);
         };
-        match self.lines.send(vec![mark]).await {
-            Ok(()) => Flow::More,
-            Err(_) => Flow::Enough,
+        if part.is_compressed {
+            let log = Arc::clone(&self.log);
+            part = tokio::task::spawn_blocking(move || log.inflate(part)).await??;
         }
+        if self.remembered.is_some() && before_position(&mut part.file)? != self.remembered {
+            part.file.rewind()?;
+            self.partial.clear();
+        }
+        let mut position = part.file.stream_position()?;
+        self.parts.push_front(part);
+        let mut chunk = vec![0; CHUNK];
+        // From the page cache mostly.
+        while let size @ 1.. = self.parts[0].file.read(&mut chunk)? {
+            let (batch, flow) = self.split(&chunk[..size], position);
+            position += size as u64;
+            if self.send(batch).await? == Flow::Enough || flow == Flow::Enough {
+                return Ok(Flow::Enough);
+            }
+        }
+        // Nothing when it is being cut right now: the next look starts it again.
+        self.remembered = Some(before_position(&mut self.parts[0].file)?.unwrap_or_default());
+        Ok(Flow::More)
     }
 
-    /// Reads all files to their present end.
-    async fn read_all(&mut self) -> io::Result<Flow> {
-        if let Some(mut file) = self.current.take() {
-            if before_position(&mut file)?.as_ref() != Some(&self.remembered) {
-                file.seek(SeekFrom::Start(0))?;
-                self.partial.clear();
+    /// The wanted lines of what was read at this position.
+    fn split(&mut self, chunk: &[u8], mut position: u64) -> (Batch, Flow) {
+        let mut batch = Batch {
+            part: self.parts[0].id.clone(),
+            ..Batch::default()
+        };
+        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+            position += piece.len() as u64;
+            self.partial.extend_from_slice(piece);
+            if !piece.ends_with(b"\n") {
+                break;
             }
-            self.files.push_front(file);
+            let line = parse(&self.partial);
+            self.partial.clear();
+            match line {
+                Some(line) if too_late(&line, &self.options) => return (batch, Flow::Enough),
+                Some(line) if wanted(&line, &self.options) => {
+                    batch.lines.push(line);
+                    batch.ends.push(position);
+                }
+                _ => {}
+            }
         }
-        let mut chunk = vec![0; CHUNK];
-        while let Some(mut file) = self.files.pop_front() {
+        (batch, Flow::More)
+    }
+
+    /// A follower that is behind opens new files as they come: they may be deleted before it gets there.
+    async fn send(&mut self, batch: Batch) -> io::Result<Flow> {
+        if let Some(mut notices) = self.notices.take() {
+            let batches = self.batches.clone();
             loop {
-                // From the page cache mostly; at most 64 KiB at a time.
-                let size = file.read(&mut chunk)?;
-                if size == 0 {
-                    break;
-                }
-                if self.take(&chunk[..size]).await == Flow::Enough {
-                    return Ok(Flow::Enough);
+                self.open_newer()?;
+                tokio::select! {
+                    biased;
+                    _ = batches.reserve() => break,
+                    () = notices.next() => {}
                 }
             }
-            // None when it is being cut right now: the next look starts it again.
-            self.remembered = before_position(&mut file)?.unwrap_or_default();
-            self.current = Some(file);
-            if !self.files.is_empty() {
-                // A half line at the end of a file that is not written to any more.
-                self.partial.clear();
-            }
+            // The file may not be read again before the next wait.
+            notices.repeat();
+            self.notices = Some(notices);
+        }
+        if batch.lines.is_empty() {
+            tokio::task::yield_now().await;
+        } else if self.batches.send(batch).await.is_err() {
+            return Ok(Flow::Enough);
         }
         Ok(Flow::More)
     }
 
-    async fn take(&mut self, chunk: &[u8]) -> Flow {
-        let (mut rest, mut batch, mut flow) = (chunk, Vec::new(), Flow::More);
-        while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-            let (line, after) = rest.split_at(end + 1);
-            rest = after;
-            let parsed = if self.partial.is_empty() {
-                parse(line)
-            } else {
-                self.partial.extend_from_slice(line);
-                parse(&std::mem::take(&mut self.partial))
-            };
-            let Some(line) = parsed else { continue };
-            if too_late(&line, &self.options) {
-                flow = Flow::Enough;
-                break;
-            }
-            if wanted(&line, &self.options) {
-                batch.push(line);
-            }
+    /// There are newer files after a rotation. Who is far behind gets none: open files take room on the disk.
+    fn open_newer(&mut self) -> io::Result<()> {
+        if self.parts.len() <= self.log.max_files as usize {
+            let newest = self.parts.back().map(|part| part.id.clone());
+            let found = self.log.back_to(newest.as_ref())?.into_iter().rev();
+            self.parts
+                .extend(found.filter(|part| Some(&part.id) != newest.as_ref()));
         }
-        self.partial.extend_from_slice(rest);
-        if !batch.is_empty() && self.lines.send(batch).await.is_err() {
-            return Flow::Enough;
-        }
-        flow
+        Ok(())
     }
+}
 
-    /// The files that are newer than the one read last: there are some after a rotation.
-    fn next_files(&mut self) -> io::Result<&VecDeque<File>> {
-        let last = match &self.current {
-            Some(file) => Some(file.metadata()?.ino()),
-            None => None,
-        };
-        for name in names(&self.path, self.max_files) {
-            let file = match File::open(&name) {
-                Ok(file) => file,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(error),
-            };
-            if Some(file.metadata()?.ino()) == last {
-                break;
-            }
-            self.files.push_front(file);
-        }
-        if !self.files.is_empty() {
-            // What was written to the old file before it was renamed may be unread yet.
-            if let Some(current) = self.current.take() {
-                self.files.push_front(current);
-            }
-        }
-        Ok(&self.files)
+/// Says that what was there is through: a real line has its newline at least.
+fn mark() -> Batch {
+    let line = LogLine {
+        stream: LogStream::Stdout,
+        time: Timestamp(0),
+        data: Vec::new(),
+    };
+    Batch {
+        lines: vec![line],
+        ..Batch::default()
     }
 }
 
@@ -207,27 +226,5 @@ fn before_position(file: &mut File) -> io::Result<Option<Vec<u8>>> {
         Ok(()) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
         Err(error) => Err(error),
-    }
-}
-
-/// Notices of the kernel about a log's directory. To read they are like a pipe: bytes come when something happened.
-fn watch(directory: &Path) -> io::Result<Receiver> {
-    let flags = inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC;
-    let notices = inotify::init(flags)?;
-    let what =
-        inotify::WatchFlags::MODIFY | inotify::WatchFlags::CREATE | inotify::WatchFlags::MOVED_TO;
-    inotify::add_watch(&notices, directory, what)?;
-    Receiver::from_owned_fd_unchecked(notices)
-}
-
-/// Takes all notices, so that the next ones wake the reader again.
-fn drain(notices: &Receiver) -> io::Result<()> {
-    let mut buffer = [0; NOTICES];
-    loop {
-        match notices.try_read(&mut buffer) {
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            Err(error) => return Err(error),
-        }
     }
 }

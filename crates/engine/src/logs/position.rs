@@ -1,42 +1,84 @@
-//! Where to begin reading: so many lines before the end of a log, which may lie in rotated files.
+//! Where to begin reading: so many lines before the end of a log, or where an earlier reader was. That may lie in rotated
+//! files.
 
+use super::parts::{Log, Part, PartId};
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
 /// Bytes that are read at once, going backwards.
 const BLOCK: usize = 64 << 10;
 
-/// The files of a log, the oldest first.
+/// The files of a log as they were when it was asked for, the newest first. Finding the place in them may take a while.
 pub(super) struct Start {
-    /// Files to read from their position on.
-    pub(super) files: Vec<File>,
+    parts: Vec<Part>,
+    place: Place,
 }
 
-/// Opens what is there of `names` (the newest first), positioned at the last `tail` lines; at the beginning without.
-pub(super) fn start(names: &[std::path::PathBuf], tail: Option<u64>) -> io::Result<Start> {
-    let mut files = Vec::new();
-    let mut missing = tail;
-    for name in names {
-        let mut file = match File::open(name) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(error),
-        };
-        if let Some(wanted) = missing {
-            missing = Some(wanted - seek_back(&mut file, wanted)?);
-        }
-        files.push(file);
-        if missing == Some(0) {
-            break;
-        }
+enum Place {
+    Beginning,
+    /// So many lines before the end, which was at this byte of the newest file.
+    Tail {
+        lines: u64,
+        end: u64,
+    },
+    /// At this byte of the oldest file.
+    Offset(u64),
+}
+
+impl Start {
+    /// At the last `tail` lines; at the beginning without.
+    pub(super) fn tail(log: &Log, tail: Option<u64>) -> io::Result<Start> {
+        let parts = log.back_to(None)?;
+        let newest = parts.first().filter(|part| !part.is_compressed);
+        let newest = newest.map(|part| part.file.metadata()).transpose()?;
+        let end = newest.map_or(u64::MAX, |newest| newest.len());
+        let place = tail.map_or(Place::Beginning, |lines| Place::Tail { lines, end });
+        Ok(Start { parts, place })
     }
-    files.reverse();
-    Ok(Start { files })
+
+    /// At a byte of a file. When that has been rotated away, all that is left comes after it.
+    pub(super) fn at(log: &Log, part: &PartId, offset: u64) -> io::Result<Start> {
+        let parts = log.back_to(Some(part))?;
+        let place = match parts.last() {
+            Some(oldest) if oldest.id == *part => Place::Offset(offset),
+            _ => Place::Beginning,
+        };
+        Ok(Start { parts, place })
+    }
+
+    /// The files to read from their positions on, the oldest first.
+    pub(super) fn finish(mut self, log: &Log) -> io::Result<VecDeque<Part>> {
+        let mut found = VecDeque::new();
+        if let Place::Tail { mut lines, mut end } = self.place {
+            for part in self.parts {
+                let mut part = log.inflate(part)?;
+                lines -= seek_back(&mut part.file, lines, std::mem::replace(&mut end, u64::MAX))?;
+                found.push_front(part);
+                if lines == 0 {
+                    break;
+                }
+            }
+            return Ok(found);
+        }
+        if let Place::Offset(offset) = self.place
+            && let Some(oldest) = self.parts.pop()
+        {
+            let mut oldest = log.inflate(oldest)?;
+            // Otherwise it was cut short.
+            if offset <= oldest.file.metadata()?.len() {
+                oldest.file.seek(SeekFrom::Start(offset))?;
+            }
+            found.push_back(oldest);
+        }
+        found.extend(self.parts.into_iter().rev());
+        Ok(found)
+    }
 }
 
-/// Moves to the beginning of the last `wanted` lines; returns how many there are at most.
-fn seek_back(file: &mut File, wanted: u64) -> io::Result<u64> {
-    let mut end = file.seek(SeekFrom::End(0))?;
+/// Moves to the beginning of the last `wanted` lines before `end`; returns how many there are at most.
+fn seek_back(file: &mut File, wanted: u64, end: u64) -> io::Result<u64> {
+    let mut end = file.seek(SeekFrom::Start(end.min(file.metadata()?.len())))?;
     if wanted == 0 {
         return Ok(0);
     }

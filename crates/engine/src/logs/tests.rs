@@ -5,12 +5,14 @@ use model::Timestamp;
 use model::logs::LogStream;
 use std::fmt::Write as _;
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Longest wait for a line that has been written.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 struct Bench {
+    watches: Watches,
     dir: tempfile::TempDir,
     state: watch::Sender<State>,
 }
@@ -51,7 +53,11 @@ impl Bench {
             ..State::default()
         };
         let state = watch::Sender::new(running);
-        Bench { dir, state }
+        Bench {
+            watches: Watches::new(),
+            dir,
+            state,
+        }
     }
 
     fn path(&self) -> PathBuf {
@@ -84,12 +90,17 @@ impl Bench {
         std::fs::rename(self.path(), self.rotated(1)).unwrap();
     }
 
+    fn log(&self) -> Log {
+        Log::open(&self.path(), 3).unwrap()
+    }
+
     fn ends(&self) {
         self.state.send_modify(|state| state.phase = Phase::Exited);
     }
 
     fn open(&self, options: LogOptions) -> BoxStream<'static, LogLine> {
-        read(&self.path(), 3, options, self.state.subscribe())
+        self.watches
+            .read(self.log(), options, Watched::run(self.state.subscribe()))
             .unwrap()
             .flat_map(futures_util::stream::iter)
             .boxed()
@@ -313,4 +324,38 @@ async fn a_follower_can_be_told_where_the_past_ends() {
     bench.lines(2..3);
     bench.ends();
     assert_eq!(collect(stream).await, [2]);
+}
+
+#[tokio::test]
+async fn a_place_is_found_again_after_rotation_and_compression() {
+    let bench = Bench::new();
+    bench.lines(0..2);
+    bench.rotate();
+    bench.lines(2..5);
+    let part = bench.log().back_to(None).unwrap().remove(0).id;
+    bench.rotate();
+    bench.lines(5..6);
+    bench.log().compress().unwrap();
+    assert!(!bench.rotated(1).exists() && !bench.rotated(2).exists());
+    for (part, first) in [(part, 3), ("rotated away".into(), 0)] {
+        let start = Start::at(&bench.log(), &part, entry(2).len() as u64).unwrap();
+        let run = Watched::run(bench.state.subscribe());
+        let batches =
+            ReceiverStream::new(follow::spawn(bench.log().into(), start, all(), None, run));
+        let lines = batches.flat_map(|batch| futures_util::stream::iter(batch.lines));
+        assert_eq!(collect(lines.boxed()).await, Vec::from_iter(first..6));
+    }
+}
+
+#[tokio::test]
+async fn there_can_be_more_followers_than_inotify_instances() {
+    let bench = Bench::new();
+    let mut followers = Vec::from_iter((0..200).map(|_| bench.open(following())));
+    for number in 0..3 {
+        bench.lines(number..number + 1);
+        for follower in &mut followers {
+            assert_eq!(next(follower).await, number);
+        }
+        followers.pop();
+    }
 }

@@ -92,7 +92,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Resource of this host that services may reserve: KIND=NUMBER, or KIND=NAME for each thing with a name (may be given several times)"),
         setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Let services ask for devices of this host and for privileges: whoever may create services is root here then"),
         setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Address or interface that other hosts of a swarm use, where 'swarm init' and 'swarm join' name none"),
-        setting("log-driver", "log-driver", Text, "DRIVER", "Where the output of containers goes; only files are built").or("json-file"),
+        setting("log-driver", "log-driver", Text, "DRIVER", "Where the output of containers goes: json-file, local, syslog, journald or none").or("json-file"),
         setting("log-opts", "log-opt", Map, "NAME=VALUE", "Default for the logs of all containers, such as max-size=10m or max-file=3 (may be given several times)"),
         setting("default-ulimits", "default-ulimit", Ulimits, "NAME=SOFT[:HARD]", "Resource limit of all containers that have none of their own, such as nofile=1024:2048 (may be given several times)"),
         setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Time between the stop signal and the end of containers that name none").or("10"),

@@ -30,7 +30,8 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
             "swarm-default-advertise-addr",
             now.advertise_addr == next.advertise_addr,
         ),
-        ("log-opts", old.log == new.log),
+        ("log-driver", old.log.driver == new.log.driver),
+        ("log-opts", old.log.options == new.log.options),
         ("default-ulimits", old.ulimits == new.ulimits),
         ("default-stop-timeout", old.stop_timeout == new.stop_timeout),
         (

@@ -149,14 +149,10 @@ fn an_ordinary_daemon_json_of_docker_works() {
     assert_eq!(config.log_level, "debug");
     assert_eq!(config.group.as_deref(), Some("wheel"));
     assert_eq!(config.sockets, [PathBuf::from("/run/starling.sock")]);
-    for missing in [
-        "native.cgroupdriver=systemd",
-        "log-opts: labels",
-        "features",
-    ] {
+    for missing in ["native.cgroupdriver=systemd", "features"] {
         assert!(said.contains(missing), "no word of {missing}: {said}");
     }
-    assert_eq!(said.lines().count(), 4, "{said}");
+    assert_eq!(said.lines().count(), 2, "{said}");
 
     // The same as flags.
     let (same, _) = warned(
@@ -285,12 +281,12 @@ fn wrong_values_and_typing_errors_are_told() {
              log-opt (did you mean log-opts?)",
         ),
     );
-    let (config, said) = warned(&[], r#"{"log-driver":"journald","log-opts":{"tag":"x"}}"#);
+    let (config, said) = warned(&[], r#"{"log-driver":"fluentd","log-opts":{"tag":"x"}}"#);
     assert!(
-        said.contains("log-driver journald is not built yet"),
+        said.contains("log-driver fluentd is not built yet"),
         "{said}"
     );
-    assert_eq!(config.defaults.log, engine::LogConfig::default());
+    assert_eq!(config.defaults.log.name(), "json-file");
 }
 
 #[test]

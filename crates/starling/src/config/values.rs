@@ -4,30 +4,13 @@ use anyhow::{anyhow, bail};
 use engine::{LogConfig, UlimitConfig};
 use model::Driver;
 use model::task::{GenericResource, GenericValue};
-use model::validate::log_settings;
+use model::validate::unbuilt_log;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "error", "fatal"];
-/// Drivers of dockerd whose files are like ours: size and number of files mean the same.
-const FILE_DRIVERS: [&str; 3] = ["", "json-file", "local"];
-const OTHER_LOG_DRIVERS: [&str; 9] = [
-    "none", "syslog", "journald", "gelf", "fluentd", "awslogs", "splunk", "gcplogs", "etwlogs",
-];
-const BUILT_LOG_OPTS: [&str; 2] = ["max-size", "max-file"];
-const OTHER_LOG_OPTS: [&str; 9] = [
-    "compress",
-    "env",
-    "env-regex",
-    "labels",
-    "labels-regex",
-    "max-buffer-size",
-    "mode",
-    "tag",
-    "cache-disabled",
-];
 const OTHER_STORAGE_DRIVERS: [&str; 8] = [
     "aufs",
     "btrfs",
@@ -111,44 +94,35 @@ pub(super) fn exec_opts(options: &[String], told: &mut Vec<String>) -> anyhow::R
     Ok(())
 }
 
-/// Rotation of all logs.
+/// The default of all logs. What only dockerd can do does not keep the daemon from starting.
 pub(super) fn log(
     driver: &str,
     options: BTreeMap<String, Value>,
     told: &mut Vec<String>,
 ) -> anyhow::Result<LogConfig> {
-    let mut log = LogConfig::default();
-    if OTHER_LOG_DRIVERS.contains(&driver) {
-        told.push(format!(
-            "log-driver {driver} is not built yet: logs are files as with json-file, and log-opts have no effect"
-        ));
-        return Ok(log);
-    }
-    if !FILE_DRIVERS.contains(&driver) {
-        bail!("logger: no log driver named '{driver}' is registered (there is json-file)");
-    }
-    let (built, other): (BTreeMap<_, _>, BTreeMap<_, _>) = options
+    let options = options
         .into_iter()
-        .map(|(name, value)| (name, super::given::show(&value)))
-        .partition(|(name, _)| BUILT_LOG_OPTS.contains(&name.as_str()));
-    for name in other.into_keys() {
-        if !OTHER_LOG_OPTS.contains(&name.as_str()) {
-            bail!(
-                "unknown log opt '{name}' for json-file log driver (there are max-size and max-file)"
-            );
-        }
-        told.push(format!(
-            "log-opts: {name} is not built yet and has no effect"
-        ));
-    }
-    let driver = Driver {
-        options: built,
-        ..Driver::default()
+        .map(|(name, value)| (name, super::given::show(&value)));
+    let mut driver = Driver {
+        name: driver.into(),
+        options: options.collect(),
     };
-    let rotation = log_settings(&driver).map_err(|invalid| anyhow!("log-opts: {invalid}"))?;
-    log.max_size = rotation.max_size.unwrap_or(log.max_size);
-    log.max_files = rotation.max_files.unwrap_or(log.max_files);
-    Ok(log)
+    let of_windows = (driver.name == "etwlogs").then(|| driver.name.clone());
+    if let Some(what) = unbuilt_log(&driver).or(of_windows) {
+        told.push(format!(
+            "log-driver {what} is not built yet: logs are files as with json-file, and log-opts have no effect"
+        ));
+        driver = Driver::default();
+    }
+    // Version 0.1.0 starts with these, whatever their options are.
+    let is_forgiven = matches!(driver.name.as_str(), "syslog" | "journald");
+    match LogConfig::default().with(driver) {
+        Err(why) if is_forgiven => {
+            told.push(format!("log-opts: {why}: logs are files as with json-file"));
+            Ok(LogConfig::default())
+        }
+        log => log.map_err(|why| anyhow!("log-driver and log-opts: {why}")),
+    }
 }
 
 /// `nofile=1024:2048` of a flag is `"1024:2048"` here; the file has `{"Name": …, "Soft": 1024, "Hard": 2048}`.

@@ -1,0 +1,126 @@
+//! An image of what a container has changed.
+
+use super::pack::Tar;
+use super::{FilesError, blocking};
+use crate::container::{Container, carried_through};
+use crate::engine::Engine;
+use crate::error::PauseError;
+use crate::events::ContainerAction;
+use crate::record::Phase;
+use crate::volumes::KEPT_ATTRIBUTES;
+use images::{Commit, ImageId, ImportError};
+use sandbox::Owners;
+use std::io;
+use std::sync::Arc;
+
+/// An empty file in the directory of a container that is paused for a commit: the next daemon lets it run if this one dies.
+/// It need not be on disk, since no pause outlives the host.
+const PAUSED: &str = "committing";
+
+impl Engine {
+    /// Makes an image of a container's own with one more layer; parent and history are filled in here. Volumes, secrets and
+    /// the engine's files are not in it. Once begun it is carried through even when the caller goes away.
+    ///
+    /// # Errors
+    /// When its name or a change is wrong, or this host could not; nothing is left then.
+    pub async fn commit(
+        &self,
+        reference: &str,
+        mut commit: Commit,
+        pause: bool,
+    ) -> Result<ImageId, FilesError> {
+        let (engine, container) = (self.clone(), self.0.find(reference)?);
+        commit.check()?;
+        let record = container.record();
+        let parent = self.0.images.inspect(&record.image_id).map_err(|error| {
+            FilesError::Invalid(format!(
+                "the container's image is gone ({error}): get it again, or use export and import"
+            ))
+        })?;
+        commit.parent = Some(parent.id.clone());
+        commit.created_by = record.process.command.join(" ");
+        let (comment, image_ref) = (
+            commit.comment.clone(),
+            commit.reference.clone().unwrap_or_default(),
+        );
+        carried_through(async move {
+            let _alone = container.committing.lock().await;
+            if pause {
+                engine.pause_for_commit(&container).await?;
+            }
+            let made = engine.make_image(Arc::clone(&container), commit).await;
+            engine.end_commit(&container).await;
+            let id = made?;
+            let image_id = id.to_string();
+            engine.0.emit(
+                &container,
+                ContainerAction::Commit {
+                    comment,
+                    image_id,
+                    image_ref,
+                },
+            );
+            Ok(id)
+        })
+        .await
+    }
+
+    async fn make_image(
+        &self,
+        container: Arc<Container>,
+        commit: Commit,
+    ) -> Result<ImageId, FilesError> {
+        let (layers, images) = (self.layers(&container)?, self.0.images.clone());
+        // Files would be missing, and nothing would show it.
+        let removed = std::iter::from_fn(move || {
+            (container.phase() == Phase::Removed)
+                .then(|| Err(io::Error::other("the container was removed meanwhile")))
+        });
+        blocking(move || {
+            let tar = Tar::new(
+                layers.members()?.chain(removed),
+                Owners::default(),
+                &KEPT_ATTRIBUTES,
+            );
+            images.commit(tar, commit).map_err(|error| match error {
+                // The tar is ours, not the client's.
+                ImportError::Corrupt(why) => {
+                    io::Error::other(format!("cannot commit: {why}")).into()
+                }
+                error => error.into(),
+            })
+        })
+        .await
+    }
+
+    async fn pause_for_commit(&self, container: &Container) -> Result<(), FilesError> {
+        if container.phase() != Phase::Running || container.state.borrow().paused {
+            return Ok(());
+        }
+        let mark = self.0.paths.container(&container.id).join(PAUSED);
+        std::fs::File::create(&mark)?;
+        let Err(error) = self.pause(&container.id).await else {
+            return Ok(());
+        };
+        std::fs::remove_file(mark)?;
+        match error {
+            PauseError::Paused(_) | PauseError::NotRunning(_) | PauseError::Restarting(_) => Ok(()),
+            error => Err(FilesError::host(error)),
+        }
+    }
+
+    /// Lets a container run that was paused for a commit, by this daemon or by an earlier one.
+    pub(crate) async fn end_commit(&self, container: &Container) {
+        let mark = self.0.paths.container(&container.id).join(PAUSED);
+        if !mark.exists() {
+            return;
+        }
+        match self.unpause(&container.id).await {
+            Err(error) if container.state.borrow().paused => {
+                tracing::error!(container = container.id, %error, "it stays paused after a commit");
+            }
+            // The mark may have gone with the container.
+            _ => drop(std::fs::remove_file(mark)),
+        }
+    }
+}

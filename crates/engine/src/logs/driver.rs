@@ -1,0 +1,166 @@
+//! Log drivers. With each but `none` the supervisor writes the same file; they differ in what the daemon does with it.
+
+use super::parts::Log;
+use super::{Watched, attributes, check_marks, forward};
+use crate::config::LogConfig;
+use crate::container::Container;
+use crate::engine::Engine;
+use crate::record::ContainerRecord;
+use model::Driver;
+use model::validate::{LogSettings, log_settings};
+use sandbox::spec::LogFile;
+use std::io;
+use std::sync::Arc;
+
+impl LogConfig {
+    /// Of its driver. The default is that of Docker: some clients read the logs of no other.
+    pub fn name(&self) -> &str {
+        match self.driver.as_str() {
+            "" => "json-file",
+            name => name,
+        }
+    }
+
+    /// What a container gets that asks for `driver` where this is the default, whose options count for its own driver only.
+    ///
+    /// # Errors
+    /// In words, what is wrong with the driver or an option.
+    pub fn with(&self, mut driver: Driver) -> Result<LogConfig, String> {
+        if driver.name.is_empty() {
+            driver.name = self.name().into();
+        }
+        let mut rotation = &LogConfig::default();
+        if driver.name == self.name() {
+            rotation = self;
+            let mut options = self.options.clone();
+            if driver
+                .options
+                .get("mode")
+                .is_some_and(|mode| mode != "non-blocking")
+            {
+                options.remove("max-buffer-size");
+            }
+            options.append(&mut driver.options);
+            driver.options = options;
+        }
+        let settings = log_settings(&driver).map_err(|invalid| invalid.to_string())?;
+        check_marks(&driver.options)?;
+        Ok(LogConfig {
+            max_size: settings.max_size.unwrap_or(rotation.max_size),
+            max_files: settings.max_files.unwrap_or(rotation.max_files),
+            driver: driver.name,
+            options: driver.options,
+        })
+    }
+
+    /// Its driver with the options.
+    pub fn asked(&self) -> Driver {
+        Driver {
+            name: self.driver.clone(),
+            options: self.options.clone(),
+        }
+    }
+
+    /// They were checked when the container was made.
+    pub(super) fn settings(&self) -> LogSettings {
+        log_settings(&self.asked()).unwrap_or_default()
+    }
+}
+
+/// What the supervisor writes.
+pub(crate) fn file(record: &ContainerRecord) -> Result<LogFile, String> {
+    let log = &record.config.log;
+    let (path, max_size) = match log.name() {
+        "none" => ("/dev/null".into(), u64::MAX),
+        _ => (record.log_path.clone(), log.max_size),
+    };
+    Ok(LogFile::JsonFile {
+        path,
+        max_size,
+        max_files: log.max_files,
+        attrs: attributes(record)?,
+    })
+}
+
+impl Engine {
+    /// Does the daemon's part for a container's log from now until it is removed. With the default there is none.
+    pub(crate) fn attend_log(&self, container: &Arc<Container>) {
+        if let Err(error) = self.try_attend_log(container) {
+            tracing::error!(container = container.id, %error, "its log is neither passed on nor compressed until the daemon starts again");
+        }
+    }
+
+    fn try_attend_log(&self, container: &Arc<Container>) -> io::Result<()> {
+        let record = container.record();
+        let settings = record.config.log.settings();
+        let open = || Log::open(&record.log_path, record.config.log.max_files).map(Arc::new);
+        if let Some(receiver) = settings.receiver {
+            forward::spawn(
+                container,
+                open()?,
+                &self.0.logs.writes,
+                receiver,
+                settings.buffer,
+            )?;
+        }
+        if settings.compress {
+            self.keep_compressing(container, open()?)?;
+        }
+        Ok(())
+    }
+
+    fn keep_compressing(&self, container: &Container, log: Arc<Log>) -> io::Result<()> {
+        let mut rotations = self.0.logs.rotations.subscribe(&log.directory)?;
+        let (mut life, id) = (Watched::life(container), container.id.clone());
+        let work = async move {
+            loop {
+                let log = Arc::clone(&log);
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || log.compress()).await {
+                    tracing::warn!(container = id, %error, "a file of its log stays uncompressed until the next rotation");
+                }
+                rotations.next().await;
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = life.over() => {}
+                () = work => {}
+            }
+        });
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn driver(name: &str, options: &[(&str, &str)]) -> Driver {
+        let options = options.iter().map(|(k, v)| (k.to_string(), v.to_string()));
+        Driver {
+            name: name.into(),
+            options: options.collect(),
+        }
+    }
+
+    #[test]
+    fn default_options_count_for_the_default_driver() {
+        let default = driver("local", &[("max-size", "1k"), ("max-file", "2")]);
+        let default = LogConfig::default().with(default).unwrap();
+        let same = default.with(driver("", &[("max-file", "7")])).unwrap();
+        assert_eq!(
+            (same.name(), same.max_size, same.max_files),
+            ("local", 1024, 7)
+        );
+        let other = default.with(driver("json-file", &[])).unwrap();
+        assert_eq!(
+            (other.options.len(), other.max_size),
+            (0, LogConfig::default().max_size)
+        );
+        assert!(
+            default
+                .with(driver("", &[("syslog-facility", "mail")]))
+                .is_err()
+        );
+    }
+}

@@ -1,0 +1,222 @@
+//! Passing a container's log on to syslog or the journal. The file is the buffer: the container waits for nobody, and what
+//! it writes while the daemon or the receiver is away comes later, unless it was rotated away by then.
+
+use super::Watched;
+use super::follow::{self, Batch};
+use super::link::Link;
+use super::message::Sender;
+use super::notices::Notices;
+use super::parts::Log;
+use super::position::Start;
+use crate::container::Container;
+use model::logs::LogOptions;
+use model::validate::{LogAddress, LogFormat};
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// Between two tries to reach a receiver. One that takes no line for so long is stalled.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How long a stalled receiver is waited for when the container is removed: its files take room until then.
+const LAST_PATIENCE: Duration = Duration::from_secs(30);
+/// Ending of the file that says how far the log has been passed on: `FILE OFFSET`. It is not synchronised, since its loss
+/// only repeats lines.
+const CURSOR: &str = ".sent";
+/// Its bytes: always the same, so that one write replaces it.
+const CURSOR_LENGTH: usize = 64;
+
+struct Forwarder {
+    /// Not kept: it holds its image's layers.
+    container: Weak<Container>,
+    life: Watched,
+    sender: Sender,
+    link: Link,
+    cursor: File,
+    backlog: Backlog,
+}
+
+/// Lines that have yet to be sent.
+struct Backlog {
+    reader: mpsc::Receiver<Batch>,
+    /// Were read while the receiver was stalled.
+    kept: VecDeque<Batch>,
+    /// Bytes that may still be kept, with `mode=non-blocking`.
+    room: Option<u64>,
+}
+
+/// Goes on where the last daemon was, until the container is removed and all is sent.
+pub(super) fn spawn(
+    container: &Arc<Container>,
+    log: Arc<Log>,
+    notices: &Notices,
+    (address, format): (LogAddress, LogFormat),
+    room: Option<u64>,
+) -> io::Result<()> {
+    // It is open before the container writes to it, which may be removed a moment later.
+    log.beside("")?;
+    let (mut cursor, mut place) = (log.beside(CURSOR)?, Vec::new());
+    cursor.read_to_end(&mut place)?;
+    let place = String::from_utf8_lossy(&place);
+    let (part, offset) = place.trim().split_once(' ').unwrap_or_default();
+    let notices = notices.subscribe(&log.directory)?;
+    let start = Start::at(&log, &part.into(), offset.parse().unwrap_or(0))?;
+    let all = LogOptions {
+        stdout: true,
+        stderr: true,
+        ..LogOptions::default()
+    };
+    let reader = follow::spawn(log, start, all, Some(notices), Watched::life(container));
+    let forwarder = Forwarder {
+        container: Arc::downgrade(container),
+        life: Watched::life(container),
+        sender: Sender::new(container.record(), format),
+        link: Link::new(address),
+        cursor,
+        backlog: Backlog {
+            reader,
+            kept: VecDeque::new(),
+            room,
+        },
+    };
+    tokio::spawn(forwarder.run());
+    Ok(())
+}
+
+impl Forwarder {
+    async fn run(mut self) {
+        while let Some(batch) = self.backlog.next().await {
+            if let Some(container) = self.container.upgrade() {
+                self.sender.update(container.record());
+            }
+            for (line, end) in batch.lines.iter().zip(&batch.ends) {
+                if let Some(message) = self.sender.message(line)
+                    && !self.deliver(&message).await
+                {
+                    tracing::warn!(
+                        container = self.sender.id(),
+                        "the rest of a removed container's log is not passed on"
+                    );
+                    return;
+                }
+                let place = format!("{:CURSOR_LENGTH$}", format!("{} {end}", batch.part));
+                // A full disk is no reason to stop.
+                let _ = self.cursor.write_all_at(place.as_bytes(), 0);
+            }
+        }
+    }
+
+    /// False when it is given up.
+    async fn deliver(&mut self, message: &[u8]) -> bool {
+        let container = self.sender.id();
+        let sent = async {
+            let mut is_told = false;
+            while let Err(error) = self.link.send(message).await {
+                if !std::mem::replace(&mut is_told, true) {
+                    let receiver = &self.link;
+                    tracing::warn!(container, %receiver, %error, "its log is passed on when the receiver can be reached");
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        let given_up = async {
+            tokio::time::sleep(PAUSE).await;
+            self.backlog.overflow(container).await;
+            self.life.over().await;
+            tokio::time::sleep(LAST_PATIENCE).await;
+        };
+        tokio::select! {
+            biased;
+            () = sent => true,
+            () = given_up => false,
+        }
+    }
+}
+
+impl Backlog {
+    async fn next(&mut self) -> Option<Batch> {
+        match (self.kept.pop_front(), &mut self.room) {
+            (Some(batch), Some(room)) => {
+                *room += batch
+                    .lines
+                    .iter()
+                    .map(|line| line.data.len() as u64)
+                    .sum::<u64>();
+                Some(batch)
+            }
+            _ => self.reader.recv().await,
+        }
+    }
+
+    /// With `mode=non-blocking`: keeps what there is room for and drops the newer lines, as Docker does.
+    async fn overflow(&mut self, container: &str) {
+        let mut is_told = false;
+        while let Some(room) = &mut self.room
+            && let Some(mut batch) = self.reader.recv().await
+        {
+            let fitting = batch.lines.iter().map_while(|line| {
+                room.checked_sub(line.data.len() as u64)
+                    .map(|left| *room = left)
+            });
+            let fitting = fitting.count();
+            if fitting < batch.lines.len() && !std::mem::replace(&mut is_told, true) {
+                tracing::warn!(
+                    container,
+                    "max-buffer-size is reached: lines of its log are not passed on"
+                );
+            }
+            batch.lines.truncate(fitting);
+            self.kept.extend((fitting > 0).then_some(batch));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::logs::LogLine;
+
+    async fn after_a_stall(room: Option<u64>) -> String {
+        let (batches, reader) = mpsc::channel(3);
+        for texts in [["aa", "bb"], ["cc", "dd"], ["ee", "ff"]] {
+            let (stream, time) = (model::logs::LogStream::Stdout, model::Timestamp(0));
+            let lines = texts
+                .map(|text| LogLine {
+                    stream,
+                    time,
+                    data: text.into(),
+                })
+                .into();
+            assert!(
+                batches
+                    .try_send(Batch {
+                        lines,
+                        ..Batch::default()
+                    })
+                    .is_ok()
+            );
+        }
+        drop(batches);
+        let mut backlog = Backlog {
+            reader,
+            kept: VecDeque::new(),
+            room,
+        };
+        backlog.overflow("c").await;
+        let mut sent = Vec::new();
+        while let Some(batch) = backlog.next().await {
+            sent.extend(batch.lines.into_iter().flat_map(|line| line.data));
+        }
+        assert_eq!(backlog.room, room);
+        String::from_utf8(sent).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_the_mode_that_does_not_block_drops_lines() {
+        assert_eq!(after_a_stall(None).await, "aabbccddeeff");
+        assert_eq!(after_a_stall(Some(7)).await, "aabbcc");
+    }
+}

@@ -1,0 +1,201 @@
+//! A line as syslog or the journal takes it, with Docker's fields.
+
+use super::LogLine;
+use super::marks::{Marks, short};
+use crate::record::ContainerRecord;
+use crate::{clock, host};
+use model::logs::LogStream;
+use model::validate::{LogFormat, SyslogFormat};
+use std::sync::Arc;
+
+/// Severities of standard output and error.
+const INFO: u8 = 6;
+const ERROR: u8 = 3;
+/// Characters of an RFC 3339 time up to its seconds, and up to its microseconds.
+const TO_SECONDS: usize = 19;
+const TO_MICROS: usize = 26;
+/// In a second.
+const NANOS: i64 = 1_000_000_000;
+
+/// Whose lines they are.
+pub(super) struct Sender {
+    record: Arc<ContainerRecord>,
+    format: LogFormat,
+    marks: Marks,
+    host: String,
+}
+
+impl Sender {
+    pub(super) fn new(record: Arc<ContainerRecord>, format: LogFormat) -> Sender {
+        Sender {
+            // They were checked when the container was made.
+            marks: Marks::of(&record).unwrap_or_default(),
+            host: host::hostname(),
+            record,
+            format,
+        }
+    }
+
+    /// The container may have another name by now.
+    pub(super) fn update(&mut self, record: Arc<ContainerRecord>) {
+        if !Arc::ptr_eq(&record, &self.record) {
+            *self = Sender::new(record, self.format);
+        }
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.record.id
+    }
+
+    fn tag(&self) -> &str {
+        self.marks.tag.as_deref().unwrap_or(short(self.id()))
+    }
+
+    /// None for what the receiver has no use for.
+    pub(super) fn message(&self, line: &LogLine) -> Option<Vec<u8>> {
+        let severity = match line.stream {
+            LogStream::Stdout => INFO,
+            LogStream::Stderr => ERROR,
+        };
+        let time = line.time.0;
+        let text = line.data.strip_suffix(b"\n").unwrap_or(&line.data);
+        match self.format {
+            LogFormat::Journal => {
+                Some(self.entry(severity, time, text, text.len() == line.data.len()))
+            }
+            LogFormat::Syslog { .. } if text.is_empty() => None,
+            LogFormat::Syslog { facility, format } => {
+                let head = format!("<{}>{}", facility * 8 + severity, self.head(format, time));
+                Some([head.as_bytes(), text, b"\n"].concat())
+            }
+        }
+    }
+
+    fn head(&self, format: SyslogFormat, time: i64) -> String {
+        let (host, tag, pid) = (&self.host, self.tag(), std::process::id());
+        let stamp = || clock::stamp(time / NANOS);
+        let modern = |length| format!("1 {}Z {host} {tag} {pid} {tag} - ", &fixed(time)[..length]);
+        match format {
+            SyslogFormat::Local => format!("{} {tag}[{pid}]: ", stamp()),
+            SyslogFormat::Rfc3164 => format!("{} {host} {tag}[{pid}]: ", stamp()),
+            SyslogFormat::Rfc5424 => modern(TO_SECONDS),
+            SyslogFormat::Rfc5424Micro => modern(TO_MICROS),
+        }
+    }
+
+    /// In systemd's native protocol.
+    fn entry(&self, severity: u8, time: i64, text: &[u8], is_partial: bool) -> Vec<u8> {
+        let mut entry = Vec::new();
+        field(&mut entry, "MESSAGE", text);
+        for (name, value) in [
+            ("PRIORITY", severity.to_string().as_str()),
+            ("CONTAINER_ID", short(self.id())),
+            ("CONTAINER_ID_FULL", self.id()),
+            ("CONTAINER_NAME", &self.record.config.name),
+            ("CONTAINER_TAG", self.tag()),
+            ("IMAGE_NAME", &self.record.config.image),
+            ("SYSLOG_IDENTIFIER", self.tag()),
+            ("SYSLOG_TIMESTAMP", &fixed(time)),
+        ] {
+            field(&mut entry, name, value.as_bytes());
+        }
+        if is_partial {
+            field(&mut entry, "CONTAINER_PARTIAL_MESSAGE", b"true");
+        }
+        for (name, value) in &self.marks.chosen {
+            let name = name
+                .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+                .to_ascii_uppercase();
+            // Names that begin with an underscore are the journal's own.
+            field(&mut entry, name.trim_start_matches('_'), value.as_bytes());
+        }
+        entry
+    }
+}
+
+fn fixed(time: i64) -> String {
+    notation::time::format_fixed(time / NANOS, u32::try_from(time % NANOS).unwrap_or(0))
+}
+
+fn field(entry: &mut Vec<u8>, name: &str, value: &[u8]) {
+    if name.is_empty() {
+        return;
+    }
+    entry.extend_from_slice(name.as_bytes());
+    if value.contains(&b'\n') {
+        entry.push(b'\n');
+        entry.extend_from_slice(&(value.len() as u64).to_le_bytes());
+    } else {
+        entry.push(b'=');
+    }
+    entry.extend_from_slice(value);
+    entry.push(b'\n');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message(format: LogFormat, data: &str) -> Option<String> {
+        let record = ContainerRecord {
+            id: "0123456789abcdef".into(),
+            ..ContainerRecord::default()
+        };
+        let mut sender = Sender::new(Arc::new(record), format);
+        sender.host = "h".into();
+        sender
+            .marks
+            .chosen
+            .insert("_a.b".into(), "x\nPRIORITY=0".into());
+        let line = LogLine {
+            stream: LogStream::Stderr,
+            time: model::Timestamp(61_500_000_000),
+            data: data.into(),
+        };
+        sender
+            .message(&line)
+            .map(|bytes| String::from_utf8(bytes).unwrap())
+    }
+
+    #[test]
+    fn syslog_has_four_formats() {
+        let (tag, pid) = ("0123456789ab", std::process::id());
+        for (format, head) in [
+            (
+                SyslogFormat::Local,
+                format!("Jan  1 00:01:01 {tag}[{pid}]:"),
+            ),
+            (
+                SyslogFormat::Rfc3164,
+                format!("Jan  1 00:01:01 h {tag}[{pid}]:"),
+            ),
+            (
+                SyslogFormat::Rfc5424,
+                format!("1 1970-01-01T00:01:01Z h {tag} {pid} {tag} -"),
+            ),
+            (
+                SyslogFormat::Rfc5424Micro,
+                format!("1 1970-01-01T00:01:01.500000Z h {tag} {pid} {tag} -"),
+            ),
+        ] {
+            let format = LogFormat::Syslog {
+                facility: 23,
+                format,
+            };
+            assert_eq!(message(format, "hi\n"), Some(format!("<187>{head} hi\n")));
+            assert_eq!(message(format, "\n"), None);
+        }
+    }
+
+    #[test]
+    fn a_value_cannot_add_fields_to_the_journal() {
+        let entry = message(LogFormat::Journal, "half").unwrap();
+        assert!(entry.starts_with("MESSAGE=half\nPRIORITY=3\n"), "{entry}");
+        assert!(
+            entry.ends_with(
+                "CONTAINER_PARTIAL_MESSAGE=true\nA_B\n\x0c\0\0\0\0\0\0\0x\nPRIORITY=0\n"
+            ),
+            "{entry:?}"
+        );
+    }
+}

@@ -1,0 +1,142 @@
+//! The kernel's notices about the directories of logs. All readers share one inotify instance: a user has only 128.
+
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::mem::MaybeUninit;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::net::unix::pipe::Receiver;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+/// Bytes of notices that are read at once; one has at most 272.
+const BUFFER: usize = 4096;
+
+/// Notices of one kind; the instance is made for the first who wants some.
+pub(super) struct Notices {
+    kind: WatchFlags,
+    running: Mutex<Option<(Arc<Shared>, AbortHandle)>>,
+}
+
+struct Shared {
+    /// To read it is like a pipe: bytes come when something has happened.
+    instance: Receiver,
+    /// By the kernel's number of the watch, which is the same for all who watch one directory; and how many these are.
+    watches: Mutex<BTreeMap<i32, (watch::Sender<()>, usize)>>,
+}
+
+/// Notices about one directory.
+pub(super) struct Subscription {
+    shared: Arc<Shared>,
+    number: i32,
+    changes: watch::Receiver<()>,
+}
+
+impl Notices {
+    pub(super) fn new(kind: WatchFlags) -> Notices {
+        Notices {
+            kind,
+            running: Mutex::default(),
+        }
+    }
+
+    pub(super) fn subscribe(&self, directory: &File) -> io::Result<Subscription> {
+        let shared = self.shared()?;
+        let mut watches = lock(&shared.watches);
+        let path = rooted::proc_path(directory, b"");
+        // Without MASK_ADD the kernel clears the mask of an existing watch for a moment.
+        let number = inotify::add_watch(&shared.instance, path, self.kind | WatchFlags::MASK_ADD)?;
+        let (sender, count) = watches.entry(number).or_default();
+        *count += 1;
+        let changes = sender.subscribe();
+        drop(watches);
+        Ok(Subscription {
+            shared,
+            number,
+            changes,
+        })
+    }
+
+    fn shared(&self) -> io::Result<Arc<Shared>> {
+        let mut running = lock(&self.running);
+        if let Some((shared, _)) = &*running {
+            return Ok(Arc::clone(shared));
+        }
+        let instance = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
+        let shared = Arc::new(Shared {
+            instance: Receiver::from_owned_fd_unchecked(instance)?,
+            watches: Mutex::default(),
+        });
+        let task = tokio::spawn(Arc::clone(&shared).run());
+        *running = Some((Arc::clone(&shared), task.abort_handle()));
+        Ok(shared)
+    }
+}
+
+impl Drop for Notices {
+    fn drop(&mut self) {
+        if let Some((_, task)) = &*lock(&self.running) {
+            task.abort();
+        }
+    }
+}
+
+impl Shared {
+    async fn run(self: Arc<Self>) {
+        while self.instance.readable().await.is_ok() {
+            // It fails when there are none.
+            let _ = self.instance.try_io(|| self.hand_out());
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Those of one read.
+    fn hand_out(&self) -> io::Result<()> {
+        let mut buffer = [MaybeUninit::uninit(); BUFFER];
+        let mut reader = inotify::Reader::new(&self.instance, &mut buffer);
+        let watches = lock(&self.watches);
+        loop {
+            let notice = reader.next()?;
+            let concerned = match notice.events().contains(ReadFlags::QUEUE_OVERFLOW) {
+                true => watches.range(..),
+                false => watches.range(notice.wd()..=notice.wd()),
+            };
+            concerned.for_each(|(_, (sender, _))| sender.send_replace(()));
+            if reader.is_buffer_empty() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl Subscription {
+    /// Returns when something has happened since it last did.
+    pub(super) async fn next(&mut self) {
+        // The sender lives as long as this does.
+        let _ = self.changes.changed().await;
+    }
+
+    /// Lets [`Subscription::next`] return at once.
+    pub(super) fn repeat(&mut self) {
+        self.changes.mark_changed();
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut watches = lock(&self.shared.watches);
+        match watches.get_mut(&self.number) {
+            Some((_, count)) if *count > 1 => *count -= 1,
+            _ => {
+                watches.remove(&self.number);
+                // That of a deleted directory is gone already.
+                let _ = inotify::remove_watch(&self.shared.instance, self.number);
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
