@@ -48,7 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "api",
         &["notation", "api-types", "model", "images", "engine"],
     ),
-    ("cli", &["notation", "api-types"]),
+    ("cli", &["notation", "rooted", "api-types"]),
 ];
 
 /// These two wire everything together, and may use every crate.

@@ -13,7 +13,7 @@ pub type Tell = Box<dyn Fn(&str)>;
 
 /// Where results and words about them go.
 pub struct Console {
-    out: Box<dyn Write + Send>,
+    out: Box<dyn Write>,
     err: Rc<RefCell<Box<dyn Write + Send>>>,
     /// Whether the results go to a terminal.
     pub terminal: bool,
@@ -47,6 +47,21 @@ impl Console {
             terminal: false,
             redraws: false,
             words_to_terminal: false,
+            standard: false,
+        }
+    }
+
+    /// For a step on the way, such as the pull before a run: its results are only words about ours, or with `quiet` nothing.
+    pub fn aside(&self, quiet: bool) -> Console {
+        Console {
+            out: match quiet {
+                true => Box::new(io::sink()),
+                false => Box::new(Shared(Rc::clone(&self.err))),
+            },
+            err: Rc::clone(&self.err),
+            terminal: self.words_to_terminal,
+            redraws: self.words_to_terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
+            words_to_terminal: self.words_to_terminal,
             standard: false,
         }
     }
@@ -130,6 +145,18 @@ async fn gone(fd: BorrowedFd<'_>) {
         return;
     }
     std::future::pending().await
+}
+
+struct Shared(Rc<RefCell<Box<dyn Write + Send>>>);
+
+impl Write for Shared {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.borrow_mut().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.borrow_mut().flush()
+    }
 }
 
 fn say(err: &RefCell<Box<dyn Write + Send>>, text: &str) {

@@ -74,6 +74,9 @@ pub enum Error {
     /// The user had enough of waiting; the cluster goes on, and how to look again was said. No failure.
     #[error("")]
     Detached,
+    /// The command ends with the exit code of a process in a container.
+    #[error("")]
+    Exit(i32),
     /// Everything was said already.
     #[error("")]
     Silent,
@@ -92,6 +95,14 @@ impl Error {
     /// Flags or arguments that make no sense.
     pub fn usage(text: impl Into<String>) -> Self {
         Error::Usage(text.into())
+    }
+
+    /// For `map_err`: what could not be done with a file.
+    pub fn file(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        |source| Error::File {
+            what: what.into(),
+            source,
+        }
     }
 
     /// Whether the daemon said that the thing is not there.

@@ -69,12 +69,21 @@ Cluster:
   secret      Files that only containers see
   config      Files for containers
 
+Containers:
+  run         Make a container of an image and run it
+  ps          List containers
+  exec        Run a command in a running container
+  logs        Show what a container wrote
+  container   All verbs (also: create, start, stop, restart, kill, pause,
+              unpause, wait, rm, rename, update, attach, top, stats, diff, cp,
+              export, commit, port)
+
 This host:
   image       Images (also: images, rmi, pull, push, search, load, save, import, tag, history)
   manifest    Images for several platforms in a registry
-  container   Containers (also: ps)
   network     Networks
   volume      Volumes
+  system      Use of the disk (df), and cleaning up (prune)
   events      Show what happens
   info        Show what this host is and has
   inspect     Show all details of anything
@@ -93,7 +102,7 @@ Run 'starling COMMAND --help' for more on a command.
 /// A container engine and clustered service scheduler.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "starling", version, disable_version_flag = true, help_template = HELP, override_usage = "starling [OPTIONS] COMMAND")]
-pub struct Cli {
+pub struct Cli<C: Subcommand = TopCommand> {
     /// The daemon, as unix://PATH, tcp://HOST:PORT or ssh://USER@HOST (default: STARLING_HOST, DOCKER_HOST, the context, unix:///run/starling.sock)
     #[arg(short = 'H', long, value_name = "SOCKET")]
     pub host: Option<String>,
@@ -107,7 +116,7 @@ pub struct Cli {
     docker: docker::Flags,
     /// What to do
     #[command(subcommand)]
-    pub command: TopCommand,
+    pub command: C,
 }
 
 /// All commands.
@@ -205,6 +214,9 @@ pub enum TopCommand {
     Tag(image::TagArgs),
     /// Show how an image was made
     History(image::HistoryArgs),
+    /// The verbs of containers
+    #[command(flatten)]
+    Verb(container::Verb),
     /// List containers
     Ps(container::ListArgs),
     /// Show what happens
@@ -239,7 +251,7 @@ pub fn command() -> Command {
 
 /// As [`command`], with the flags of the daemon, which only the binary knows.
 fn command_with(daemon: Command) -> Command {
-    let command = Cli::command()
+    let command = <Cli>::command()
         .subcommand(daemon.name(DAEMON))
         .subcommand(manual::command())
         .mut_subcommand("service", |service| {
@@ -295,13 +307,47 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     }
     // Help names the program later, as it was called.
     let args = std::iter::once(OsString::from(program::STARLING)).chain(args.into_iter().skip(1));
-    match command().try_get_matches_from(args) {
+    match read(&args.collect::<Vec<_>>()) {
         Ok(matches) => match matches.subcommand_matches(manual::NAME) {
             Some(args) => manual::write(args, command_with(daemon)),
             None => dispatch(&matches),
         },
         Err(err) => usage_error(&err),
     }
+}
+
+/// Reads a command line, the program's name first.
+pub fn read(args: &[OsString]) -> std::result::Result<ArgMatches, clap::Error> {
+    let words = || args.iter().skip(1).filter_map(|word| word.to_str());
+    // To describe all commands to clap takes a good part of a container's start. Help and errors need them all.
+    let verb = words().find(|word| TopCommand::has_subcommand(word));
+    if verb.is_some_and(container::Verb::has_subcommand)
+        && let Ok(matches) =
+            read_as_docker(Cli::<container::Verb>::command()).try_get_matches_from(args)
+    {
+        return Ok(matches);
+    }
+    command().try_get_matches_from(args).or_else(|err| {
+        if !words().any(|word| word.starts_with('-') && word.contains('=')) {
+            return Err(err);
+        }
+        switches_with_values(command())
+            .try_get_matches_from(args)
+            .map_err(|_| err)
+    })
+}
+
+/// Each of Docker's switches may be written `--rm=false`. Help is clearer without that.
+fn switches_with_values(command: Command) -> Command {
+    command
+        .mut_args(|arg| match arg.get_action() {
+            ArgAction::SetTrue => arg
+                .num_args(0..=1)
+                .require_equals(true)
+                .value_parser(parse::flag),
+            _ => arg,
+        })
+        .mut_subcommands(switches_with_values)
 }
 
 /// Runs what was read with [`command`].
@@ -369,6 +415,7 @@ fn finish(console: &mut Console, done: Result<()>) -> i32 {
     match done {
         Ok(()) | Err(Error::Detached) => 0,
         Err(Error::Silent) => FAILURE,
+        Err(Error::Exit(code)) => code,
         Err(err) if err.is_broken_pipe() => FAILURE,
         Err(err) => {
             console.complain(err.to_string());
@@ -401,14 +448,10 @@ async fn execute(
         TopCommand::Image { command } => image::run(session, command).await,
         TopCommand::Container { command } => container::run(session, command).await,
         TopCommand::Network { command } => network::run(session, command).await,
-        TopCommand::System {
-            command: system::SystemCommand::Info(args),
-        }
-        | TopCommand::Info(args) => system::info(session, args).await,
-        TopCommand::System {
-            command: system::SystemCommand::Events(args),
-        }
-        | TopCommand::Events(args) => system::events(session, args).await,
+        TopCommand::System { command } => system::run(session, command).await,
+        TopCommand::Info(args) => system::info(session, args).await,
+        TopCommand::Events(args) => system::events(session, args).await,
+        TopCommand::Verb(verb) => container::run_verb(session, verb).await,
         TopCommand::Images(args) => image::run(session, &ImageCommand::Ls(args.clone())).await,
         TopCommand::Rmi(args) => image::run(session, &ImageCommand::Rm(args.clone())).await,
         TopCommand::Pull(args) => image::run(session, &ImageCommand::Pull(args.clone())).await,

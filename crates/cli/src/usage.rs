@@ -7,52 +7,26 @@ use std::io::Write;
 
 /// Commands of Docker that come later; naming one is no typing error.
 const NOT_YET: &[&str] = &[
-    "attach",
     "build",
     "builder",
     "buildx",
     "checkpoint",
-    "commit",
     "compose",
-    "cp",
     "connect",
-    "create",
-    "diff",
     "disconnect",
-    "exec",
-    "export",
-    "kill",
-    "logs",
-    "pause",
     "plugin",
-    "port",
-    "rename",
-    "restart",
-    "rm",
-    "run",
     "stack",
-    "start",
-    "stats",
-    "stop",
-    "top",
     "trust",
-    "unpause",
     "update",
-    "wait",
     "unlock",
     "unlock-key",
     "ca",
-    "prune",
-    "df",
 ];
 
 /// What does nearly the same, for the first things that people type.
 fn instead(command: &str) -> Option<&'static str> {
     Some(match command.rsplit(' ').next()? {
-        "run" => "'starling service create' runs containers.",
-        "logs" | "attach" => "'starling service logs -f SERVICE|TASK' shows what tasks write.",
         "stack" | "compose" => "'starling service create' makes services one by one.",
-        "restart" => "'starling service restart' replaces tasks.",
         _ => return None,
     })
 }
@@ -259,7 +233,7 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["run nginx", "swarm ca", "image build"] {
+        for typed in ["build nginx", "swarm ca", "image build"] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));

@@ -1,6 +1,7 @@
 //! A small HTTP client for the daemon.
 
 mod frames;
+mod hijack;
 mod host;
 mod slow;
 mod ssh;
@@ -8,6 +9,7 @@ mod tls;
 mod url;
 
 pub use frames::{Frame, FrameDecoder, Stream};
+pub use hijack::Hijacked;
 pub use host::{Environment, Host};
 pub(crate) use tls::Tls;
 pub use url::escape;
@@ -52,6 +54,8 @@ pub struct Client {
     /// The credentials are for questions about images, not for services to keep.
     only_to_look: Cell<bool>,
     slow: Slow,
+    /// What stands before each path.
+    prefix: String,
 }
 
 impl Client {
@@ -65,6 +69,7 @@ impl Client {
             registry_auth: RefCell::new(None),
             only_to_look: Cell::new(false),
             slow: Slow::default(),
+            prefix: String::new(),
         }
     }
 
@@ -217,9 +222,20 @@ impl Client {
         query: Query<'_>,
         content: impl tokio::io::AsyncRead + Send + 'static,
     ) -> Result<Download> {
+        self.send_archive(Method::POST, path, query, content).await
+    }
+
+    /// As [`Client::upload`], with any method.
+    pub async fn send_archive(
+        &self,
+        method: Method,
+        path: &str,
+        query: Query<'_>,
+        content: impl tokio::io::AsyncRead + Send + 'static,
+    ) -> Result<Download> {
         let uri = self.uri(path, query).await?;
         let chunks = tokio_chunks(content).map_ok(BodyFrame::data);
-        let mut request = request(Method::POST, &uri, StreamBody::new(chunks).boxed_unsync())?;
+        let mut request = request(method, &uri, StreamBody::new(chunks).boxed_unsync())?;
         request.headers_mut().insert(
             http::header::CONTENT_TYPE,
             HeaderValue::from_static("application/x-tar"),
@@ -240,6 +256,7 @@ impl Client {
                 kind.as_bytes() == api_types::MEDIA_TYPE_MULTIPLEXED_STREAM.as_bytes()
             });
         Ok(Download {
+            headers: response.headers().clone(),
             body: response.into_body(),
             multiplexed,
             _connection: sender,
@@ -280,7 +297,11 @@ impl Client {
 
     async fn uri(&self, path: &str, query: Query<'_>) -> Result<String> {
         let version = self.version().await?;
-        Ok(format!("/v{version}{path}{}", url::query(query)))
+        Ok(format!(
+            "/v{version}{}{path}{}",
+            self.prefix,
+            url::query(query)
+        ))
     }
 
     /// Sends on the connection that is open, or on a new one. When the old one was closed, a question is repeated on a new one;
@@ -320,7 +341,7 @@ impl Client {
         let stream = self.host.connect().await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(transport)?;
         // The task ends with the connection; its errors come out of the requests too.
-        tokio::spawn(connection);
+        tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }
 
@@ -336,6 +357,8 @@ impl Client {
 /// An answer that comes bit by bit.
 pub struct Download {
     body: Incoming,
+    /// What came before it.
+    pub headers: http::HeaderMap,
     /// Whether the daemon says that the stream has frames.
     pub multiplexed: bool,
     /// Dropping the sender would close the connection.

@@ -10,6 +10,7 @@ use crate::units::human_size;
 use api_types::image::ProgressMessage;
 use http::Method;
 use std::io::{IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tokio::io::AsyncRead;
 
@@ -56,11 +57,6 @@ async fn open(path: &Path) -> Result<tokio::fs::File> {
 }
 
 pub(super) async fn save(session: &mut Session, args: &SaveArgs) -> Result<()> {
-    if args.output.is_none() && session.console.terminal {
-        return Err(Error::usage(
-            "cowardly refusing to save to a terminal: use the -o flag or redirect",
-        ));
-    }
     let mut query: Vec<(&str, &str)> = args
         .images
         .iter()
@@ -71,11 +67,23 @@ pub(super) async fn save(session: &mut Session, args: &SaveArgs) -> Result<()> {
             .as_deref()
             .map(|platform| ("platform", platform)),
     );
-    let mut answer = session
-        .client
-        .stream(Method::GET, "/images/get", &query)
-        .await?;
-    match &args.output {
+    save_archive(session, "/images/get", &query, args.output.as_deref()).await
+}
+
+/// Writes what a GET answers into a file, or to standard output.
+pub(crate) async fn save_archive(
+    session: &mut Session,
+    path: &str,
+    query: &[(&str, &str)],
+    output: Option<&Path>,
+) -> Result<()> {
+    if output.is_none() && session.console.terminal {
+        return Err(Error::usage(
+            "cowardly refusing to save to a terminal: use the -o flag or redirect",
+        ));
+    }
+    let mut answer = session.client.stream(Method::GET, path, query).await?;
+    match output {
         None => {
             while let Some(bytes) = answer.next().await? {
                 session.console.write(&bytes)?;
@@ -106,6 +114,8 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
     let mut file = std::fs::OpenOptions::new()
         .write(true)
         .create_new(true)
+        // It holds files that only root may read.
+        .mode(0o600)
         .open(&temporary)
         .map_err(failed)?;
     let copied = copy(answer, &mut file, path)

@@ -18,17 +18,44 @@ pub struct EnvFile {
 
 /// Empty lines and those that begin with # mean nothing, a name alone takes our own value. Everything behind `=` is the value.
 pub fn read(path: &Path) -> Result<EnvFile> {
+    read_as(&VARIABLES, path)
+}
+
+/// The same rules for labels, but that a name alone has an empty value.
+pub fn read_labels(path: &Path) -> Result<EnvFile> {
+    read_as(&LABELS, path)
+}
+
+struct Kind {
+    name: &'static str,
+    short: &'static str,
+    /// The value of a name that stands alone.
+    alone: fn(&str) -> Option<String>,
+}
+
+const VARIABLES: Kind = Kind {
+    name: "environment",
+    short: "env",
+    alone: |name| std::env::var(name).ok(),
+};
+const LABELS: Kind = Kind {
+    name: "label",
+    short: "label",
+    alone: |_| Some(String::new()),
+};
+
+fn read_as(kind: &Kind, path: &Path) -> Result<EnvFile> {
     let bytes = std::fs::read(path).map_err(|source| Error::File {
-        what: format!("cannot read the environment file {}", path.display()),
+        what: format!("cannot read the {} file {}", kind.name, path.display()),
         source,
     })?;
     let file = path.display().to_string();
     let text = text::decode(&bytes)
-        .map_err(|why| Error::Usage(format!("invalid env file ({file}): {why}")))?;
-    parse(&file, &text)
+        .map_err(|why| Error::Usage(format!("invalid {} file ({file}): {why}", kind.short)))?;
+    parse(kind, &file, &text)
 }
 
-fn parse(file: &str, text: &str) -> Result<EnvFile> {
+fn parse(kind: &Kind, file: &str, text: &str) -> Result<EnvFile> {
     let mut read = EnvFile::default();
     let mut suspicious = 0;
     for (index, line) in text.lines().enumerate() {
@@ -43,8 +70,9 @@ fn parse(file: &str, text: &str) -> Result<EnvFile> {
         let warning = if line.is_empty() || line.starts_with('#') {
             warning
         } else {
-            let variable = variable(line)
-                .map_err(|why| Error::Usage(format!("invalid env file ({place}): {why}")))?;
+            let variable = variable(kind, line).map_err(|why| {
+                Error::Usage(format!("invalid {} file ({place}): {why}", kind.short))
+            })?;
             read.variables.extend(variable);
             warning.or_else(|| surprise(line))
         };
@@ -62,7 +90,7 @@ fn parse(file: &str, text: &str) -> Result<EnvFile> {
     Ok(read)
 }
 
-fn variable(line: &str) -> std::result::Result<Option<String>, String> {
+fn variable(kind: &Kind, line: &str) -> std::result::Result<Option<String>, String> {
     let (name, value) = match line.split_once('=') {
         Some((name, value)) => (name, Some(value)),
         None => (line, None),
@@ -75,9 +103,7 @@ fn variable(line: &str) -> std::result::Result<Option<String>, String> {
     }
     Ok(match value {
         Some(_) => Some(line.to_owned()),
-        None => std::env::var(name)
-            .ok()
-            .map(|value| format!("{name}={value}")),
+        None => (kind.alone)(name).map(|value| format!("{name}={value}")),
     })
 }
 
@@ -103,7 +129,7 @@ mod tests {
     use super::*;
 
     fn check(text: &str, variables: &[&str], warnings: &[&str]) {
-        let read = parse("f", text).unwrap();
+        let read = parse(&VARIABLES, "f", text).unwrap();
         assert_eq!(read.variables, variables, "{text:?}");
         assert_eq!(read.warnings, warnings, "{text:?}");
     }
@@ -136,14 +162,14 @@ mod tests {
 
     #[test]
     fn many_surprises_are_counted() {
-        let read = parse("f", &"A=x \n".repeat(7)).unwrap();
+        let read = parse(&VARIABLES, "f", &"A=x \n".repeat(7)).unwrap();
         assert_eq!(read.warnings.len(), MOST_WARNINGS + 1);
         assert_eq!(read.warnings[MOST_WARNINGS], "f: and 2 more like these");
     }
 
     #[test]
     fn errors_name_file_and_line() {
-        let refused = |text: &str| parse("f", text).unwrap_err().to_string();
+        let refused = |text: &str| parse(&VARIABLES, "f", text).unwrap_err().to_string();
         assert_eq!(
             refused("A=1\nexport B=1\n"),
             "invalid env file (f:2): variable 'export B' contains whitespaces"

@@ -4,6 +4,7 @@ pub mod env_file;
 pub mod lists;
 pub mod mount;
 pub mod network;
+pub mod publish;
 
 pub use notation::words;
 
@@ -60,6 +61,11 @@ pub fn boolean(text: &str) -> Option<bool> {
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
         _ => None,
     }
+}
+
+/// A flag that may stand alone for true, or with `=false`.
+pub fn flag(text: &str) -> Result<bool, String> {
+    boolean(text).ok_or_else(|| format!("{text:?} is neither true nor false"))
 }
 
 /// A number as Go's ParseUint with base 0 reads it: decimal, 0x hexadecimal, 0 or 0o octal, 0b binary.

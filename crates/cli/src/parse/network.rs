@@ -134,7 +134,7 @@ fn short(text: &str) -> Result<Vec<PortConfig>, String> {
     Ok(targets.into_iter().enumerate().map(port).collect())
 }
 
-fn protocol(text: &str) -> Result<String, String> {
+pub(super) fn protocol(text: &str) -> Result<String, String> {
     let lower = text.to_ascii_lowercase();
     if matches!(lower.as_str(), "tcp" | "udp" | "sctp") {
         Ok(lower)
@@ -152,7 +152,7 @@ pub fn number(text: &str) -> Result<u32, String> {
         .map_err(|_| format!("invalid port {text:?}: must be a number from 0 to 65535"))
 }
 
-fn range(text: &str) -> Result<Vec<u32>, String> {
+pub(super) fn range(text: &str) -> Result<Vec<u32>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (number(first)?, number(last)?);
     if first > last {

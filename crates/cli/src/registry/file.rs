@@ -108,6 +108,11 @@ impl ConfigFile {
         };
     }
 
+    /// The keys that leave a container's terminal.
+    pub(crate) fn detach_keys(&self) -> Option<&str> {
+        self.root.get("detachKeys").and_then(Value::as_str)
+    }
+
     /// The registries that the file knows of.
     pub(crate) fn registries(&self) -> Vec<String> {
         let keys = |name: &str| self.root.get(name).and_then(Value::as_object).into_iter();

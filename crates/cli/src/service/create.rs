@@ -4,13 +4,13 @@ use super::flags::SharedFlags;
 use super::own::{OwnCreateFlags, resolve_secret_env};
 use super::progress::{self, Wait};
 use super::spec;
+use crate::container::flags::SetupFlags;
 use crate::error::{Error, Result};
-use crate::parse::{env_file, lists, mount, network};
+use crate::parse::{lists, network};
 use crate::payload;
 use crate::plan::DRY_RUN;
 use crate::session::Session;
-use api_types::container::{HealthConfig, Ulimit};
-use api_types::mount::Mount;
+use api_types::container::HealthConfig;
 use api_types::network::NetworkAttachmentConfig;
 use api_types::service::{
     EndpointSpec, GlobalJob, GlobalService, PortConfig, ReplicatedJob, ReplicatedService,
@@ -22,7 +22,6 @@ use api_types::task::{
 };
 use clap::Args;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 /// Flags of `service create`.
 #[derive(Debug, Clone, Default, Args)]
@@ -43,15 +42,8 @@ pub struct CreateArgs {
     /// Labels of the containers
     #[arg(long, value_name = "LABEL", value_parser = lists::label)]
     pub container_label: Vec<(String, String)>,
-    /// Environment variables, as NAME=VALUE; a name alone takes the value of this shell
-    #[arg(short = 'e', long, value_name = "VARIABLE", value_parser = lists::env)]
-    pub env: Vec<String>,
-    /// Files of environment variables
-    #[arg(long, value_name = "FILE")]
-    pub env_file: Vec<PathBuf>,
-    /// Mounts, e.g. type=bind,source=/data,target=/data,readonly
-    #[arg(long, value_name = "MOUNT", value_parser = mount::mount)]
-    pub mount: Vec<Mount>,
+    #[command(flatten)]
+    pub(super) setup: SetupFlags,
     /// Nodes on which tasks may run, e.g. node.labels.disk==ssd
     #[arg(long, value_name = "CONSTRAINT")]
     pub constraint: Vec<String>,
@@ -76,21 +68,6 @@ pub struct CreateArgs {
     /// Lines of /etc/hosts, as NAME:ADDRESS
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = lists::host)]
     pub host: Vec<String>,
-    /// Name servers
-    #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
-    pub dns: Vec<String>,
-    /// Options of the resolver
-    #[arg(long, value_name = "OPTION")]
-    pub dns_option: Vec<String>,
-    /// Domains that the resolver searches
-    #[arg(long, value_name = "DOMAIN")]
-    pub dns_search: Vec<String>,
-    /// Kernel parameters, as NAME=VALUE
-    #[arg(long, value_name = "PARAMETER", value_parser = lists::key_value)]
-    pub sysctl: Vec<(String, String)>,
-    /// Limits of processes, e.g. nofile=1024:2048
-    #[arg(long, value_name = "LIMIT", value_parser = lists::ulimit)]
-    pub ulimit: Vec<Ulimit>,
     /// Resources of your own kind kept free for each task, as KIND=NUMBER
     #[arg(long, value_name = "KIND=NUMBER", value_parser = lists::generic_resource)]
     pub generic_resource: Vec<GenericResource>,
@@ -119,27 +96,21 @@ impl CreateArgs {
             .image_and_command
             .split_first()
             .ok_or_else(|| Error::usage("no image given"))?;
-        let mut from_files = Vec::new();
-        for path in &self.env_file {
-            let file = env_file::read(path)?;
-            from_files.extend(file.variables);
-            file.warnings.iter().for_each(|warning| tell(warning));
-        }
         let container = ContainerSpec {
             image: image.clone(),
             args: args.to_vec(),
             labels: lists::map(&self.container_label),
-            env: lists::merge_env(from_files.into_iter().chain(self.env.iter().cloned())),
+            env: self.setup.env.variables(tell)?,
             groups: self.group.clone(),
-            mounts: self.mount.clone(),
+            mounts: self.setup.mount.clone(),
             hosts: self.host.clone(),
             dns_config: Some(DnsConfig {
-                nameservers: self.dns.clone(),
-                search: self.dns_search.clone(),
-                options: self.dns_option.clone(),
+                nameservers: self.setup.dns.clone(),
+                search: self.setup.dns_search.clone(),
+                options: self.setup.dns_option.clone(),
             }),
-            sysctls: lists::map(&self.sysctl),
-            ulimits: self.ulimit.clone(),
+            sysctls: lists::map(&self.setup.sysctl),
+            ulimits: self.setup.ulimit.clone(),
             // Sent by Docker's client too, so that a daemon's own default is never used for services.
             init: Some(false),
             ..ContainerSpec::default()

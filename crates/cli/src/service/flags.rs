@@ -2,20 +2,14 @@
 
 use super::own::OwnFlags;
 use super::spec;
+use crate::container::flags::{ContainerFlags, HealthFlags, set};
 use crate::error::{Error, Result};
-use crate::parse::{unsigned, words};
-use crate::units::{
-    parse_bytes, parse_cpus, parse_duration, parse_positive_duration, parse_probe_duration,
-};
+use crate::parse::{flag, unsigned, words};
+use crate::units::{parse_bytes, parse_cpus, parse_duration, parse_positive_duration};
 use api_types::service::ServiceSpec;
 use api_types::task::ContainerSpec;
 use clap::Args;
 use std::num::ParseFloatError;
-
-/// A flag that may stand alone for true, or with `=false`.
-pub(super) fn flag(text: &str) -> std::result::Result<bool, String> {
-    crate::parse::boolean(text).ok_or_else(|| format!("{text:?} is neither true nor false"))
-}
 
 fn ratio(text: &str) -> std::result::Result<f32, String> {
     text.parse::<f32>()
@@ -114,76 +108,18 @@ pub(super) struct RestartFlags {
     pub restart_window: Option<i64>,
 }
 
-/// How a container's health is probed.
-#[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Health")]
-pub(super) struct HealthFlags {
-    /// Command that tells whether the container is healthy
-    #[arg(long, value_name = "COMMAND")]
-    pub health_cmd: Option<String>,
-    /// Time between probes
-    #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
-    pub health_interval: Option<i64>,
-    /// Time that a probe may take
-    #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
-    pub health_timeout: Option<i64>,
-    /// Failed probes in a row that make a container unhealthy
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    pub health_retries: Option<i64>,
-    /// Time that a container has for its start
-    #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
-    pub health_start_period: Option<i64>,
-    /// Time between probes during the start
-    #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
-    pub health_start_interval: Option<i64>,
-    /// Do not use the image's own health check
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
-    pub no_healthcheck: Option<bool>,
-}
-
 /// What runs in the container.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
-pub(super) struct ContainerFlags {
-    /// Working directory in the container
-    #[arg(short = 'w', long, value_name = "DIR")]
-    pub workdir: Option<String>,
-    /// User and group, as <name|uid>[:<group|gid>]
-    #[arg(short = 'u', long, value_name = "USER")]
-    pub user: Option<String>,
-    /// Host name in the container
-    #[arg(long, value_name = "NAME")]
-    pub hostname: Option<String>,
+pub(super) struct TaskFlags {
+    #[command(flatten)]
+    common: ContainerFlags,
     /// Replace the image's entrypoint; one text, cut into words as a shell does
     #[arg(long, value_name = "COMMAND", value_parser = words::split_all, allow_hyphen_values = true)]
     pub entrypoint: Option<words::Words>,
-    /// Run an init process in the container
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
-    pub init: Option<bool>,
-    /// Give the container a terminal
-    #[arg(short = 't', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
-    pub tty: Option<bool>,
-    /// Mount the root file system read only
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
-    pub read_only: Option<bool>,
-    /// Signal that asks the container to stop
-    #[arg(long, value_name = "SIGNAL")]
-    pub stop_signal: Option<String>,
     /// Time before the container is killed (default 10s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub stop_grace_period: Option<i64>,
-    /// Add capabilities of Linux
-    #[arg(long, value_name = "CAPABILITY")]
-    pub cap_add: Vec<String>,
-    /// Drop capabilities of Linux
-    #[arg(long, value_name = "CAPABILITY")]
-    pub cap_drop: Vec<String>,
-    /// Adjust the preference of the OOM killer, -1000 to 1000
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    pub oom_score_adj: Option<i64>,
-    /// Isolation technology: 'default' is the only one on Linux
-    #[arg(long, value_name = "KIND")]
-    pub isolation: Option<String>,
     /// Account of a service on Windows; refused, as containers here are Linux ones
     #[arg(long, value_name = "SPEC")]
     pub credential_spec: Option<String>,
@@ -223,7 +159,7 @@ pub(super) struct SharedFlags {
     #[arg(long)]
     pub with_registry_auth: bool,
     #[command(flatten)]
-    pub(super) container: ContainerFlags,
+    pub(super) container: TaskFlags,
     #[command(flatten)]
     pub(super) resources: ResourceFlags,
     #[command(flatten)]
@@ -243,7 +179,7 @@ impl SharedFlags {
         self.resources.apply(spec);
         self.restart.apply(spec);
         self.update.apply(spec);
-        self.health.apply(spec::container(spec))?;
+        self.health.apply(&mut spec::container(spec).healthcheck)?;
         self.own.apply(spec);
         if let Some(most) = self.replicas_max_per_node {
             spec.task_template
@@ -277,37 +213,31 @@ impl SharedFlags {
     }
 }
 
-fn set<T: Clone>(field: &mut T, flag: &Option<T>) {
-    if let Some(value) = flag {
-        field.clone_from(value);
-    }
-}
-
-impl ContainerFlags {
+impl TaskFlags {
     fn apply(&self, container: &mut ContainerSpec) -> Result<()> {
-        set(&mut container.dir, &self.workdir);
-        set(&mut container.user, &self.user);
-        set(&mut container.hostname, &self.hostname);
+        set(&mut container.dir, &self.common.workdir);
+        set(&mut container.user, &self.common.user);
+        set(&mut container.hostname, &self.common.hostname);
         set(
             &mut container.command,
             &self.entrypoint.as_ref().map(|words| words.0.clone()),
         );
-        set(&mut container.tty, &self.tty);
-        set(&mut container.read_only, &self.read_only);
-        set(&mut container.stop_signal, &self.stop_signal);
-        set(&mut container.oom_score_adj, &self.oom_score_adj);
-        set(&mut container.isolation, &self.isolation);
-        container.init = self.init.or(container.init);
+        set(&mut container.tty, &self.common.tty);
+        set(&mut container.read_only, &self.common.read_only);
+        set(&mut container.stop_signal, &self.common.stop_signal);
+        set(&mut container.oom_score_adj, &self.common.oom_score_adj);
+        set(&mut container.isolation, &self.common.isolation);
+        container.init = self.common.init.or(container.init);
         container.stop_grace_period = self.stop_grace_period.or(container.stop_grace_period);
         if let Some(text) = &self.credential_spec {
             self.apply_credentials(container, text)?;
         }
-        if !self.cap_add.is_empty() || !self.cap_drop.is_empty() {
+        if !self.common.cap_add.is_empty() || !self.common.cap_drop.is_empty() {
             crate::parse::lists::change_capabilities(
                 &mut container.capability_add,
                 &mut container.capability_drop,
-                &self.cap_add,
-                &self.cap_drop,
+                &self.common.cap_add,
+                &self.common.cap_drop,
             );
         }
         Ok(())
@@ -421,57 +351,5 @@ impl UpdateFlags {
             );
             set(&mut config.order, &self.rollback_order);
         }
-    }
-}
-
-impl HealthFlags {
-    /// Whether one of the durations was given, be it zero.
-    pub(super) fn has_times(&self) -> bool {
-        self.health_interval.is_some()
-            || self.health_timeout.is_some()
-            || self.health_start_period.is_some()
-            || self.health_start_interval.is_some()
-    }
-
-    fn apply(&self, container: &mut ContainerSpec) -> Result<()> {
-        let given = self.health_cmd.is_some()
-            || self.health_interval.is_some()
-            || self.health_timeout.is_some()
-            || self.health_retries.is_some()
-            || self.health_start_period.is_some()
-            || self.health_start_interval.is_some();
-        match self.no_healthcheck {
-            Some(true) if given => {
-                return Err(Error::usage(
-                    "--no-healthcheck conflicts with --health-* options",
-                ));
-            }
-            Some(true) => {
-                container.healthcheck = Some(api_types::container::HealthConfig {
-                    test: vec!["NONE".to_owned()],
-                    ..Default::default()
-                })
-            }
-            _ if !given => {}
-            _ => {
-                let health = container.healthcheck.get_or_insert_default();
-                if health.test == ["NONE"] {
-                    health.test.clear();
-                }
-                if let Some(command) = &self.health_cmd {
-                    health.test = if command.is_empty() {
-                        Vec::new()
-                    } else {
-                        vec!["CMD-SHELL".to_owned(), command.clone()]
-                    };
-                }
-                set(&mut health.interval, &self.health_interval);
-                set(&mut health.timeout, &self.health_timeout);
-                set(&mut health.retries, &self.health_retries);
-                set(&mut health.start_period, &self.health_start_period);
-                set(&mut health.start_interval, &self.health_start_interval);
-            }
-        }
-        Ok(())
     }
 }

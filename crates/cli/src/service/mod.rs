@@ -108,7 +108,7 @@ pub struct ScaleArgs {
     #[arg(required = true, value_name = "SERVICE=REPLICAS")]
     pub services: Vec<String>,
     /// Return at once, do not wait for the services to converge
-    #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flags::flag)]
+    #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
     pub detach: Option<bool>,
 }
 

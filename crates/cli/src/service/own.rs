@@ -1,7 +1,7 @@
 //! The flags of `service create` and `service update` that Docker does not have, and what they do to a spec.
 
-use super::flags::flag;
 use crate::error::{Error, Result};
+use crate::parse::flag;
 use crate::plan::PlanFlags;
 use crate::session::Session;
 use crate::units::parse_positive_duration;

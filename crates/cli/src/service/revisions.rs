@@ -1,10 +1,10 @@
 //! `service rollback` and `service history`: specs of before.
 
-use super::flags::flag;
 use super::progress::{self, Wait};
 use super::update;
 use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, Row, row};
+use crate::parse::flag;
 use crate::plan::{DRY_RUN, PlanFlags, changed};
 use crate::session::{Session, object};
 use crate::units::human_duration;

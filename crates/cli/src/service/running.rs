@@ -1,9 +1,9 @@
 //! `service restart`, `stop`, `start` and `rebalance`: the same spec, other tasks.
 
-use super::flags::flag;
 use super::progress::{self, Wait};
 use super::update;
 use crate::error::{Error, Result};
+use crate::parse::flag;
 use crate::plan::DRY_RUN;
 use crate::resolver::Resolver;
 use crate::session::{Session, object};

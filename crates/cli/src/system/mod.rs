@@ -1,8 +1,10 @@
 //! The engine as a whole: `info`, `version`, `events`, and `inspect` for anything.
 
+mod df;
 mod dial;
 mod events;
 mod info;
+pub(crate) mod prune;
 mod version;
 
 pub use dial::dial_stdio;
@@ -39,6 +41,21 @@ pub enum SystemCommand {
     Info(InfoArgs),
     /// Show what happens
     Events(EventsArgs),
+    /// Show what images, containers and volumes take of the disk
+    Df(df::DfArgs),
+    /// Remove stopped containers, and networks and images that nothing uses
+    Prune(prune::PruneArgs),
+}
+
+/// Does one of them.
+pub async fn run(session: &mut Session, command: &SystemCommand) -> Result<()> {
+    match command {
+        SystemCommand::Info(args) => info(session, args).await,
+        SystemCommand::Events(args) => events(session, args).await,
+        SystemCommand::DialStdio => dial_stdio(session).await,
+        SystemCommand::Df(args) => df::df(session, args).await,
+        SystemCommand::Prune(args) => prune::system(session, args).await,
+    }
 }
 
 /// Flags of `inspect`.
@@ -50,6 +67,9 @@ pub struct InspectArgs {
     /// Only things of this kind
     #[arg(long = "type", value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(KINDS))]
     pub kind: Option<String>,
+    /// Show the sizes of containers
+    #[arg(short, long)]
+    pub size: bool,
     #[command(flatten)]
     pub(crate) format: InspectFormat,
 }
@@ -60,19 +80,20 @@ pub async fn inspect(session: &mut Session, args: &InspectArgs) -> Result<()> {
         session,
         &args.names,
         &args.format,
-        async |session: &mut Session, name: &str| find(session, name, args.kind.as_deref()).await,
+        async |session: &mut Session, name: &str| find(session, name, args).await,
     )
     .await
 }
 
 /// The first kind that has something of this name. Kinds of the cluster do not count on a host that does not manage one.
-async fn find(session: &mut Session, name: &str, only: Option<&str>) -> Result<bytes::Bytes> {
+async fn find(session: &mut Session, name: &str, args: &InspectArgs) -> Result<bytes::Bytes> {
+    let only = args.kind.as_deref();
     for kind in KINDS {
         if only.is_some_and(|only| only != kind) {
             continue;
         }
         let found = match kind {
-            "container" => crate::container::inspect_one(session, name).await,
+            "container" => crate::container::inspect_one(session, name, args.size).await,
             "image" => crate::image::inspect_one(session, name).await,
             "volume" => crate::volume::inspect_one(session, name).await,
             "secret" => crate::payload::inspect_one(session, SECRETS, name).await,

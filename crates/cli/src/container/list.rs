@@ -1,18 +1,17 @@
-//! `container`: what runs on this host.
+//! `ps`.
 
 use crate::error::Result;
 use crate::image::go_time;
-use crate::inspect::{InspectFormat, inspect};
 use crate::listing::{Format, Layout, Row, row};
 use crate::reference::display;
-use crate::session::{Session, filter_query, filters, object};
+use crate::session::{Session, filter_query, filters};
 use crate::table::{ellipsis, short_id};
 use crate::units::{human_duration, human_size};
 use api_types::Timestamp;
-use api_types::container::{Port, Summary};
-use clap::{Args, Subcommand};
+use api_types::container::Summary;
+use clap::Args;
 
-const HEADINGS: &[(&str, &str)] = &[
+pub(crate) const HEADINGS: &[(&str, &str)] = &[
     ("ID", "CONTAINER ID"),
     ("Image", "IMAGE"),
     ("Command", "COMMAND"),
@@ -41,16 +40,6 @@ const COMMAND_WIDTH: usize = 20;
 const MOUNT_WIDTH: usize = 15;
 const SIZE_DIGITS: usize = 3;
 
-/// The verbs of containers.
-#[derive(Debug, Clone, Subcommand)]
-pub enum ContainerCommand {
-    /// List containers
-    #[command(visible_aliases = ["list", "ps"])]
-    Ls(ListArgs),
-    /// Show all details of containers
-    Inspect(InspectArgs),
-}
-
 /// Flags of `container ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
@@ -74,48 +63,6 @@ pub struct ListArgs {
     pub size: bool,
     #[command(flatten)]
     pub(crate) format: Format,
-}
-
-/// Flags of `container inspect`.
-#[derive(Debug, Clone, Default, Args)]
-pub struct InspectArgs {
-    /// The containers
-    #[arg(required = true, value_name = "CONTAINER")]
-    pub containers: Vec<String>,
-    /// Show sizes
-    #[arg(short, long)]
-    pub size: bool,
-    #[command(flatten)]
-    pub(crate) format: InspectFormat,
-}
-
-/// Does one of them.
-pub async fn run(session: &mut Session, command: &ContainerCommand) -> Result<()> {
-    match command {
-        ContainerCommand::Ls(args) => list(session, args).await,
-        ContainerCommand::Inspect(args) => {
-            let query: &[(&str, &str)] = if args.size { &[("size", "1")] } else { &[] };
-            inspect(
-                session,
-                &args.containers,
-                &args.format,
-                async |session: &mut Session, name: &str| {
-                    session
-                        .client
-                        .get_bytes(&object("/containers", name, "/json")?, query)
-                        .await
-                },
-            )
-            .await
-        }
-    }
-}
-
-pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {
-    session
-        .client
-        .get_bytes(&object("/containers", name, "/json")?, &[])
-        .await
 }
 
 /// Lists containers.
@@ -157,7 +104,7 @@ pub async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     )
 }
 
-fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row {
+pub(crate) fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row {
     let created = Timestamp::new(container.created, 0);
     let cut = |text: &str, width: usize| {
         if no_trunc {
@@ -224,13 +171,15 @@ fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row {
         ),
         ("Status", container.status.clone().into()),
         ("State", container.state.clone().into()),
-        ("Ports", ports(&container.ports).into()),
+        ("Ports", super::ports::column(&container.ports).into()),
         (
             "Names",
             container
                 .names
                 .iter()
                 .map(|name| name.trim_start_matches('/'))
+                // Those with a slash are what links call it.
+                .filter(|name| no_trunc || !name.contains('/'))
                 .collect::<Vec<_>>()
                 .join(",")
                 .into(),
@@ -253,24 +202,10 @@ fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row {
     ])
 }
 
-fn ports(ports: &[Port]) -> String {
-    let one = |port: &Port| match port.ip.as_str() {
-        "" => format!("{}/{}", port.private_port, port.kind),
-        ip if ip.contains(':') => format!(
-            "[{ip}]:{}->{}/{}",
-            port.public_port, port.private_port, port.kind
-        ),
-        ip => format!(
-            "{ip}:{}->{}/{}",
-            port.public_port, port.private_port, port.kind
-        ),
-    };
-    ports.iter().map(one).collect::<Vec<_>>().join(", ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api_types::container::Port;
 
     #[test]
     fn a_line() {

@@ -1,0 +1,79 @@
+//! Requests that are more than JSON for JSON: connections that are kept, headers as answers, and other hosts' engines.
+
+use super::{Client, Query, empty, refusal, request, transport};
+use crate::error::{Error, Result};
+use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use serde::Serialize;
+
+/// A connection that has left HTTP: a process's input goes in, its output comes out.
+pub type Hijacked = TokioIo<Upgraded>;
+
+impl Client {
+    /// A client of the same daemon that puts `prefix` before each path.
+    pub fn under(&self, prefix: impl Into<String>) -> Client {
+        Client {
+            prefix: prefix.into(),
+            version: self.version.clone(),
+            ..Client::new(self.host.clone(), self.fixed_version.clone())
+        }
+    }
+
+    /// Sends a POST on a connection of its own, and keeps that.
+    pub async fn hijack(
+        &self,
+        path: &str,
+        query: Query<'_>,
+        body: Option<&impl Serialize>,
+    ) -> Result<Hijacked> {
+        let json = body.map(serde_json::to_vec).transpose();
+        let json = json.map_err(|err| Error::Transport(err.to_string()))?;
+        let body = Full::new(json.unwrap_or_default().into()).map_err(|never| match never {});
+        let mut request = request(
+            Method::POST,
+            &self.uri(path, query).await?,
+            body.boxed_unsync(),
+        )?;
+        let headers = [
+            (CONNECTION, "Upgrade"),
+            (UPGRADE, "tcp"),
+            (CONTENT_TYPE, "application/json"),
+        ];
+        request
+            .headers_mut()
+            .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        let mut sender = self.connect().await?;
+        let response = sender.send_request(request).await.map_err(transport)?;
+        match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => hyper::upgrade::on(response)
+                .await
+                .map(TokioIo::new)
+                .map_err(transport),
+            status if status.is_success() => Err(Error::Failed(format!(
+                "unable to upgrade to tcp, received {status}: a proxy before the daemon must pass the header Upgrade on"
+            ))),
+            _ => Err(refusal(response).await),
+        }
+    }
+
+    /// What a HEAD answers.
+    pub async fn head(&self, path: &str, query: Query<'_>) -> Result<HeaderMap> {
+        let uri = self.uri(path, query).await?;
+        let response = self.send(request(Method::HEAD, &uri, empty())?).await?;
+        if !response.status().is_success() {
+            return Err(refusal(response).await);
+        }
+        Ok(response.into_parts().0.headers)
+    }
+
+    /// A POST without a body, whose answer says nothing. That it is so already is no failure.
+    pub async fn order(&self, path: &str, query: Query<'_>) -> Result<()> {
+        match self.post(path, query, None::<&()>).await {
+            Ok(_) | Err(Error::Api { status: 304, .. }) => Ok(()),
+            Err(err) => Err(err),
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! `cp`: what goes where, by the rules of `cp -a`.
+
+mod pack;
+mod unpack;
+
+use super::{given, on, path};
+use crate::client::{Client, Download};
+use crate::console::Console;
+use crate::error::{Error, Result};
+use crate::session::Session;
+use crate::units::human_size;
+use api_types::files::{PATH_STAT_HEADER, PathStat};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use clap::Args;
+use http::{HeaderMap, Method};
+use std::io::{self, BufReader, BufWriter};
+use std::path::{Path, PathBuf};
+use tokio::io::{AsyncWriteExt, DuplexStream};
+use tokio_util::io::SyncIoBridge;
+
+/// Bytes between the thread with the files and the one with the connection: enough that they seldom wake each other.
+const BUFFER_BYTES: usize = 1 << 20;
+const SIZE_DIGITS: usize = 3;
+/// In the place of a local path: a tar archive on standard input or output.
+const STANDARD: &str = "-";
+
+/// Flags of `cp`.
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Examples:\n  starling cp web:/etc/nginx/nginx.conf .\n  starling cp ./site/. web:/srv        # what is in the directory\n  starling cp web:/var/log - | tar t"
+)]
+pub struct CopyArgs {
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard input
+    #[arg(value_name = "SOURCE", value_hint = clap::ValueHint::AnyPath)]
+    source: String,
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard output
+    #[arg(value_name = "DESTINATION", value_hint = clap::ValueHint::AnyPath)]
+    destination: String,
+    #[command(flatten)]
+    flags: CopyFlags,
+}
+
+/// How files are copied.
+#[derive(Debug, Clone, Default, Args)]
+pub struct CopyFlags {
+    /// Out of a container: keep the owners. Into one: give the files to its user
+    #[arg(short, long)]
+    archive: bool,
+    /// If the source is a symbolic link, copy what it leads to
+    #[arg(short = 'L', long)]
+    follow_link: bool,
+    /// Do not say how much was copied
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+/// One side of a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place<'a> {
+    /// A path here.
+    Local(&'a str),
+    /// A container, and a path in it.
+    Container(&'a str, &'a str),
+}
+
+impl Place<'_> {
+    /// A local path with a colon begins with `/` or `.`.
+    pub fn parse(text: &str) -> Place<'_> {
+        match text.split_once(':') {
+            Some((name, path)) if !text.starts_with(['/', '.']) => Place::Container(name, path),
+            _ => Place::Local(text),
+        }
+    }
+}
+
+pub(super) async fn run(session: &mut Session, args: &CopyArgs) -> Result<()> {
+    let Session {
+        client, console, ..
+    } = session;
+    match (Place::parse(&args.source), Place::parse(&args.destination)) {
+        (Place::Local(""), _) => Err(Error::usage("source can not be empty")),
+        (_, Place::Local("")) => Err(Error::usage("destination can not be empty")),
+        (Place::Container(id, inside), Place::Local(local)) => {
+            copy_out(client, console, id, inside, local, &args.flags).await
+        }
+        (Place::Local(local), Place::Container(id, inside)) => {
+            copy_in(client, console, id, inside, local, &args.flags).await
+        }
+        (Place::Local(_), _) => Err(Error::usage(
+            "must specify at least one container source: write CONTAINER:PATH",
+        )),
+        _ => Err(Error::usage("copying between containers is not supported")),
+    }
+}
+
+/// Copies `inside` of a container to `local`.
+pub async fn copy_out(
+    client: &Client,
+    console: &mut Console,
+    container: &str,
+    inside: &str,
+    local: &str,
+    flags: &CopyFlags,
+) -> Result<()> {
+    let archive = path(container, "/archive")?;
+    let source = match flags.follow_link {
+        true => resolve(client, &archive, inside).await?.0,
+        false => inside.to_owned(),
+    };
+    let mut download = client
+        .stream(Method::GET, &archive, &[("path", &source)])
+        .await?;
+    if local == STANDARD {
+        while let Some(bytes) = download.next().await? {
+            console.write(&bytes)?;
+        }
+        return Ok(());
+    }
+    let there = std::fs::metadata(local).ok();
+    if there
+        .as_ref()
+        .is_some_and(|there| !there.is_dir() && !there.is_file())
+    {
+        return Err(Error::usage(format!(
+            "invalid output path: {local:?} must be a directory or a regular file"
+        )));
+    }
+    let real = std::fs::canonicalize(local).unwrap_or_else(|_| local.into());
+    let (directory, name) = landing(
+        inside,
+        stat(&download.headers)?.is_directory(),
+        &real,
+        there.map(|there| there.is_dir()),
+    )?;
+    let target = unpack::Target::open(&directory, &name, flags.archive).map_err(Error::file(
+        format!("invalid output path: directory {directory:?}"),
+    ))?;
+    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+    let from = BufReader::with_capacity(BUFFER_BYTES, SyncIoBridge::new(from));
+    let has_top = !last_name(&source).is_empty();
+    let (bytes, devices) = tokio::join!(
+        pour(download, to),
+        aside(move || target.unpack(from, has_top))
+    );
+    let bytes = bytes?;
+    for device in devices.map_err(Error::file(format!("cannot copy to {local}")))? {
+        console.complain(format!("WARNING: the device {device:?} was left out"));
+    }
+    tell(console, flags, bytes, local);
+    Ok(())
+}
+
+/// Copies `local` to `inside` of a container.
+pub async fn copy_in(
+    client: &Client,
+    console: &mut Console,
+    container: &str,
+    inside: &str,
+    local: &str,
+    flags: &CopyFlags,
+) -> Result<()> {
+    let archive = path(container, "/archive")?;
+    let (real, there) = resolve(client, &archive, inside).await?;
+    if inside.is_empty()
+        || there
+            .as_ref()
+            .is_some_and(|there| !there.is_directory() && !there.is_file())
+    {
+        return Err(Error::usage(format!(
+            r#"destination "{container}:{inside}" must be a directory or a regular file"#
+        )));
+    }
+    if there.is_none() {
+        // The answer to HEAD does not say what is missing.
+        super::look(client, container).await?;
+    }
+    let query = |directory| {
+        given([
+            ("path", Some(directory)),
+            ("noOverwriteDirNonDir", on(true)),
+            ("copyUIDGID", on(flags.archive)),
+        ])
+    };
+    if local == STANDARD {
+        return client
+            .send_archive(Method::PUT, &archive, &query(&real), tokio::io::stdin())
+            .await
+            .map(drop);
+    }
+    let unreadable = || Error::file(format!("cannot copy {local}"));
+    let source = match flags.follow_link {
+        true => std::fs::canonicalize(local).map_err(unreadable())?,
+        false => PathBuf::from(local),
+    };
+    let is_directory = source.symlink_metadata().map_err(unreadable())?.is_dir();
+    let (directory, name) = landing(
+        local,
+        is_directory,
+        Path::new(&real),
+        there.map(|there| there.is_directory()),
+    )?;
+    let directory = directory.to_string_lossy();
+    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+    let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
+    let packing = aside(move || pack::pack(&source, &name, to));
+    client
+        .send_archive(Method::PUT, &archive, &query(&directory), from)
+        .await?;
+    tell(
+        console,
+        flags,
+        packing.await.map_err(unreadable())?,
+        &format!("{container}:{inside}"),
+    );
+    Ok(())
+}
+
+/// The directory that the copy goes into, and its name there: empty when only the source's content goes. `into_directory` is none
+/// when the destination is not there yet.
+fn landing(
+    source: &str,
+    is_directory: bool,
+    destination: &Path,
+    into_directory: Option<bool>,
+) -> Result<(PathBuf, PathBuf)> {
+    let text = destination.to_string_lossy();
+    match into_directory {
+        Some(true) => Ok((destination.into(), last_name(source).into())),
+        Some(false) if is_directory => Err(Error::usage(format!(
+            "cannot copy directory {source} onto the file {text}"
+        ))),
+        None if !is_directory && (text.ends_with('/') || text.ends_with("/.")) => {
+            Err(Error::usage(format!("no such directory: {text}")))
+        }
+        _ => {
+            let name = destination
+                .file_name()
+                .ok_or_else(|| Error::usage(format!("no such directory: {text}")))?;
+            let parent = destination
+                .parent()
+                .filter(|parent| *parent != Path::new(""));
+            Ok((parent.unwrap_or(Path::new(".")).into(), name.into()))
+        }
+    }
+}
+
+/// Empty for a path that means a directory's content.
+fn last_name(path: &str) -> &str {
+    let name = path.trim_end_matches('/').rsplit('/').next();
+    name.filter(|name| !matches!(*name, "." | ".."))
+        .unwrap_or("")
+}
+
+/// Where a path in the container leads, and what is there.
+async fn resolve(
+    client: &Client,
+    archive: &str,
+    inside: &str,
+) -> Result<(String, Option<PathStat>)> {
+    let look = async |path: &str| match client.head(archive, &[("path", path)]).await {
+        Ok(headers) => stat(&headers).map(Some),
+        // Refusals of HEAD have no words; the copy itself gets them.
+        Err(Error::Api { .. }) => Ok(None),
+        Err(err) => Err(err),
+    };
+    match look(inside).await? {
+        Some(link) if link.is_symlink() => {
+            let target = Path::new(inside)
+                .with_file_name(&link.link_target)
+                .display()
+                .to_string();
+            let there = look(&target).await?;
+            Ok((target, there))
+        }
+        there => Ok((inside.to_owned(), there)),
+    }
+}
+
+fn stat(headers: &HeaderMap) -> Result<PathStat> {
+    let json = headers
+        .get(PATH_STAT_HEADER)
+        .and_then(|text| BASE64_STANDARD.decode(text).ok());
+    json.and_then(|json| api_types::from_json(&json).ok())
+        .ok_or_else(|| Error::Answer {
+            path: "/archive".to_owned(),
+            why: format!("it has no readable header {PATH_STAT_HEADER}"),
+        })
+}
+
+/// How many bytes it was.
+async fn pour(mut download: Download, mut to: DuplexStream) -> Result<u64> {
+    let mut total = 0;
+    while let Some(bytes) = download.next().await? {
+        total += bytes.len() as u64;
+        if to.write_all(&bytes).await.is_err() {
+            // The reader is done, or has a reason of its own.
+            break;
+        }
+    }
+    Ok(total)
+}
+
+/// Begins work with files at once, in a thread of its own.
+fn aside<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> {
+    let task = tokio::task::spawn_blocking(work);
+    async { task.await? }
+}
+
+fn tell(console: &Console, flags: &CopyFlags, bytes: u64, destination: &str) {
+    if !flags.quiet {
+        let size = human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS);
+        console.notice(&format!("Successfully copied {size} to {destination}"));
+    }
+}
+
+/// Says of which file an error is.
+fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |err| io::Error::new(err.kind(), format!("{path:?}: {err}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_goes_where() {
+        for (source, is_directory, destination, there, expected) in [
+            ("/a/f", false, "g", None, Some((".", "g"))),
+            ("/a/f", false, "d/", None, None),
+            ("/a/f", false, "/d/g", Some(false), Some(("/d", "g"))),
+            ("/a/f", false, "/d", Some(true), Some(("/d", "f"))),
+            ("/a/", true, "/d", Some(true), Some(("/d", "a"))),
+            ("/a/.", true, "/d", Some(true), Some(("/d", ""))),
+            ("/a/..", true, "/d", Some(true), Some(("/d", ""))),
+            ("/a/.", true, "/d/", None, Some(("/", "d"))),
+            ("/a", true, "/f", Some(false), None),
+        ] {
+            let got = landing(source, is_directory, Path::new(destination), there).ok();
+            assert_eq!(
+                got,
+                expected.map(|(directory, name)| (directory.into(), name.into())),
+                "{source} {destination}"
+            );
+        }
+        assert_eq!(Place::parse("./a:b"), Place::Local("./a:b"));
+        assert_eq!(Place::parse("a:b:c"), Place::Container("a", "b:c"));
+    }
+}

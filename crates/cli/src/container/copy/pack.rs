@@ -1,0 +1,81 @@
+//! Local files into a tar archive, with their modes, times, and links of both kinds.
+
+use super::about;
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use tar::{Builder, EntryType, Header};
+
+/// Packs `source` under `name`, or only its content if that is empty: the bytes of the files.
+pub(super) fn pack(source: &Path, name: &Path, to: impl Write) -> io::Result<u64> {
+    let mut packer = Packer {
+        archive: Builder::new(to),
+        names: HashMap::new(),
+        bytes: 0,
+    };
+    let mut left = vec![(source.to_owned(), name.to_owned())];
+    while let Some((path, name)) = left.pop() {
+        let metadata = path.symlink_metadata().map_err(about(&path))?;
+        // A socket means nothing without its process, and tar has no form for it.
+        if name != Path::new("") && !metadata.file_type().is_socket() {
+            packer.add(&path, &name, &metadata).map_err(about(&path))?;
+        }
+        if metadata.is_dir() {
+            for entry in fs::read_dir(&path).map_err(about(&path))? {
+                let entry = entry?;
+                left.push((entry.path(), name.join(entry.file_name())));
+            }
+        }
+    }
+    packer.archive.into_inner()?.flush()?;
+    Ok(packer.bytes)
+}
+
+struct Packer<W: Write> {
+    archive: Builder<W>,
+    /// The first name of each file that has several, by device and inode.
+    names: HashMap<(u64, u64), PathBuf>,
+    bytes: u64,
+}
+
+impl<W: Write> Packer<W> {
+    fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_metadata(metadata);
+        header.set_mode(metadata.mode() & 0o7777);
+        header.set_size(0);
+        if metadata.is_symlink() {
+            let target = fs::read_link(path)?;
+            // As it is written where it fits: the other way tidies it up.
+            return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
+                Ok(()) => self.archive.append_data(&mut header, name, io::empty()),
+                Err(_) => self.archive.append_link(&mut header, name, target),
+            };
+        }
+        if !metadata.is_file() {
+            header.set_device_major(rustix::fs::major(metadata.rdev()))?;
+            header.set_device_minor(rustix::fs::minor(metadata.rdev()))?;
+            return self.archive.append_data(&mut header, name, io::empty());
+        }
+        if metadata.nlink() > 1 {
+            let first = self
+                .names
+                .entry((metadata.dev(), metadata.ino()))
+                .or_insert_with(|| name.to_owned());
+            if first != name {
+                header.set_entry_type(EntryType::Link);
+                return self.archive.append_link(&mut header, name, first);
+            }
+        }
+        header.set_size(metadata.len());
+        let mut content = File::open(path)?.take(metadata.len());
+        self.archive.append_data(&mut header, name, &mut content)?;
+        if content.limit() > 0 {
+            return Err(io::Error::other("it shrank while it was read"));
+        }
+        self.bytes += metadata.len();
+        Ok(())
+    }
+}

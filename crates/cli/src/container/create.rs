@@ -1,0 +1,175 @@
+//! `create`, and the first half of `run`.
+
+use super::options::Options;
+use super::{first_and_rest, given, terminal};
+use crate::error::{Error, Result};
+use crate::image::{self, ImageCommand, PullArgs};
+use crate::reference::Reference;
+use crate::session::Session;
+use api_types::container::{CreateRequest, CreateResponse};
+use clap::{ArgAction, Args};
+use std::fs::File;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+/// Flags of `create`.
+#[derive(Debug, Clone, Args)]
+#[command(disable_help_flag = true)]
+pub struct CreateArgs {
+    /// The image, then the command to run in it and its arguments
+    #[arg(value_name = "IMAGE", required = true, num_args = 1.., trailing_var_arg = true)]
+    words: Vec<String>,
+    /// Name of the container (default: one that the daemon makes up)
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// When to get the image from its registry: always, missing or never
+    #[arg(long, value_name = "WHEN", default_value = "missing", value_parser = pull)]
+    pull: Pull,
+    /// Do not show the progress of a pull
+    #[arg(short, long)]
+    quiet: bool,
+    /// The image for this platform
+    #[arg(
+        long,
+        value_name = "OS/ARCHITECTURE",
+        env = "DOCKER_DEFAULT_PLATFORM",
+        hide_env = true
+    )]
+    platform: Option<String>,
+    /// Write the container's ID into this new file
+    #[arg(long, value_name = "FILE")]
+    cidfile: Option<PathBuf>,
+    // `-h` is the host name here.
+    /// Print help
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Pull {
+    Always,
+    Missing,
+    Never,
+}
+
+fn pull(text: &str) -> std::result::Result<Pull, String> {
+    match text {
+        "always" => Ok(Pull::Always),
+        "missing" | "" => Ok(Pull::Missing),
+        "never" => Ok(Pull::Never),
+        _ => Err(format!(
+            r#"invalid pull option: '{text}': must be one of "always", "missing" or "never""#
+        )),
+    }
+}
+
+impl CreateArgs {
+    /// What the daemon is asked for.
+    pub(super) fn request(&self, session: &Session, detached: bool) -> Result<CreateRequest> {
+        let (image, command) = first_and_rest(&self.words);
+        Reference::parse(image).map_err(Error::Usage)?;
+        let request = self.options.request(image, command, detached, &|text| {
+            session.console.complain(text)
+        });
+        let mut request = request.map_err(|err| Error::BadFlag(err.to_string()))?;
+        request.host_config.console_size = terminal::size().unwrap_or_default().map(u64::from);
+        if let Some(file) = &self.cidfile {
+            request.host_config.container_id_file = file.display().to_string();
+        }
+        Ok(request)
+    }
+}
+
+pub(super) async fn run(session: &mut Session, args: &CreateArgs) -> Result<()> {
+    let request = args.request(session, false)?;
+    let id = create(session, args, &request).await?;
+    session.console.line(id)
+}
+
+/// Makes the container: its ID.
+pub(super) async fn create(
+    session: &mut Session,
+    args: &CreateArgs,
+    request: &CreateRequest,
+) -> Result<String> {
+    let Some(path) = &args.cidfile else {
+        return pull_and_create(session, args, request).await;
+    };
+    let mut file = claim(path)?;
+    let made = pull_and_create(session, args, request).await;
+    let id = made.inspect_err(|_| {
+        // It would be in the way of the next attempt; why this one failed matters more than whether it goes.
+        let _ = std::fs::remove_file(path);
+    })?;
+    file.write_all(id.as_bytes()).map_err(Error::file(format!(
+        "failed to write the container ID {id} to {}",
+        path.display()
+    )))?;
+    Ok(id)
+}
+
+fn claim(path: &Path) -> Result<File> {
+    let shown = path.display();
+    File::create_new(path).map_err(|err| match err.kind() {
+        ErrorKind::AlreadyExists => Error::usage(format!(
+            "container ID file found, make sure the other container isn't running or delete {shown}"
+        )),
+        _ => Error::file(format!("failed to create the container ID file {shown}"))(err),
+    })
+}
+
+async fn pull_and_create(
+    session: &mut Session,
+    args: &CreateArgs,
+    request: &CreateRequest,
+) -> Result<String> {
+    let image = Reference::parse(&request.config.image)
+        .map_err(Error::Usage)?
+        .with_default_tag();
+    let platform = args
+        .platform
+        .as_deref()
+        .filter(|platform| !platform.is_empty());
+    let query = given([("name", args.name.as_deref()), ("platform", platform)]);
+    let mut pull = args.pull;
+    let made: CreateResponse = loop {
+        if pull == Pull::Always {
+            let wanted = PullArgs {
+                image: image.to_string(),
+                platform: platform.map(str::to_owned),
+                ..PullArgs::default()
+            };
+            let mut aside = Session {
+                client: session.client.under(""),
+                console: session.console.aside(args.quiet),
+                config: session.config.clone(),
+            };
+            image::run(&mut aside, &ImageCommand::Pull(wanted)).await?;
+        }
+        match session
+            .client
+            .post_json("/containers/create", &query, Some(request))
+            .await
+        {
+            // A network or another container may be what is missing.
+            Err(Error::Api {
+                status: 404,
+                message,
+            }) if pull == Pull::Missing && message.contains("image") => {
+                if !args.quiet {
+                    session
+                        .console
+                        .complain(format!("Unable to find image '{image}' locally"));
+                }
+                pull = Pull::Always;
+            }
+            made => break made?,
+        }
+    };
+    for warning in &made.warnings {
+        session.console.complain(format!("WARNING: {warning}"));
+    }
+    Ok(made.id)
+}

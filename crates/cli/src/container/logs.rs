@@ -1,0 +1,59 @@
+//! `logs`.
+
+use super::relay::Output;
+use super::{given, look, on, path};
+use crate::console::while_read;
+use crate::error::Result;
+use crate::session::Session;
+use clap::Args;
+use http::Method;
+
+/// Flags of `logs`.
+#[derive(Debug, Clone, Args)]
+pub struct LogsArgs {
+    /// The container
+    #[arg(value_name = "CONTAINER")]
+    container: String,
+    /// Go on as it writes, until it ends
+    #[arg(short, long)]
+    follow: bool,
+    /// Begin here: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    since: Option<String>,
+    /// End here
+    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    until: Option<String>,
+    /// Only so many lines from the end
+    #[arg(short = 'n', long, value_name = "N", default_value = "all")]
+    tail: String,
+    /// Show when each line was written
+    #[arg(short, long)]
+    timestamps: bool,
+    /// Show the labels and variables that --log-opt named
+    #[arg(long)]
+    details: bool,
+}
+
+pub(super) async fn run(session: &mut Session, args: &LogsArgs) -> Result<()> {
+    let found = look(&session.client, &args.container).await?;
+    let query = given([
+        ("stdout", on(true)),
+        ("stderr", on(true)),
+        ("follow", on(args.follow)),
+        ("timestamps", on(args.timestamps)),
+        ("details", on(args.details)),
+        ("since", args.since.as_deref()),
+        ("until", args.until.as_deref()),
+        ("tail", Some(&args.tail)),
+    ]);
+    let mut stream = session
+        .client
+        .stream(Method::GET, &path(&found.id, "/logs")?, &query)
+        .await?;
+    let mut output = Output::new(found.config.is_some_and(|config| config.tty));
+    let mut reader_gone = std::pin::pin!(session.console.reader_gone());
+    while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
+        output.write(&mut session.console, &bytes)?;
+    }
+    output.finish()
+}
