@@ -437,9 +437,6 @@ async fn execute(
     match command {
         TopCommand::Swarm { command } => swarm::run(session, command).await,
         TopCommand::Context { command } => context::run(session, choice, command).await,
-        TopCommand::System {
-            command: system::SystemCommand::DialStdio,
-        } => system::dial_stdio(session).await,
         TopCommand::Node { command } => node::run(session, command).await,
         TopCommand::Service { command } => service::run(session, command).await,
         TopCommand::Secret { command } => payload::secret(session, command).await,

@@ -58,7 +58,7 @@ fn updated(before: &ServiceSpec, line: &str) -> ServiceSpec {
 
 #[test]
 fn the_command_tree_is_sound() {
-    Cli::command().debug_assert();
+    <Cli>::command().debug_assert();
     crate::command().debug_assert();
 }
 

@@ -1,6 +1,7 @@
 //! Whole commands against a daemon that answers what the test tells it to: what is asked, what is printed, how it ends.
 
 mod bodies;
+mod containers;
 mod daemon;
 mod nodes;
 mod registry;
@@ -45,9 +46,8 @@ fn run_at(host: &str, args: &[&str]) -> Ran {
         starling_host: Some(host.to_owned()),
         ..Environment::default()
     };
-    let matches = cli::command()
-        .try_get_matches_from(std::iter::once(&"starling").chain(args))
-        .unwrap();
+    let words: Vec<_> = ["starling"].iter().chain(args).map(Into::into).collect();
+    let matches = cli::read(&words).unwrap();
     let code = cli::run_in(
         &matches,
         &environment,

@@ -1,0 +1,119 @@
+//! What is asked of the daemon for containers.
+
+use super::daemon::{error, json, start};
+use super::run;
+use serde_json::{Value, json};
+
+/// Without the values that say nothing: to Go's decoder they are as good as absent.
+fn bare(value: Value) -> Value {
+    const POINTERS: [&str; 5] = [
+        "MaskedPaths",
+        "ReadonlyPaths",
+        "StopTimeout",
+        "Init",
+        "MemorySwappiness",
+    ];
+    let Value::Object(fields) = value else {
+        return value;
+    };
+    let empty = [
+        json!(null),
+        json!(false),
+        json!(0),
+        json!(""),
+        json!([]),
+        json!({}),
+    ];
+    let fields = fields.into_iter().map(|(key, value)| (key, bare(value)));
+    let says = |(key, value): &(String, Value)| {
+        !empty.contains(value)
+            || key.contains('/')
+            || POINTERS.contains(&key.as_str()) && !value.is_null()
+    };
+    Value::Object(fields.filter(says).collect())
+}
+
+#[test]
+fn bodies_are_those_of_docker() {
+    let daemon = start("container-bodies", |_| error(500, "seen"));
+    let captures = include_str!("../fixtures/docker-container-bodies.txt").lines();
+    let captures: Vec<_> = captures.filter_map(|line| line.split_once('\t')).collect();
+    assert!(captures.len() > 40);
+    let read = |text: &str| {
+        let mut body: Value = serde_json::from_str(text).unwrap();
+        // It is that of whoever runs the test.
+        body["HostConfig"]["ConsoleSize"].take();
+        body["ConsoleSize"].take();
+        bare(body)
+    };
+    for (line, expected) in captures {
+        for group in ["", "container"] {
+            let words = cli::parse::words::split(&format!("{group} {line}")).unwrap();
+            let ran = run(
+                &daemon,
+                &words.iter().map(String::as_str).collect::<Vec<_>>(),
+            );
+            assert!(ran.err.contains("seen"), "{line}: {}", ran.err);
+            assert_eq!(read(&daemon.last_body("POST")), read(expected), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_pull_is_told_beside_the_output() {
+    for (policy, code, out, expected) in [
+        (
+            "missing",
+            0,
+            "c1\n",
+            "containers images containers containers",
+        ),
+        ("always", 0, "c1\n", "images containers containers"),
+        ("never", 125, "", "containers"),
+    ] {
+        let mut pulled = false;
+        let daemon = start(&format!("pull-{policy}"), move |request| {
+            pulled |= request.path == "/images/create?fromImage=app&tag=latest";
+            match pulled {
+                true => json(r#"{"Id":"c1"}"#),
+                false => error(404, "No such image: app:latest"),
+            }
+        });
+        let ran = run(&daemon, &["run", "-d", "--pull", policy, "app"]);
+        assert_eq!((ran.code, ran.out.as_str()), (code, out), "{}", ran.err);
+        assert_eq!(
+            ran.err
+                .contains("Unable to find image 'app:latest' locally"),
+            policy == "missing"
+        );
+        let asked = daemon.asked();
+        let kinds: Vec<_> = asked
+            .iter()
+            .filter_map(|line| line.split('/').nth(1))
+            .collect();
+        assert_eq!(kinds.join(" "), expected);
+    }
+}
+
+#[test]
+fn flags_that_cannot_work_are_refused_before_anything_is_made() {
+    let daemon = start("container-conflicts", |_| error(500, "seen"));
+    for (line, why) in [
+        ("run --rm --restart always i", "--restart and --rm"),
+        ("run -d -a stdout i", "--attach and --detach"),
+        ("run --network-alias a i", "user-defined"),
+        ("run --network n --network n i", "multiple times"),
+        ("run --network name=n,ip=10.0.0.1 --ip 10.0.0.2 i", "--ip"),
+        ("run --label-file missing i", "label file missing"),
+        ("run --security-opt seccomp=Cargo.toml i", "no JSON"),
+        ("run Big", "must be lowercase"),
+    ] {
+        let ran = run(&daemon, &line.split(' ').collect::<Vec<_>>());
+        assert!(
+            ran.code == 125 && ran.err.contains(why),
+            "{line}: {}",
+            ran.err
+        );
+    }
+    assert!(daemon.asked().is_empty());
+}
