@@ -13,6 +13,7 @@ mod error;
 pub mod events;
 mod filter;
 mod frame;
+mod hijack;
 mod names;
 mod pattern;
 mod peer;

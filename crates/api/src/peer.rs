@@ -2,7 +2,7 @@
 
 use crate::ApiError;
 use crate::router::Call;
-use http::{HeaderMap, Method, StatusCode, header};
+use http::{Method, StatusCode};
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,10 @@ impl Peer {
             ("GET" | "HEAD", ["_ping"]) => return Ok(()),
             ("GET", ["containers", id, "json" | "stats" | "top"])
             | ("GET" | "HEAD" | "PUT", ["containers", id, "archive"])
-            | ("POST", ["containers", id, "attach" | "resize"]) => (*id).to_owned(),
+            | ("POST", ["containers", id, "attach" | "exec" | "resize"]) => (*id).to_owned(),
+            ("GET", ["exec", id, "json"]) | ("POST", ["exec", id, "start" | "resize"]) => {
+                call.engine()?.inspect_exec(id)?.container
+            }
             _ => {
                 return Err(forbidden(
                     "a manager may only inspect, exec, attach, copy, and ask for stats and top of tasks: use the node's own socket for the rest",
@@ -55,10 +58,4 @@ impl Peer {
 
 fn forbidden(text: &str) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, text)
-}
-
-/// Docker's command line, and no other client of Docker's API.
-pub(crate) fn is_docker_command_line(headers: &HeaderMap) -> bool {
-    let agent = headers.get(header::USER_AGENT);
-    agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Docker-Client/"))
 }

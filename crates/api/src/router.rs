@@ -1,13 +1,14 @@
 //! Which handler answers which path.
 
 use crate::body::{self, Body, RequestBody};
+use crate::hijack::Connection;
 use crate::peer::Peer;
 use crate::query::Query;
 use crate::routes::node_engine;
 use crate::routes::{
-    container_files, container_logs, container_usage, containers, doctor, events, images, life,
-    login, logs, missing, networks, nodes, payloads, service_actions, service_update, services,
-    swarm, system, tasks, volumes,
+    attach, container_files, container_logs, container_usage, containers, doctor, events, exec,
+    images, life, login, logs, missing, networks, nodes, payloads, service_actions, service_update,
+    services, swarm, system, tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, query};
@@ -25,6 +26,8 @@ pub(crate) struct Call {
     pub(crate) body: RequestBody,
     /// The connection itself, when the client asks for it.
     pub(crate) upgrade: Option<OnUpgrade>,
+    /// The same for one that does not; none when other requests share it.
+    pub(crate) connection: Option<Connection>,
     pub(crate) peer: Peer,
 }
 
@@ -64,6 +67,7 @@ pub(crate) async fn route(
         headers: parts.headers,
         body,
         upgrade: parts.extensions.remove::<OnUpgrade>(),
+        connection: parts.extensions.remove(),
         peer,
     };
     call.peer.admit(&call, &parts.method, &segments)?;
@@ -175,6 +179,12 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("HEAD", ["containers", id, "archive"]) => container_files::stat(call, id).await,
         ("GET", ["containers", id, "archive"]) => container_files::copy_out(call, id).await,
         ("PUT", ["containers", id, "archive"]) => container_files::copy_in(call, id).await,
+        ("POST", ["containers", id, "attach"]) => Ok(attach::attach(call, id).await),
+        ("POST", ["containers", id, "resize"]) => attach::resize(call, id).await,
+        ("POST", ["containers", id, "exec"]) => exec::create(call, id).await,
+        ("POST", ["exec", id, "start"]) => exec::start(call, id).await,
+        ("POST", ["exec", id, "resize"]) => exec::resize(call, id).await,
+        ("GET", ["exec", id, "json"]) => exec::inspect(&call, id),
         ("GET", ["events"]) => events::stream(call),
         ("GET", ["containers", "json"]) => containers::list(call).await,
         ("GET", ["containers", id, "json"]) => containers::inspect(call, id).await,

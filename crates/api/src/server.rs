@@ -4,6 +4,7 @@ use crate::address::Lenient;
 use crate::backend::{Containers, Host, Swarm, Volumes};
 use crate::body::Body;
 use crate::events::EventHub;
+use crate::hijack::Connection;
 use crate::peer::Peer;
 use crate::refusal::Explained;
 use crate::{router, version};
@@ -86,8 +87,15 @@ pub async fn serve_connections<C>(
         };
         let api = api.clone();
         let served = Arc::new(AtomicBool::new(false));
-        let stream = Explained::new(Lenient::new(TokioIo::new(stream)), Arc::clone(&served));
-        let service = service_fn(move |request| {
+        let connection = Connection::new(stream);
+        let stream = Explained::new(
+            Lenient::new(TokioIo::new(connection.clone())),
+            Arc::clone(&served),
+        );
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            if request.version() <= http::Version::HTTP_11 {
+                request.extensions_mut().insert(connection.clone());
+            }
             served.store(true, Ordering::Release);
             let api = api.clone();
             async move { Ok::<_, Infallible>(answer(api, peer, request).await) }

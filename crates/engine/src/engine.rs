@@ -44,6 +44,7 @@ pub(crate) struct Inner {
     pub(crate) closing: AtomicBool,
     /// There is something in the trash.
     pub(crate) trash: Arc<Notify>,
+    pub(crate) execs: crate::streams::Execs,
 }
 
 #[derive(Default)]
@@ -229,6 +230,7 @@ impl Engine {
             volumes,
             closing: AtomicBool::new(false),
             trash: Arc::new(Notify::new()),
+            execs: crate::streams::Execs::default(),
         }));
         // Before those that have ended meanwhile remove themselves.
         for container in engine.0.all() {

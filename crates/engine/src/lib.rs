@@ -46,6 +46,7 @@ pub mod signal;
 mod spec;
 mod start;
 mod stop;
+pub mod streams;
 mod supervise;
 pub mod usage;
 mod volumes;

@@ -70,6 +70,7 @@ pub(crate) fn build(
     spec.mounts = mounts.collect::<Result<_, _>>()?;
     spec.init = config.init;
     spec.tty = config.tty;
+    (spec.terminal_size.height, spec.terminal_size.width) = config.console_size.unwrap_or_default();
     spec.open_stdin = config.open_stdin;
     spec.groups.clone_from(&config.groups);
     spec.devices = config.devices.iter().map(device).collect();

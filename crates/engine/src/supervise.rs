@@ -97,6 +97,7 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
             Status::Running | Status::Starting => supervisor.kill_all(id).await?,
         }
     }
+    engine.adopt_execs().await?;
     supervisor.watch_over(running).await
 }
 

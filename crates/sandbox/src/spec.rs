@@ -331,6 +331,16 @@ pub struct ExecSpec {
     pub max_output: usize,
 }
 
+impl ExecSpec {
+    /// What the supervisor would refuse without trying.
+    ///
+    /// # Errors
+    /// In words for the user.
+    pub fn check(&self) -> Result<(), String> {
+        container::exec::validate(self)
+    }
+}
+
 /// One resource limit, as in setrlimit(2).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rlimit {

@@ -1,11 +1,13 @@
 //! Handlers, one file per area of the API.
 
+pub(crate) mod attach;
 pub(crate) mod container_files;
 pub(crate) mod container_logs;
 pub(crate) mod container_usage;
 pub(crate) mod containers;
 pub(crate) mod doctor;
 pub(crate) mod events;
+pub(crate) mod exec;
 pub(crate) mod images;
 pub(crate) mod life;
 pub(crate) mod login;

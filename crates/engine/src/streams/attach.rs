@@ -1,0 +1,139 @@
+//! The streams of a container's own process.
+
+use super::relay::{Live, Relay, Stdin};
+use super::{StreamError, TerminalSize, Wanted};
+use crate::container::Container;
+use crate::engine::Engine;
+use crate::events::ContainerAction;
+use crate::record::{ContainerView, Phase, State};
+use model::Timestamp;
+use model::logs::LogOptions;
+use notation::keys::DetachKeys;
+use sandbox::streams::Process;
+use std::sync::Arc;
+
+/// What a client wants of a container.
+#[derive(Clone, Debug, Default)]
+pub struct AttachOptions {
+    /// Which streams.
+    pub wanted: Wanted,
+    /// What its log has.
+    pub logs: bool,
+    /// What comes from now on, until the end of the present run or else of the next.
+    pub stream: bool,
+    /// Such as `ctrl-a,d`; empty for the default.
+    pub detach_keys: String,
+}
+
+impl Engine {
+    /// Attaches to a container. Of a start after this has returned no byte is missed.
+    ///
+    /// # Errors
+    /// When it is paused or restarting, or the keys are none.
+    pub async fn attach(
+        &self,
+        reference: &str,
+        options: &AttachOptions,
+    ) -> Result<Relay, StreamError> {
+        let keys = DetachKeys::parse(&options.detach_keys).map_err(StreamError::Invalid)?;
+        let container = self.0.find(reference)?;
+        let view = container.view();
+        if view.state.paused {
+            let text =
+                format!("container {reference} is paused, unpause the container before attach");
+            return Err(StreamError::Conflict(text));
+        }
+        if view.state.restarting {
+            let text =
+                format!("container {reference} is restarting, wait until the container is running");
+            return Err(StreamError::Conflict(text));
+        }
+        let mut relay = Relay::default();
+        if options.stream {
+            relay.live = Some(
+                self.attach_to_run(&container, view, options.wanted, keys)
+                    .await?,
+            );
+        }
+        if options.logs {
+            let since = relay.live.as_ref().map(|live| live.attachment.since);
+            let lines = LogOptions {
+                stdout: options.wanted.stdout,
+                stderr: options.wanted.stderr,
+                until: since.map(|at| Timestamp(at as i64)),
+                ..LogOptions::default()
+            };
+            relay.earlier = Some(self.log_batches(&container.id, &lines)?);
+        }
+        self.0.emit(&container, ContainerAction::Attach);
+        Ok(relay)
+    }
+
+    async fn attach_to_run(
+        &self,
+        container: &Arc<Container>,
+        ContainerView { record, state }: ContainerView,
+        mut wanted: Wanted,
+        keys: DetachKeys,
+    ) -> Result<Live, StreamError> {
+        wanted.stdin &= record.config.open_stdin;
+        let stdin = match wanted.stdin {
+            false => Stdin::Ignored,
+            true if record.config.tty => Stdin::Terminal(keys),
+            true if record.config.stdin_once => Stdin::Once,
+            true => Stdin::Shared,
+        };
+        let run = state.run + u64::from(state.phase != Phase::Running);
+        let is_over = move |now: &State| {
+            let never = now.phase == Phase::Removed || now.failed_starts > state.failed_starts;
+            !now.is_in(run) && (now.run >= run || never)
+        };
+        let mut states = container.state.subscribe();
+        let supervisor = self.0.supervisor();
+        Ok(Live {
+            attachment: supervisor
+                .attach(&container.id, Process::Run(run), wanted)
+                .await?,
+            stdin,
+            over: Box::pin(async move { drop(states.wait_for(is_over).await) }),
+            detached: self.emit_later(&container.id, ContainerAction::Detach),
+            seat: None,
+        })
+    }
+
+    /// It keeps neither the engine nor the container alive.
+    pub(super) fn emit_later(
+        &self,
+        container: &str,
+        action: ContainerAction,
+    ) -> Box<dyn FnOnce() + Send> {
+        let (engine, id) = (Arc::downgrade(&self.0), container.to_owned());
+        Box::new(move || {
+            if let Some(engine) = engine.upgrade()
+                && let Some(container) = engine.get(&id)
+            {
+                engine.emit(&container, action);
+            }
+        })
+    }
+
+    /// Gives a container's terminal another size. Having none is no error.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub async fn resize(&self, reference: &str, size: TerminalSize) -> Result<(), StreamError> {
+        let container = self.0.find(reference)?;
+        let state = container.view().state;
+        if state.phase != Phase::Running {
+            return Err(StreamError::not_running(&container.id));
+        }
+        self.0
+            .supervisor()
+            .resize(&container.id, Process::Run(state.run), size)
+            .await?;
+        let TerminalSize { height, width } = size;
+        self.0
+            .emit(&container, ContainerAction::Resize { height, width });
+        Ok(())
+    }
+}

@@ -1,0 +1,284 @@
+//! Further programs in a container that runs.
+
+use super::execs::{Exec, ExecConfig, ExecPhase, ExecView};
+use super::relay::{Live, Relay, Stdin};
+use super::{StreamError, TerminalSize, Wanted};
+use crate::container::{Container, carried_through};
+use crate::engine::Engine;
+use crate::events::ContainerAction;
+use crate::record::{EXIT_UNKNOWN, Phase};
+use notation::keys::DetachKeys;
+use sandbox::streams::{Process, Session};
+use sandbox::{ClientError, ExecError, ExecSpec};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a resize waits for the start, which clients ask for at the same time; Docker's.
+const START_PATIENCE: Duration = Duration::from_secs(10);
+/// Longest user and detach keys in bytes: no real ones come near, and the supervisor keeps them.
+const MAX_WORD: usize = 256;
+/// Exit code of a program that is not there.
+const NOT_FOUND: i32 = 127;
+/// Exit code of one that is not executed for any other reason.
+const NOT_EXECUTED: i32 = 126;
+
+impl Engine {
+    /// Makes an exec, which runs when it is started; returns its id.
+    ///
+    /// # Errors
+    /// When the container does not run, or the request cannot be.
+    pub fn create_exec(
+        &self,
+        reference: &str,
+        mut config: ExecConfig,
+    ) -> Result<String, StreamError> {
+        check(&config).map_err(StreamError::Invalid)?;
+        let container = self.enterable(reference)?;
+        let process = &container.record().process;
+        if config.user.is_empty() {
+            config.user.clone_from(&process.user);
+        }
+        let mut env = process.env.iter().chain(&config.env);
+        if config.tty && !env.any(|entry| entry.starts_with("TERM=")) {
+            config.env.push("TERM=xterm".into());
+        }
+        let id = crate::create::new_id().map_err(|error| StreamError::Failed(error.to_string()))?;
+        let created = ContainerAction::ExecCreate {
+            id: id.clone(),
+            command: config.args.join(" "),
+        };
+        self.0
+            .execs
+            .add(id.clone(), &container, config, ExecPhase::Created);
+        self.0.emit(&container, created);
+        Ok(id)
+    }
+
+    /// What an exec is now.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn inspect_exec(&self, id: &str) -> Result<ExecView, StreamError> {
+        let exec = self.0.execs.get(id)?;
+        let phase = *exec.phase.borrow();
+        Ok(ExecView {
+            container: exec.container.clone(),
+            config: exec.config.clone(),
+            phase,
+        })
+    }
+
+    /// The execs of the container with this id that run or may still be started.
+    pub fn exec_ids(&self, container: &str) -> Vec<String> {
+        self.0.execs.open_in(container)
+    }
+
+    /// Starts an exec; returns when its program has been executed. One that runs and whose client is gone (it has detached, or
+    /// the daemon was restarted) is attached again. With `detach` there is nothing to relay.
+    ///
+    /// # Errors
+    /// When the container does not run, the exec was started before, or its program cannot be executed.
+    pub async fn start_exec(
+        &self,
+        id: &str,
+        detach: bool,
+        size: Option<TerminalSize>,
+    ) -> Result<Relay, StreamError> {
+        let exec = self.0.execs.get(id)?;
+        let container = self.enterable(&exec.container)?;
+        let attaches = !detach && exec.config.wanted != Wanted::default();
+        let seat = Arc::clone(&exec.seat).try_lock_owned().ok();
+        let phase = *exec.phase.borrow();
+        let started = |how| Err(StreamError::Started(format!("exec command {id} {how}")));
+        match phase {
+            ExecPhase::Created if seat.is_some() => {}
+            ExecPhase::Running { .. } if seat.is_some() && attaches => {}
+            ExecPhase::Ended { .. } => return started("has already run"),
+            _ => return started("is already running"),
+        }
+        let mut relay = Relay::default();
+        if attaches {
+            let live = self.attach_to_exec(&exec).await?;
+            relay.live = Some(Live { seat, ..live });
+        }
+        if phase == ExecPhase::Created {
+            exec.phase.send_replace(ExecPhase::Starting);
+            let spec = spec(&exec.config, attaches, size);
+            let engine = self.clone();
+            carried_through(async move { engine.launch_exec(&container, exec, spec).await })
+                .await?;
+        } else if let Some(size) = size {
+            self.resize_exec(id, size).await?;
+        }
+        Ok(relay)
+    }
+
+    /// Gives an exec's terminal another size. Having none, or none any more, is no error.
+    ///
+    /// # Errors
+    /// When there is no such exec, or it is not started soon.
+    pub async fn resize_exec(&self, id: &str, size: TerminalSize) -> Result<(), StreamError> {
+        let exec = self.0.execs.get(id)?;
+        let mut phases = exec.phase.subscribe();
+        let started =
+            phases.wait_for(|phase| !matches!(phase, ExecPhase::Created | ExecPhase::Starting));
+        if tokio::time::timeout(START_PATIENCE, started).await.is_err() {
+            return Err(StreamError::Conflict(format!(
+                "exec command {id} is not started"
+            )));
+        }
+        let process = Process::Session(id.into());
+        match self
+            .0
+            .supervisor()
+            .resize(&exec.container, process, size)
+            .await
+        {
+            Ok(()) | Err(ClientError::Conflict(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Takes up the execs that earlier daemons started, after their containers.
+    pub(crate) async fn adopt_execs(&self) -> Result<(), ClientError> {
+        for held in self.0.supervisor().sessions().await? {
+            let (Session { id, note }, pid) = (held.session, held.pid);
+            let container = self.0.get(&held.container);
+            let Some(container) = container.filter(|_| self.0.execs.get(&id).is_err()) else {
+                continue;
+            };
+            let config = serde_json::from_str(&note).unwrap_or_default();
+            let phase = match held.exit_code {
+                Some(exit_code) => ExecPhase::Ended { pid, exit_code },
+                None => ExecPhase::Running { pid },
+            };
+            let exec = self.0.execs.add(id, &container, config, phase);
+            if !phase.has_ended() {
+                self.await_exec(exec, pid);
+            }
+        }
+        Ok(())
+    }
+
+    fn enterable(&self, reference: &str) -> Result<Arc<Container>, StreamError> {
+        let container = self.0.find(reference)?;
+        let state = container.view().state;
+        let why = match state.phase {
+            _ if state.restarting => "is restarting, wait until the container is running",
+            _ if state.paused => "is paused, unpause the container before exec",
+            Phase::Running => return Ok(container),
+            _ => return Err(StreamError::not_running(&container.id)),
+        };
+        Err(StreamError::Conflict(format!(
+            "Container {reference} {why}"
+        )))
+    }
+
+    async fn attach_to_exec(&self, exec: &Exec) -> Result<Live, StreamError> {
+        let (config, id) = (&exec.config, exec.id.clone());
+        let keys = DetachKeys::parse(&config.detach_keys).map_err(StreamError::Invalid)?;
+        let stdin = match config.wanted.stdin {
+            false => Stdin::Ignored,
+            true if config.tty => Stdin::Terminal(keys),
+            true => Stdin::Once,
+        };
+        let (supervisor, process) = (self.0.supervisor(), Process::Session(id.clone()));
+        let mut phases = exec.phase.subscribe();
+        Ok(Live {
+            attachment: supervisor
+                .attach(&exec.container, process, config.wanted)
+                .await?,
+            stdin,
+            over: Box::pin(async move { drop(phases.wait_for(ExecPhase::has_ended).await) }),
+            detached: self.emit_later(&exec.container, ContainerAction::ExecDetach { id }),
+            seat: None,
+        })
+    }
+
+    async fn launch_exec(
+        &self,
+        container: &Container,
+        exec: Arc<Exec>,
+        spec: ExecSpec,
+    ) -> Result<(), StreamError> {
+        let (id, command) = (exec.id.clone(), spec.args.join(" "));
+        let session = Session {
+            id: id.clone(),
+            note: exec.config.note(),
+        };
+        self.0
+            .emit(container, ContainerAction::ExecStart { id, command });
+        let error = match self
+            .0
+            .supervisor()
+            .start_session(&container.id, spec, session)
+            .await
+        {
+            Ok(pid) => {
+                exec.phase.send_replace(ExecPhase::Running { pid });
+                self.await_exec(exec, pid);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        let exit_code = match error {
+            ExecError::Failed {
+                exit_code: NOT_FOUND,
+                ..
+            } => NOT_FOUND,
+            _ => NOT_EXECUTED,
+        };
+        self.exec_ended(&exec, 0, exit_code);
+        Err(StreamError::NotExecuted(error.to_string()))
+    }
+
+    fn await_exec(&self, exec: Arc<Exec>, pid: i32) {
+        let (engine, supervisor) = (Arc::downgrade(&self.0), self.0.supervisor());
+        tokio::spawn(async move {
+            let ended = supervisor.await_session(&exec.container, &exec.id).await;
+            if let Some(inner) = engine.upgrade() {
+                Engine(inner).exec_ended(&exec, pid, ended.unwrap_or(EXIT_UNKNOWN));
+            }
+        });
+    }
+
+    fn exec_ended(&self, exec: &Exec, pid: i32, exit_code: i32) {
+        // Under the lock, so that whoever sees either the event or the end finds the other, too.
+        let container = self.0.get(&exec.container);
+        exec.phase.send_modify(|phase| {
+            *phase = ExecPhase::Ended { pid, exit_code };
+            if let Some(container) = container {
+                let id = exec.id.clone();
+                self.0
+                    .emit(&container, ContainerAction::ExecDie { id, exit_code });
+            }
+        });
+    }
+}
+
+fn check(config: &ExecConfig) -> Result<(), String> {
+    if config.args.is_empty() {
+        return Err("No exec command specified".into());
+    }
+    if config.user.len().max(config.detach_keys.len()) > MAX_WORD {
+        return Err(format!(
+            "user and detach keys may have {MAX_WORD} bytes at most"
+        ));
+    }
+    DetachKeys::parse(&config.detach_keys)?;
+    spec(config, false, None).check()
+}
+
+fn spec(config: &ExecConfig, attached: bool, size: Option<TerminalSize>) -> ExecSpec {
+    ExecSpec {
+        args: config.args.clone(),
+        env: config.env.clone(),
+        cwd: config.working_dir.clone(),
+        user: config.user.clone(),
+        tty: config.tty,
+        terminal_size: size.unwrap_or(config.size),
+        open_stdin: config.wanted.stdin && attached,
+        privileged: config.privileged,
+        max_output: 0,
+    }
+}

@@ -1,0 +1,158 @@
+//! Bytes between a client and a process, and the rules for when that ends.
+
+use crate::logs::LogLine;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use model::logs::LogStream;
+use notation::keys::DetachKeys;
+use sandbox::client::{Attachment, Input, Output};
+use sandbox::streams::{MAX_PIECE, StreamName};
+use std::pin::pin;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::{OwnedMutexGuard, mpsc};
+
+/// Some output.
+pub type Piece = (LogStream, Vec<u8>);
+
+/// What a client is about to get. The process's output waits for it from now on.
+#[derive(Default)]
+pub struct Relay {
+    /// What comes first.
+    pub(super) earlier: Option<BoxStream<'static, Vec<LogLine>>>,
+    pub(super) live: Option<Live>,
+}
+
+/// A process that runs or is about to.
+pub(super) struct Live {
+    pub(super) attachment: Attachment,
+    pub(super) stdin: Stdin,
+    /// Until the engine knows how it ended, or that it does not come.
+    pub(super) over: BoxFuture<'static, ()>,
+    /// Tells that the client has typed the detach keys.
+    pub(super) detached: Box<dyn FnOnce() + Send>,
+    /// Of a process that has room for one client.
+    pub(super) seat: Option<OwnedMutexGuard<()>>,
+}
+
+/// What the client's input means.
+pub(super) enum Stdin {
+    Ignored,
+    /// Its end is the end of the process's input; output goes on.
+    Once,
+    /// Its end is the client's leaving; the process's input stays open for others.
+    Shared,
+    /// As the last one, and so are these keys.
+    Terminal(DetachKeys),
+}
+
+/// What a client does at the end of its input.
+enum Then {
+    Listens,
+    Leaves,
+    Detaches,
+}
+
+impl Relay {
+    /// Only these words, for a client that cannot be told otherwise why there is no process.
+    pub fn saying(text: &str) -> Relay {
+        let line = LogLine {
+            stream: LogStream::Stdout,
+            time: model::Timestamp(0),
+            data: format!("{text}\r\n").into_bytes(),
+        };
+        Relay {
+            earlier: Some(futures_util::stream::iter([vec![line]]).boxed()),
+            live: None,
+        }
+    }
+
+    /// Until the process has ended and all its output is sent, or the client has left; closing the receiver says that it has. The
+    /// exit code is known before `to` is dropped.
+    pub async fn run(self, from: impl AsyncRead + Unpin, to: mpsc::Sender<Piece>) {
+        if let Some(earlier) = self.earlier {
+            let mut lines = earlier.flat_map(futures_util::stream::iter);
+            while let Some(line) = lines.next().await {
+                if to.send((line.stream, line.data)).await.is_err() {
+                    break;
+                }
+            }
+        }
+        if let Some(live) = self.live {
+            live.run(from, &to).await;
+        }
+    }
+}
+
+impl Live {
+    async fn run(self, from: impl AsyncRead + Unpin, to: &mpsc::Sender<Piece>) {
+        let Live {
+            attachment,
+            stdin,
+            over,
+            detached,
+            seat: _seat,
+        } = self;
+        let Attachment {
+            mut input, output, ..
+        } = attachment;
+        let stays = async move {
+            let client = async {
+                match pass_input(from, &mut input, stdin).await {
+                    Then::Listens => to.closed().await,
+                    Then::Leaves => {}
+                    Then::Detaches => detached(),
+                }
+            };
+            // Dropping the input then ends the output of a process that never came.
+            tokio::select! {
+                () = over => true,
+                () = client => false,
+            }
+        };
+        let (mut stays, mut output) = (Box::pin(stays), pin!(pass_output(output, to)));
+        tokio::select! {
+            () = &mut output => drop(stays.await),
+            stayed = &mut stays => if stayed { output.await },
+        }
+    }
+}
+
+async fn pass_output(mut output: Output, to: &mpsc::Sender<Piece>) {
+    while let Some((name, bytes)) = output.read().await {
+        let stream = match name {
+            StreamName::Stdout => LogStream::Stdout,
+            StreamName::Stderr => LogStream::Stderr,
+        };
+        // Also without a client it is read: the process may have to write before it takes the rest of its input.
+        let _ = to.send((stream, bytes)).await;
+    }
+}
+
+async fn pass_input(mut from: impl AsyncRead + Unpin, input: &mut Input, mut stdin: Stdin) -> Then {
+    let (mut read, mut passed) = (Vec::with_capacity(MAX_PIECE), Vec::new());
+    while let Ok(1..) = from.read_buf(&mut read).await {
+        let (detaches, bytes) = match &mut stdin {
+            Stdin::Ignored => (false, &passed),
+            Stdin::Terminal(keys) => (keys.find(&read, &mut passed).is_some(), &passed),
+            Stdin::Once | Stdin::Shared => (false, &read),
+        };
+        if input.write(bytes).await.is_err() {
+            return Then::Listens;
+        }
+        if detaches {
+            return Then::Detaches;
+        }
+        read.clear();
+        passed.clear();
+    }
+    match stdin {
+        Stdin::Ignored => Then::Listens,
+        Stdin::Once => {
+            // It fails when the process has ended.
+            let _ = input.close().await;
+            Then::Listens
+        }
+        Stdin::Shared | Stdin::Terminal(_) => Then::Leaves,
+    }
+}
