@@ -14,6 +14,8 @@ const NOT_YET: &[&str] = &[
     "compose",
     "connect",
     "disconnect",
+    "export",
+    "import",
     "plugin",
     "stack",
     "trust",

@@ -33,7 +33,7 @@ const LAYOUT: Layout = Layout {
 pub enum ContextCommand {
     /// Give a daemon a name
     #[command(
-        after_help = "Examples:\n  starling context create lab --docker host=ssh://me@lab\n  starling context create prod --docker host=tcp://prod:2376,ca=ca.pem,cert=cert.pem,key=key.pem"
+        after_help = "Examples:\n  starling context create lab --docker host=ssh://me@lab\n  starling context create prod \\\n    --docker host=tcp://prod:2376,ca=ca.pem,cert=cert.pem,key=key.pem"
     )]
     Create {
         /// What it is

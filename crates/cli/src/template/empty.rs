@@ -63,7 +63,13 @@ const EMPTY_LISTS: &[&str] = &[
     "ExternalCAs",
     "Test",
 ];
-const EMPTY_MAPS: &[&str] = &["Sysctls", "DriverOpts"];
+const EMPTY_MAPS: &[&str] = &[
+    "Sysctls",
+    "DriverOpts",
+    "ExposedPorts",
+    "Tmpfs",
+    "Annotations",
+];
 /// What Go prints of a pointer to nothing.
 const EMPTY_POINTERS: &[&str] = &[
     "PreviousSpec",
@@ -86,6 +92,8 @@ const EMPTY_POINTERS: &[&str] = &[
     "Placement",
     "LogDriver",
     "Healthcheck",
+    "Health",
+    "StopTimeout",
     "Privileges",
     "DNSConfig",
     "Init",

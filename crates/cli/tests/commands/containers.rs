@@ -44,6 +44,10 @@ fn bodies_are_those_of_docker() {
         // It is that of whoever runs the test.
         body["HostConfig"]["ConsoleSize"].take();
         body["ConsoleSize"].take();
+        // Docker's client has them in any order.
+        if let Some(env) = body["Env"].as_array_mut() {
+            env.sort_by_key(Value::to_string);
+        }
         bare(body)
     };
     for (line, expected) in captures {
