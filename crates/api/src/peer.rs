@@ -26,7 +26,9 @@ impl Peer {
             ("GET" | "HEAD", ["_ping"]) => return Ok(()),
             ("GET", ["containers", id, "json" | "stats" | "top"])
             | ("GET" | "HEAD" | "PUT", ["containers", id, "archive"])
-            | ("POST", ["containers", id, "attach" | "exec" | "resize"]) => (*id).to_owned(),
+            | ("POST", ["containers", id, "attach" | "exec" | "resize" | "wait"]) => {
+                (*id).to_owned()
+            }
             ("GET", ["exec", id, "json"]) | ("POST", ["exec", id, "start" | "resize"]) => {
                 call.engine()?.inspect_exec(id)?.container
             }
@@ -39,16 +41,7 @@ impl Peer {
         // By the whole id: a name may be another container's by the time that the handler looks.
         let found = call.engine()?.inspect(&id);
         match found {
-            Ok(container)
-                if container.record.id == id
-                    && container
-                        .record
-                        .config
-                        .labels
-                        .contains_key("com.docker.swarm.task.id") =>
-            {
-                Ok(())
-            }
+            Ok(container) if container.record.id == id && container.record.config.managed => Ok(()),
             _ => Err(ApiError::not_found(format!(
                 "no task of this node has a container with the id {id}"
             ))),

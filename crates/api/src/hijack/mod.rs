@@ -26,10 +26,10 @@ use tokio::time::timeout;
 const QUEUE: usize = 2;
 /// How often it is tried whether the client of a silent process is still there. The end of its input does not tell: clients
 /// close that side and listen on.
-const PROBE_PAUSE: Duration = Duration::from_secs(2);
+pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(2);
 /// How long input is thrown away after the end. Closing with unread input resets the connection, and the client may lose the
 /// last output by it.
-const LINGER: Duration = Duration::from_secs(2);
+pub(crate) const LINGER: Duration = Duration::from_secs(2);
 /// Docker's library for Python reads the head through a buffer and the stream past it: what comes together with the head is
 /// lost. It relies on the time that dockerd needs to start a process, which is about this.
 const PYTHON_PAUSE: Duration = Duration::from_millis(40);
@@ -153,7 +153,7 @@ async fn write(
     }
 }
 
-async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+pub(crate) async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     to.write_all(bytes).await?;
     to.flush().await
 }

@@ -2,6 +2,7 @@
 
 use super::nodes;
 use crate::body::{self, Body, RequestBody};
+use crate::hijack::{LINGER, PROBE_PAUSE, send};
 use crate::{Api, ApiError, query, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
@@ -12,7 +13,11 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use model::control::ControlError;
 use std::io;
-use tokio::io::{AsyncWriteExt, copy, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
+use tokio::time::timeout;
+
+/// Bytes of output that are passed on at a time: what a tunnel brings in one message.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// Whom a request is for, and what it asks there.
 #[derive(Debug, PartialEq, Eq)]
@@ -87,21 +92,34 @@ async fn splice(client: OnUpgrade, node: OnUpgrade) {
     let Ok((client, node)) = tokio::try_join!(client, node) else {
         return;
     };
-    let (mut from_client, mut to_client) = split(TokioIo::new(client));
-    let (mut from_node, mut to_node) = split(TokioIo::new(node));
+    let (mut from_client, to_client) = split(TokioIo::new(client));
+    let (from_node, mut to_node) = split(TokioIo::new(node));
     // Whatever fails, that side is gone, and the other one hears the end.
     let input = async {
         let _ = copy(&mut from_client, &mut to_node).await;
         let _ = to_node.shutdown().await;
         std::future::pending().await
     };
-    let output = async {
-        let _ = copy(&mut from_node, &mut to_client).await;
-        let _ = to_client.shutdown().await;
-    };
     tokio::select! {
         () = input => {}
-        () = output => {}
+        _ = pass_output(from_node, to_client) => {}
+    }
+    let _ = timeout(LINGER, copy(&mut from_client, &mut sink())).await;
+}
+
+/// Ends with the output, or with the client, also while there is none.
+async fn pass_output(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut bytes = Vec::with_capacity(CHUNK_BYTES);
+    loop {
+        bytes.clear();
+        match timeout(PROBE_PAUSE, from.read_buf(&mut bytes)).await {
+            Ok(Ok(1..)) => send(&mut to, &bytes).await?,
+            Ok(_) => return to.shutdown().await,
+            Err(_) => to.write(&[]).await.map(drop)?,
+        }
     }
 }
 

@@ -38,6 +38,15 @@ impl Drop for FakeAgent {
 impl FakeAgent {
     /// Opens a session, following the word of managers that do not lead.
     pub(super) async fn open(connector: &Connector, manager: &str) -> FakeAgent {
+        FakeAgent::open_with(connector, manager, pb::Hello::default()).await
+    }
+
+    /// The same for one that can do more than those of the first version.
+    pub(super) async fn open_with(
+        connector: &Connector,
+        manager: &str,
+        able: pb::Hello,
+    ) -> FakeAgent {
         let mut addr = manager.to_owned();
         for _ in 0..100 {
             let Ok(channel) = connector.channel(&addr).await else {
@@ -67,7 +76,7 @@ impl FakeAgent {
             };
             let hello = to_manager::Message::Hello(pb::Hello {
                 description: Some((&description).into()),
-                ..pb::Hello::default()
+                ..able.clone()
             });
             outgoing.send(wrap(hello)).await.unwrap();
             let mut client = DispatcherClient::new(channel.clone());

@@ -5,12 +5,14 @@ mod certificates;
 mod cluster;
 mod failures;
 mod formats;
+mod guests;
 mod logs;
 mod place;
 mod promotion;
 mod recovery;
 mod roles;
 mod session;
+mod tunnel;
 
 use crate::swarm::{Init, Join, Swarm, SwarmConfig, join_tokens};
 use model::control::{Query, Selector, Write, Written};
@@ -104,6 +106,10 @@ impl TestNode {
         let mut names: Vec<_> = found.services.iter().map(|s| s.spec.name.clone()).collect();
         names.sort();
         names
+    }
+
+    fn membership(&self) -> crate::swarm::Membership {
+        self.swarm.membership().borrow().clone().unwrap()
     }
 
     fn leads(&self) -> bool {

@@ -1,8 +1,10 @@
 //! A stream of bytes over a call: each direction ends by itself, and waits for its reader.
 
 use bytes::BytesMut;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tonic::Streaming;
 use wire::pb::tunnel::Chunk;
 
@@ -10,6 +12,8 @@ use wire::pb::tunnel::Chunk;
 const CHUNK_BYTES: usize = 64 << 10;
 /// Messages that wait for the network: one is filled while the other is sent.
 pub(super) const QUEUE: usize = 2;
+/// How often a silent tunnel looks whether its user is still there: the end of what he sends does not tell.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The two ends of a tunnel's part within this process.
 pub(super) fn ends() -> (DuplexStream, DuplexStream) {
@@ -58,8 +62,13 @@ async fn send(mut reader: ReadHalf<DuplexStream>, outgoing: &mpsc::Sender<Chunk>
 }
 
 async fn receive(incoming: &mut Streaming<Chunk>, mut writer: WriteHalf<DuplexStream>) {
-    while let Ok(Some(chunk)) = incoming.message().await {
-        if chunk.data.is_empty() || writer.write_all(&chunk.data).await.is_err() {
+    loop {
+        let written = match timeout(PROBE_PAUSE, incoming.message()).await {
+            Ok(Ok(Some(chunk))) if !chunk.data.is_empty() => writer.write_all(&chunk.data).await,
+            Ok(_) => break,
+            Err(_) => writer.write(&[]).await.map(drop),
+        };
+        if written.is_err() {
             break;
         }
     }

@@ -1,0 +1,92 @@
+//! Addresses of containers that are no tasks.
+
+use super::*;
+use crate::GuestClient;
+use model::network::OVERLAY;
+use model::{Driver, NetworkId, NetworkSpec};
+
+async fn network(leader: &TestNode, name: &str, attachable: bool) -> NetworkId {
+    let driver = Driver {
+        name: OVERLAY.into(),
+        ..Driver::default()
+    };
+    let spec = Arc::new(NetworkSpec {
+        name: name.into(),
+        driver,
+        attachable,
+        ..NetworkSpec::default()
+    });
+    // A new cluster raises its format a moment after it has begun.
+    let create = async || {
+        leader
+            .swarm
+            .write(Write::CreateNetwork(spec.clone()))
+            .await
+            .ok()
+    };
+    match eventually("a network", create).await {
+        Written::Network(id) => id,
+        other => panic!("no id: {other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_is_its_containers_until_that_leaves_or_its_node_goes() {
+    let leader = TestNode::founder().await;
+    let worker = TestNode::joined(&leader, Role::Worker).await;
+    let (open, closed) = (
+        network(&leader, "open", true).await,
+        network(&leader, "closed", false).await,
+    );
+    let client = async |node: &TestNode| {
+        GuestClient::connect(&node.membership().connector, &leader.addr())
+            .await
+            .unwrap()
+    };
+    let join = async |node, network, container: &str, chosen: &[IpAddr]| {
+        let guest = client(node)
+            .await
+            .join(network, container, &[], chosen)
+            .await;
+        guest
+            .map(|guest| guest.addresses[0].addr())
+            .map_err(|error| error.to_string())
+    };
+    let (a, b) = ("a".repeat(64), "b".repeat(64));
+    let subnet = client(&worker)
+        .await
+        .find("open")
+        .await
+        .unwrap()
+        .subnets
+        .remove(0);
+    let first = join(&worker, &open, &a, &[]).await.unwrap();
+    assert_eq!(join(&worker, &open, &a, &[]).await, Ok(first));
+    // It is not this node's to give back.
+    client(&leader).await.leave(&open, &a).await.unwrap();
+    for (network, container, chosen, words) in [
+        (&closed, b.as_str(), vec![], "not manually attachable"),
+        (&open, &a, vec![], "another node"),
+        (&open, "task", vec![], "no id of a container"),
+        (&open, &b, vec![first], "already in use"),
+        (&open, &b, vec![subnet.gateway], "already in use"),
+        (&open, &b, vec![subnet.net.broadcast()], "no subnet"),
+    ] {
+        let refusal = join(&leader, network, container, &chosen)
+            .await
+            .unwrap_err();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    let id = worker.membership().node;
+    leader
+        .swarm
+        .write(Write::RemoveNode { id, force: true })
+        .await
+        .unwrap();
+    assert_eq!(join(&leader, &open, &b, &[first]).await, Ok(first));
+    client(&leader).await.leave(&open, &b).await.unwrap();
+    assert_eq!(join(&leader, &open, &a, &[first]).await, Ok(first));
+    for node in [&leader, &worker] {
+        node.swarm.shutdown().await;
+    }
+}
