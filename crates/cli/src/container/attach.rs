@@ -31,7 +31,7 @@ pub struct AttachFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub sig_proxy: Option<bool>,
     #[command(flatten)]
-    keys: DetachKeys,
+    pub(crate) keys: DetachKeys,
 }
 
 pub(super) async fn run(session: &mut Session, args: &AttachArgs) -> Result<i32> {

@@ -9,7 +9,7 @@ use clap::Args;
 const DEFAULT: [u8; 2] = [16, 17];
 
 #[derive(Debug, Clone, Default, Args)]
-pub(super) struct DetachKeys {
+pub(crate) struct DetachKeys {
     /// Keys that leave the container running (default ctrl-p,ctrl-q)
     #[arg(long = "detach-keys", value_name = "KEYS")]
     pub(super) keys: Option<String>,
@@ -17,7 +17,7 @@ pub(super) struct DetachKeys {
 
 impl DetachKeys {
     /// Without the flag, those of the user's `config.json` count. What is wrong with that file is said by commands that need it.
-    pub(super) fn or_configured(&self, session: &Session) -> DetachKeys {
+    pub(crate) fn or_configured(&self, session: &Session) -> DetachKeys {
         let configured = || {
             let file = ConfigFile::read(session.config.as_deref()?).ok()?;
             file.detach_keys().map(str::to_owned)

@@ -53,7 +53,7 @@ pub struct ExecFlags {
     #[command(flatten)]
     env: EnvFlags,
     #[command(flatten)]
-    keys: DetachKeys,
+    pub(crate) keys: DetachKeys,
 }
 
 pub(super) async fn run(session: &mut Session, args: &ExecArgs) -> Result<i32> {

@@ -197,7 +197,7 @@ fn on(flag: bool) -> Option<&'static str> {
 }
 
 /// The container or image, and the words behind it. They are one argument to clap, so that no flag is looked for behind the first.
-fn first_and_rest(words: &[String]) -> (&str, &[String]) {
+pub(crate) fn first_and_rest(words: &[String]) -> (&str, &[String]) {
     words
         .split_first()
         .map_or(("", &[]), |(first, rest)| (first, rest))

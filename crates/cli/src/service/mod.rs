@@ -8,6 +8,7 @@ mod logs;
 mod own;
 mod pretty;
 mod progress;
+mod reach;
 mod revisions;
 mod running;
 mod spec;
@@ -19,6 +20,7 @@ mod tests;
 pub use create::CreateArgs;
 pub use logs::LogsArgs;
 pub(crate) use progress::ended;
+pub use reach::ReachCommand;
 pub use revisions::{HistoryArgs, RollbackArgs};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
 pub use update::UpdateArgs;
@@ -53,6 +55,9 @@ pub enum ServiceCommand {
     Rm(RmArgs),
     /// Show what a service or a task wrote
     Logs(LogsArgs),
+    /// Reach into tasks
+    #[command(flatten)]
+    Reach(ReachCommand),
     /// Go back to the spec before the last update, or to an older one
     Rollback(RollbackArgs),
     /// List the specs that a service had
@@ -154,6 +159,7 @@ pub async fn run(session: &mut Session, command: &ServiceCommand) -> Result<()> 
                 .await
         }
         ServiceCommand::Logs(args) => logs::logs(session, args).await,
+        ServiceCommand::Reach(command) => reach::run(session, command).await,
         ServiceCommand::Rollback(args) => revisions::rollback(session, args).await,
         ServiceCommand::History(args) => revisions::history(session, args).await,
         ServiceCommand::Restart(args) => running::restart(session, args).await,

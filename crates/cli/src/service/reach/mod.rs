@@ -1,0 +1,208 @@
+//! What is done to a container, done to a task on whichever host it runs: a manager passes the requests on.
+
+mod every;
+mod target;
+
+use crate::console::Console;
+use crate::container::attach::{self, AttachFlags};
+use crate::container::copy::{CopyFlags, Place, copy_in, copy_out};
+use crate::container::exec::{self, ExecFlags};
+use crate::container::stats::{self, StatsFlags};
+use crate::container::{exit, first_and_rest, top};
+use crate::error::{Error, Result};
+use crate::session::Session;
+use clap::{Args, Subcommand};
+use std::num::NonZeroUsize;
+use target::Target;
+
+/// The verbs that reach into tasks.
+#[derive(Debug, Clone, Subcommand)]
+pub enum ReachCommand {
+    /// Run a command in a task, or in all tasks of a service, on whichever host
+    #[command(
+        override_usage = "starling service exec [OPTIONS] SERVICE|TASK COMMAND [ARG...]",
+        after_help = "Examples:\n  starling service exec -it web.2 sh\n  starling service exec --all web nginx -s reload"
+    )]
+    Exec(Box<ExecArgs>),
+    /// Copy files out of a task or into it
+    #[command(after_help = "Example:\n  starling service cp web.2:/etc/nginx/nginx.conf .")]
+    Cp(CopyArgs),
+    /// Show what the tasks that run now use of their hosts
+    Stats(StatsArgs),
+    /// Show the processes of tasks
+    #[command(override_usage = "starling service top SERVICE|TASK [ps OPTIONS]")]
+    Top(TopArgs),
+    /// Connect to the input and output of a task; signals are not passed on
+    #[command(mut_arg("sig_proxy", |arg| arg.hide(true)))]
+    Attach(AttachArgs),
+}
+
+/// Flags of `service exec`.
+#[derive(Debug, Clone, Args)]
+pub struct ExecArgs {
+    /// SERVICE.SLOT, SERVICE.NODE, a task's ID, or a service for its first task; then the command
+    #[arg(value_name = "SERVICE|TASK", required = true, num_args = 1.., trailing_var_arg = true)]
+    words: Vec<String>,
+    /// In all running tasks of the service; the highest exit code counts
+    #[arg(short, long, conflicts_with_all = ["interactive", "tty"])]
+    all: bool,
+    /// With --all: in so many tasks at a time
+    #[arg(long, value_name = "NUMBER", default_value = "16", requires = "all")]
+    parallelism: NonZeroUsize,
+    #[command(flatten)]
+    flags: ExecFlags,
+}
+
+/// Flags of `service cp`.
+#[derive(Debug, Clone, Args)]
+pub struct CopyArgs {
+    /// TASK:PATH, a local path, or - for a tar archive on standard input
+    #[arg(value_name = "SOURCE", value_hint = clap::ValueHint::AnyPath)]
+    source: String,
+    /// TASK:PATH, a local path, or - for a tar archive on standard output
+    #[arg(value_name = "DESTINATION", value_hint = clap::ValueHint::AnyPath)]
+    destination: String,
+    #[command(flatten)]
+    flags: CopyFlags,
+}
+
+/// Flags of `service stats`.
+#[derive(Debug, Clone, Args)]
+pub struct StatsArgs {
+    /// Services or tasks (default: all)
+    #[arg(value_name = "SERVICE|TASK")]
+    names: Vec<String>,
+    #[command(flatten)]
+    flags: StatsFlags,
+}
+
+/// Flags of `service top`.
+#[derive(Debug, Clone, Args)]
+pub struct TopArgs {
+    /// A service or a task, then options as for ps, such as aux or -o pid,comm
+    #[arg(value_name = "SERVICE|TASK", required = true, num_args = 1.., trailing_var_arg = true)]
+    words: Vec<String>,
+}
+
+/// Flags of `service attach`.
+#[derive(Debug, Clone, Args)]
+pub struct AttachArgs {
+    /// SERVICE.SLOT, SERVICE.NODE, a task's ID, or a service for its first task
+    #[arg(value_name = "SERVICE|TASK")]
+    name: String,
+    #[command(flatten)]
+    flags: AttachFlags,
+}
+
+pub(super) async fn run(session: &mut Session, command: &ReachCommand) -> Result<()> {
+    let code = match command {
+        ReachCommand::Exec(args) => exec(session, args).await?,
+        ReachCommand::Top(args) => top(session, args).await?,
+        ReachCommand::Attach(args) => attach(session, args).await?,
+        ReachCommand::Cp(args) => return copy(session, args).await,
+        ReachCommand::Stats(args) => return stats(session, args).await,
+    };
+    exit(code)
+}
+
+async fn exec(session: &mut Session, args: &ExecArgs) -> Result<i32> {
+    let (name, command) = first_and_rest(&args.words);
+    if command.is_empty() {
+        return Err(Error::usage(
+            "name the command to run, as in 'service exec web.2 sh'",
+        ));
+    }
+    let mut flags = args.flags.clone();
+    flags.keys = flags.keys.or_configured(session);
+    let work = async |task: &Target, console: &mut Console| {
+        exec::exec(&task.client, console, &task.container, &flags, command).await
+    };
+    if args.all {
+        let tasks = target::all(session, name).await?;
+        return every::each(&mut session.console, &tasks, args.parallelism.get(), work).await;
+    }
+    work(&target::one(session, name).await?, &mut session.console).await
+}
+
+async fn top(session: &mut Session, args: &TopArgs) -> Result<i32> {
+    let (name, options) = first_and_rest(&args.words);
+    let work = async |task: &Target, console: &mut Console| {
+        top::top(&task.client, console, &task.container, options)
+            .await
+            .map(|()| 0)
+    };
+    match target::all(session, name).await?.as_slice() {
+        [task] => work(task, &mut session.console).await,
+        // One after the other, so that the tables are in order.
+        tasks => every::each(&mut session.console, tasks, 1, work).await,
+    }
+}
+
+async fn attach(session: &mut Session, args: &AttachArgs) -> Result<i32> {
+    let mut flags = args.flags.clone();
+    if flags.sig_proxy.replace(false) == Some(true) {
+        return Err(Error::usage(
+            "signals are not passed on to tasks: use 'service exec TASK kill' or 'service restart'",
+        ));
+    }
+    flags.keys = flags.keys.or_configured(session);
+    let task = target::one(session, &args.name).await?;
+    attach::attach(&task.client, &mut session.console, &task.container, &flags).await
+}
+
+async fn copy(session: &mut Session, args: &CopyArgs) -> Result<()> {
+    match (Place::parse(&args.source), Place::parse(&args.destination)) {
+        (Place::Container(name, inside), Place::Local(local)) if !local.is_empty() => {
+            let Target {
+                client, container, ..
+            } = &target::one(session, name).await?;
+            copy_out(
+                client,
+                &mut session.console,
+                container,
+                inside,
+                local,
+                &args.flags,
+            )
+            .await
+        }
+        (Place::Local(local), Place::Container(name, inside)) if !local.is_empty() => {
+            let tasks = target::all(session, name).await?;
+            let [
+                Target {
+                    client, container, ..
+                },
+            ] = tasks.as_slice()
+            else {
+                return Err(Error::usage(format!(
+                    "{name} has {} tasks: say which one gets the files, as SERVICE.SLOT, SERVICE.NODE or by its ID",
+                    tasks.len()
+                )));
+            };
+            copy_in(
+                client,
+                &mut session.console,
+                container,
+                inside,
+                local,
+                &args.flags,
+            )
+            .await
+        }
+        _ => Err(Error::usage(
+            "one side is a local path and the other TASK:PATH, as in web.2:/etc/hosts",
+        )),
+    }
+}
+
+async fn stats(session: &mut Session, args: &StatsArgs) -> Result<()> {
+    let mut tasks = Vec::new();
+    for name in &args.names {
+        tasks.extend(target::all(session, name).await?);
+    }
+    if args.names.is_empty() {
+        tasks = target::everywhere(session).await?;
+    }
+    let containers = tasks.into_iter().map(|task| (task.client, task.container));
+    stats::show(&mut session.console, containers.collect(), &args.flags).await
+}
