@@ -11,7 +11,7 @@ use super::poller::Token;
 use super::server::{Answer, Server};
 use super::streams::{Client, Shared, Sink, Streams};
 use crate::protocol::{Refusal, RefusalKind, Reply, Target};
-use crate::streams::{Process, TerminalSize, Wanted};
+use crate::streams::{Process, StreamName, TerminalSize, Wanted};
 use crate::sys;
 
 /// How long the clients of a session that has ended still get what its children write; Docker's.
@@ -34,6 +34,13 @@ impl AllStreams {
         self.due.insert(number);
     }
 
+    pub(super) fn has_output(&mut self, number: u64, name: StreamName) {
+        if let Some(streams) = self.open.get_mut(&number) {
+            streams.has_output(name);
+            self.wake(number);
+        }
+    }
+
     /// When to look again though nothing happens.
     pub(super) fn pause(&self) -> Option<Duration> {
         if !self.due.is_empty() {
@@ -53,7 +60,7 @@ impl Server {
         ends: Ends,
         sink: Sink,
     ) {
-        let mut streams = Streams::new(Token::Streams(number), ends, sink, &self.poller);
+        let mut streams = Streams::new(number, ends, sink, &self.poller);
         let early = &mut self.streams.early;
         for (_, (_, client)) in
             early.extract_if(|_, (awaited, _)| Some(&*awaited) == target.as_ref())

@@ -8,6 +8,7 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 
+use crate::streams::StreamName;
 use crate::sys::check;
 
 /// Whose descriptor is ready. The numbers are given out once, so an event for something that has
@@ -17,7 +18,9 @@ pub(super) enum Token {
     Listener,
     Signals,
     Connection(u64),
-    /// Any descriptor of the streams of a process.
+    /// A pipe that a process writes to.
+    Output(u64, StreamName),
+    /// Any other descriptor of its streams.
     Streams(u64),
     /// A client that waits for a process.
     EarlyClient(u64),
@@ -43,6 +46,8 @@ impl Token {
             Token::Report(number) => (5, number),
             Token::ExecReport(number) => (6, number),
             Token::Caller(number) => (7, number),
+            Token::Output(number, StreamName::Stdout) => (8, number),
+            Token::Output(number, StreamName::Stderr) => (9, number),
         };
         kind << KIND_SHIFT | number
     }
@@ -57,7 +62,9 @@ impl Token {
             4 => Token::EarlyClient(number),
             5 => Token::Report(number),
             6 => Token::ExecReport(number),
-            _ => Token::Caller(number),
+            7 => Token::Caller(number),
+            8 => Token::Output(number, StreamName::Stdout),
+            _ => Token::Output(number, StreamName::Stderr),
         }
     }
 }
@@ -210,6 +217,8 @@ mod tests {
             Token::Report(3),
             Token::ExecReport(6),
             Token::Caller(7),
+            Token::Output(8, StreamName::Stdout),
+            Token::Output(9, StreamName::Stderr),
         ] {
             assert_eq!(Token::decode(token.encode()), token);
         }

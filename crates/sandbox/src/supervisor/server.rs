@@ -196,6 +196,7 @@ impl Server {
             Token::Listener => self.accept(),
             Token::Signals => self.take_signals(),
             Token::Connection(number) => self.serve(number, flags),
+            Token::Output(number, name) => self.streams.has_output(number, name),
             Token::Streams(number) => self.streams.wake(number),
             Token::EarlyClient(number) => self.early_client_left(number),
             Token::Report(number) => self.read_report(number),

@@ -1,6 +1,6 @@
 //! The standard streams of one process, a container's own or one that joined it, and where their bytes go.
 //!
-//! All its descriptors are in the poller under one token, and tell only changes; [`Streams::pump`] then moves whatever can
+//! All its descriptors are in the poller, and tell only changes; [`Streams::pump`] then moves whatever can
 //! move. Nothing waits and nothing piles up: output is not read while a client has not taken what was read before, and a
 //! client is not read while the process has not taken its input. So the kernel's buffers slow down whoever is faster.
 
@@ -22,9 +22,7 @@ use crate::container::console;
 use crate::streams::{StreamName, TerminalSize};
 use client::Input;
 
-/// Reads of one stream before others have their turn.
-const READS_PER_TURN: u32 = 2;
-/// Reads of a terminal, each of at most 4 KiB.
+/// Reads of a terminal, each of at most 4 KiB, before others have their turn.
 const TERMINAL_READS_PER_TURN: u32 = 16;
 /// Reads of a stream whose process ended: more than a pipe (1 MiB at most) or a terminal (640 KiB in pieces of 4 KiB)
 /// holds, but an end, should another process have got hold of its output and write on.
@@ -41,7 +39,10 @@ pub(super) struct Shared<'a> {
 }
 
 pub(super) struct Streams {
-    token: Token,
+    /// The process's.
+    number: u64,
+    /// Pipes that have something, in the order in which they got it: all that is known of the order between the two.
+    ready: Vec<StreamName>,
     /// A terminal's master takes the place of standard output, and is the input, too.
     ends: Ends,
     terminal: bool,
@@ -54,13 +55,20 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    pub(super) fn new(token: Token, ends: Ends, sink: Sink, poller: &Poller) -> Streams {
-        let all = [&ends.stdin, &ends.stdout, &ends.stderr, &ends.console];
-        for fd in all.into_iter().flatten() {
-            watch(poller, fd, token);
+    pub(super) fn new(number: u64, ends: Ends, sink: Sink, poller: &Poller) -> Streams {
+        for (fd, token) in [
+            (&ends.stdin, Token::Streams(number)),
+            (&ends.console, Token::Streams(number)),
+            (&ends.stdout, Token::Output(number, StreamName::Stdout)),
+            (&ends.stderr, Token::Output(number, StreamName::Stderr)),
+        ] {
+            if let Some(fd) = fd {
+                watch(poller, fd, token);
+            }
         }
         Streams {
-            token,
+            number,
+            ready: Vec::new(),
             terminal: ends.console.is_some(),
             ends,
             size: None,
@@ -72,7 +80,10 @@ impl Streams {
 
     pub(super) fn attach(&mut self, mut client: Client, poller: &Poller) {
         // One that cannot be watched sees its end at once.
-        if poller.add_both_ways(&client, self.token).is_ok() {
+        if poller
+            .add_both_ways(&client, Token::Streams(self.number))
+            .is_ok()
+        {
             self.sink.replay(|name, bytes| client.queue(name, bytes));
             self.clients.push(client);
         }
@@ -87,26 +98,23 @@ impl Streams {
         }
     }
 
+    pub(super) fn has_output(&mut self, name: StreamName) {
+        if !self.ready.contains(&name) {
+            self.ready.push(name);
+        }
+    }
+
     /// Moves what can move. After [`More::Ended`] nothing of it is open.
     pub(super) fn pump(&mut self, shared: &mut Shared<'_>) -> More {
         self.take_terminal(shared.poller);
         let mut again = self.feed(shared);
         self.clients.iter_mut().for_each(Client::flush);
-        let turns = match self.terminal {
-            true => TERMINAL_READS_PER_TURN,
-            false => READS_PER_TURN,
-        };
-        let mut flowing = [true; 2];
-        for _ in 0..turns {
-            if self.clients.iter().any(Client::is_behind) {
-                flowing = [false; 2];
-            }
-            // Both or none, so that one that never rests does not starve the other.
-            for (flows, name) in flowing.iter_mut().zip(OUTPUTS) {
-                *flows = *flows && self.read(name, shared);
-            }
+        if self.terminal {
+            again |= (0..TERMINAL_READS_PER_TURN)
+                .all(|_| self.has_room() && self.read(StreamName::Stdout, shared));
+        } else if self.has_room() {
+            self.read_ready(shared);
         }
-        again |= flowing.contains(&true);
         let over = self.ended && self.ends.stdout.is_none() && self.ends.stderr.is_none();
         if over {
             self.clients.iter_mut().for_each(Client::dismiss);
@@ -132,6 +140,7 @@ impl Streams {
 
     /// Clients get what was written until now, and then their end.
     pub(super) fn dismiss_clients(&mut self, shared: &mut Shared<'_>) {
+        self.read_ready(shared);
         for name in OUTPUTS {
             for _ in 0..READS_AT_END {
                 if !self.read(name, shared) {
@@ -167,7 +176,7 @@ impl Streams {
         }
         close(&mut self.ends.console, poller);
         if let Some(master) = &self.ends.stdout {
-            watch(poller, master, self.token);
+            watch(poller, master, Token::Streams(self.number));
         }
         if let Some(Err(error)) = self.size.map(|size| self.resize(size)) {
             eprintln!("a container's terminal keeps its size: {error}");
@@ -178,6 +187,23 @@ impl Streams {
         match name {
             StreamName::Stdout => &mut self.ends.stdout,
             StreamName::Stderr => &mut self.ends.stderr,
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        !self.clients.iter().any(Client::is_behind)
+    }
+
+    /// Each once; the poller tells again of those that have more.
+    fn read_ready(&mut self, shared: &mut Shared<'_>) {
+        for name in std::mem::take(&mut self.ready) {
+            let token = Token::Output(self.number, name);
+            if self.read(name, shared)
+                && let Some(fd) = self.output(name)
+                && let Err(error) = shared.poller.again(fd, token)
+            {
+                eprintln!("cannot watch a stream of a container: {error}");
+            }
         }
     }
 
