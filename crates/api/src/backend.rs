@@ -1,6 +1,6 @@
-//! What the API stands on: the cluster, this host's containers, and facts of this host.
+//! What the API stands on: the cluster, this host's volumes, and facts of this host.
 
-use api_types::container::{Container, Summary};
+use crate::ApiError;
 use api_types::swarm::TlsInfo;
 use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
@@ -122,31 +122,6 @@ impl LocalState {
             LocalState::Error => "error",
         }
     }
-}
-
-/// This host's containers.
-#[async_trait]
-pub trait Containers: Send + Sync + 'static {
-    /// All containers, the newest first, each with what filters need beside its summary.
-    async fn list(&self) -> Vec<Listed>;
-    /// The container with this id, name or unique beginning of an id; its health, where it has a health check, in
-    /// `State.Health`.
-    async fn inspect(&self, reference: &str) -> Result<Container, ApiError>;
-    /// Containers that use an image.
-    fn users_of_image(&self, image: &images::ImageId) -> Vec<images::ContainerUse>;
-}
-
-use crate::ApiError;
-
-/// A container in a list.
-#[derive(Clone, Debug)]
-pub struct Listed {
-    /// As it is printed.
-    pub summary: Summary,
-    /// Exit code, once it ended.
-    pub exit_code: Option<i64>,
-    /// Health, by Docker's name: `none`, `starting`, `healthy` or `unhealthy`.
-    pub health: &'static str,
 }
 
 /// This host's volumes.

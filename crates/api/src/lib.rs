@@ -8,6 +8,7 @@ mod address;
 mod auth;
 pub mod backend;
 mod body;
+mod container;
 mod convert;
 mod error;
 pub mod events;

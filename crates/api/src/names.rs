@@ -1,4 +1,4 @@
-//! Names for services that come without one.
+//! Names for services and containers that come without one.
 
 const MANNERS: [&str; 32] = [
     "able", "bold", "brisk", "calm", "clear", "clever", "daring", "eager", "early", "fair", "fast",

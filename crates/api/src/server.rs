@@ -1,7 +1,7 @@
 //! The HTTP server: connections of any kind, one answer per request.
 
 use crate::address::Lenient;
-use crate::backend::{Containers, Host, Swarm, Volumes};
+use crate::backend::{Host, Swarm, Volumes};
 use crate::body::Body;
 use crate::events::EventHub;
 use crate::hijack::Connection;
@@ -36,8 +36,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Api {
     /// The swarm.
     pub swarm: Arc<dyn Swarm>,
-    /// This host's containers.
-    pub containers: Arc<dyn Containers>,
     /// This host's volumes.
     pub volumes: Arc<dyn Volumes>,
     /// This host.

@@ -50,6 +50,28 @@ pub struct ContainerDefaults {
     pub dns: DnsConfig,
 }
 
+impl ContainerDefaults {
+    /// Fills the gaps of what is asked for: limits by their names, resolver settings by their kinds.
+    pub fn fill(&self, config: &mut ContainerConfig) {
+        config.no_new_privileges |= self.no_new_privileges;
+        config.stop_timeout = config.stop_timeout.or(self.stop_timeout);
+        for limit in &self.ulimits {
+            if config.ulimits.iter().all(|own| own.name != limit.name) {
+                config.ulimits.push(limit.clone());
+            }
+        }
+        for (own, of_host) in [
+            (&mut config.dns.nameservers, &self.dns.nameservers),
+            (&mut config.dns.search, &self.dns.search),
+            (&mut config.dns.options, &self.dns.options),
+        ] {
+            if own.is_empty() {
+                own.clone_from(of_host);
+            }
+        }
+    }
+}
+
 impl EngineConfig {
     /// Whether the environment asks for [`EngineConfig::prefer_offline_images`].
     pub fn prefers_offline_images() -> bool {
@@ -179,6 +201,8 @@ pub struct ContainerConfig {
     pub readonly_paths: Option<Vec<String>>,
     /// Containers whose mounts it gets, too: `name[:ro|rw]`.
     pub volumes_from: Vec<String>,
+    /// The words of `--security-opt` that the fields above follow from, to be shown again.
+    pub security_options: Vec<String>,
     /// Notes of its maker, which images do not inherit.
     pub annotations: BTreeMap<String, String>,
     /// Where its maker has written its id.
@@ -313,7 +337,7 @@ pub struct UlimitConfig {
 }
 
 /// Cgroup limits; 0 is unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceConfig {
     /// Billionths of a CPU.
     pub nano_cpus: u64,
@@ -321,6 +345,9 @@ pub struct ResourceConfig {
     pub memory_bytes: u64,
     /// Processes and threads.
     pub pids: u64,
+    /// The finer ones.
+    #[serde(default)]
+    pub tuning: sandbox::tuning::Tuning,
 }
 
 /// Resolver settings.

@@ -38,6 +38,7 @@ mod limits;
 pub mod logs;
 mod merge;
 mod paths;
+mod places;
 mod record;
 mod remove;
 mod rename;
@@ -68,10 +69,13 @@ pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
+pub use places::Places;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;
 pub use rename::RenameError;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
+pub use sandbox::tuning::{DiskLimit, DiskRate, Tuning};
+pub use sandbox::{MASKED_PATHS, READONLY_PATHS};
 pub use stop::StopOptions;
 pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView,

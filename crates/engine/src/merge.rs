@@ -34,6 +34,7 @@ pub(crate) fn merge(
         entrypoint,
         command,
         env: environment(config, image, &hostname),
+        declared_env: Some(declared(config, image)),
         working_dir: cleaned(&first_of(&config.working_dir, &image.working_dir)),
         user: first_of(&config.user, &image.user),
         hostname,
@@ -86,6 +87,18 @@ fn program(config: &ContainerConfig, image: &ImageConfig) -> (Vec<String>, Vec<S
 
 fn name_of(variable: &str) -> &str {
     variable.split_once('=').map_or(variable, |(name, _)| name)
+}
+
+/// In Docker's order: the user's, then the image's of other names.
+fn declared(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
+    let is_open = |variable: &&String| {
+        config
+            .env
+            .iter()
+            .all(|own| name_of(own) != name_of(variable))
+    };
+    let of_image = image.env.iter().filter(is_open);
+    config.env.iter().chain(of_image).cloned().collect()
 }
 
 /// Defaults first, then the image's, then the user's; a later one takes the place of an earlier one of its name, a

@@ -43,6 +43,9 @@ pub struct Process {
     pub command: Vec<String>,
     /// Environment in effect.
     pub env: Vec<String>,
+    /// What of it the user and the image have said, without the engine's additions; absent in records of 0.1.0.
+    #[serde(default)]
+    pub declared_env: Option<Vec<String>>,
     /// Working directory in effect.
     pub working_dir: String,
     /// User in effect.

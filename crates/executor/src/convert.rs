@@ -271,6 +271,7 @@ fn resources(limits: Limits) -> ResourceConfig {
         nano_cpus: positive(limits.nano_cpus),
         memory_bytes: positive(limits.memory_bytes),
         pids: positive(limits.pids),
+        ..ResourceConfig::default()
     }
 }
 

@@ -26,6 +26,7 @@ mod storage;
 pub mod streams;
 mod supervisor;
 mod sys;
+pub mod tuning;
 
 pub use cgroup::meter;
 pub use client::{
@@ -33,6 +34,7 @@ pub use client::{
     SupervisorConfig,
 };
 pub use container::apparmor::Confinement;
+pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};
 pub use container::view::{Owners, View};
 pub use kernel::{acts_old, takes_single_layers};
 pub use orphans::{OrphanError, kill_orphans};

@@ -6,7 +6,6 @@
 use crate::causes::told;
 use crate::config::{self, Command, Config};
 use crate::ending::{self, Signals};
-use crate::glue::containers::EngineContainers;
 use crate::glue::events;
 use crate::glue::garbage::Collector;
 use crate::glue::host::{self, Host};
@@ -181,11 +180,6 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         )),
         engine: Some(engine.clone()),
         volumes: Arc::new(EngineVolumes(engine.clone())),
-        containers: Arc::new(EngineContainers::new(
-            engine,
-            &config.data_root,
-            &config.cgroup_parent,
-        )),
         host,
         images,
         events: hub,

@@ -1,162 +1,119 @@
-//! `/containers`: tasks of services as containers.
+//! `/containers`: what they are asked to be, and what they are.
 
-use crate::ApiError;
-use crate::backend::Listed;
-use crate::body::{Body, json};
-use crate::filter::Expressions;
+mod list;
+
+pub(crate) use list::list;
+
+use crate::body::{Body, json, json_with, malformed, read_json_if_any};
+use crate::container::{self, signed};
+use crate::error::image_error;
 use crate::router::Call;
-use api_types::Filters;
-use http::Response;
+use crate::{ApiError, names};
+use api_types::container::{CreateRequest, CreateResponse};
+use engine::CreateError;
+use http::{Response, StatusCode};
+use images::{ImageRecord, WantedPlatform};
 
-const FILTERS: [&str; 16] = [
-    "ancestor",
-    "before",
-    "expose",
-    "exited",
-    "health",
-    "id",
-    "is-task",
-    "isolation",
-    "label",
-    "name",
-    "network",
-    "publish",
-    "since",
-    "status",
-    "volume",
-    "annotation",
-];
+/// Names that are tried for a container without one. Of ten million, a second one is rarely needed.
+const NAME_TRIES: usize = 6;
 
-/// Filters whose matter is not built yet: asking by them finds out nothing true.
-const NOT_BUILT: [&str; 3] = ["expose", "publish", "annotation"];
-
-/// Filters that a slip would make empty for ever.
-const KNOWN_VALUES: [(&str, &[&str]); 2] = [
-    ("health", &["none", "starting", "healthy", "unhealthy"]),
-    (
-        "status",
-        &[
-            "created",
-            "running",
-            "paused",
-            "restarting",
-            "removing",
-            "exited",
-            "dead",
-        ],
-    ),
-];
-
-pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
-    let filters = call.query.filters(&FILTERS)?;
-    if let Some(filter) = NOT_BUILT.iter().find(|f| filters.contains(f)) {
-        return Err(ApiError::not_built(&format!(
-            "the filter {filter} of containers"
-        )));
+pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
+    let engine = call.engine()?;
+    let body = read_json_if_any(&call.headers, call.body).await?;
+    let request = body
+        .map(CreateRequest::from_value)
+        .transpose()
+        .map_err(malformed)?;
+    let Some(request) = request.filter(|request| !request.config.image.is_empty()) else {
+        return Err(ApiError::bad_request(
+            "config cannot be empty in order to create a container: name an Image",
+        ));
+    };
+    let mut config = container::read(&request, &engine.defaults())?;
+    let image = engine
+        .images()
+        .inspect(&config.image)
+        .map_err(CreateError::from)?;
+    let warnings = Vec::from_iter(check_platform(
+        &config.image,
+        &image,
+        call.query.get("platform"),
+    )?);
+    // Unlike `[""]`, an empty list leaves the image's command.
+    if config.command.is_empty() && request.config.entrypoint.is_some_and(|it| it.0.is_empty()) {
+        config.command = image.config.cmd.clone().unwrap_or_default();
     }
-    for (filter, known) in KNOWN_VALUES {
-        if let Some(value) = filters.values(filter).find(|v| !known.contains(v)) {
-            return Err(ApiError::bad_request(format!(
-                "invalid filter '{filter}={value}': use one of {}",
-                known.join(", ")
-            )));
+    let name = call.query.get("name");
+    let mut tries = 1;
+    let id = loop {
+        config.name = match name {
+            "" => names::generate(call.api.host.random()),
+            name => name.strip_prefix('/').unwrap_or(name).into(),
+        };
+        match engine.create(config.clone()).await {
+            Err(CreateError::NameInUse { .. }) if name.is_empty() && tries < NAME_TRIES => {
+                tries += 1
+            }
+            made => break made?,
         }
-    }
-    let mut exited = Vec::new();
-    for text in filters.values("exited") {
-        exited.push(
-            text.parse::<i64>()
-                .map_err(|_| ApiError::bad_request(format!("invalid filter 'exited={text}'")))?,
-        );
-    }
-    let all = call.query.flag("all") || filters.contains("status") || filters.contains("exited");
-    let limit = match call.query.get("limit") {
-        "" => 0,
-        text => text
-            .parse::<i64>()
-            .map_err(|_| ApiError::bad_request(format!("invalid limit '{text}'")))?,
     };
-    let names = Expressions::read(&filters, "name")?;
-    let listed = call.api.containers.list().await;
-    let (before, since) = (
-        position(&listed, &filters, "before")?,
-        position(&listed, &filters, "since")?,
-    );
-    let mut images = Vec::new();
-    for ancestor in filters.values("ancestor") {
-        images.extend(
-            call.api
-                .images
-                .inspect(ancestor)
-                .ok()
-                .map(|record| record.id.to_string()),
-        );
-    }
-    let found = listed.iter().enumerate().filter(|(at, c)| {
-        (all || limit > 0 || c.summary.state == "running")
-            && is_named(c, &names)
-            && passes(&filters, c)
-            && (!filters.contains("ancestor") || images.contains(&c.summary.image_id))
-            && (exited.is_empty() || c.exit_code.is_some_and(|code| exited.contains(&code)))
-            // The newest comes first, so what was made before another stands behind it.
-            && before.is_none_or(|b| *at > b)
-            && since.is_none_or(|s| *at < s)
-    });
-    let limit = usize::try_from(limit)
-        .ok()
-        .filter(|l| *l > 0)
-        .unwrap_or(usize::MAX);
-    let summaries: Vec<_> = found.take(limit).map(|(_, c)| &c.summary).collect();
-    Ok(json(&summaries))
+    Ok(json_with(
+        StatusCode::CREATED,
+        &CreateResponse { id, warnings },
+    ))
 }
 
-fn position(listed: &[Listed], filters: &Filters, filter: &str) -> Result<Option<usize>, ApiError> {
-    let Some(reference) = filters.values(filter).next() else {
+/// An image of another platform than was asked for counts as missing, so that clients pull. Unasked, it gets a warning.
+fn check_platform(
+    name: &str,
+    image: &ImageRecord,
+    asked: &str,
+) -> Result<Option<String>, ApiError> {
+    let wanted = match asked {
+        "" => WantedPlatform::host(),
+        text => {
+            WantedPlatform::parse(text).map_err(|error| ApiError::bad_request(error.to_string()))?
+        }
+    };
+    if image.architecture.is_empty() || wanted.fits(image) {
         return Ok(None);
-    };
-    let named = |c: &Listed| {
-        let mut names = c.summary.names.iter();
-        c.summary.id.starts_with(reference)
-            || names.any(|name| name.trim_start_matches('/') == reference)
-    };
-    let found = listed.iter().position(named);
-    found
-        .map(Some)
-        .ok_or_else(|| ApiError::not_found(format!("No such container: {reference}")))
-}
-
-/// Docker's names begin with a slash, which expressions may have or leave out.
-fn is_named(container: &Listed, names: &Expressions) -> bool {
-    let mut own = container.summary.names.iter();
-    own.any(|name| names.is_match(name) || names.is_match(name.trim_start_matches('/')))
-}
-
-fn passes(filters: &Filters, container: &Listed) -> bool {
-    let summary = &container.summary;
-    let is_task = summary.labels.contains_key("com.docker.swarm.task.id");
-    filters.prefix("id", &summary.id)
-        && filters.labels("label", &summary.labels)
-        && filters.exact("status", &summary.state)
-        && filters.any("is-task", |wanted| {
-            matches!(wanted, "true" | "1") == is_task
-        })
-        && filters.exact("health", container.health)
-        && filters.any("volume", |wanted| {
-            summary
-                .mounts
-                .iter()
-                .any(|m| (m.kind == "volume" && m.name == wanted) || m.destination == wanted)
-        })
-        && filters.any("isolation", |wanted| wanted == "default")
-        && filters.any("network", |wanted| {
-            summary.network_settings.as_ref().is_some_and(|s| {
-                s.networks
-                    .iter()
-                    .any(|(name, network)| name == wanted || network.network_id.starts_with(wanted))
-            })
-        })
+    }
+    let actual = format!("{}/{}", image.os, image.architecture);
+    match asked {
+        "" => Ok(Some(format!(
+            "The requested image's platform ({actual}) does not match the detected host platform ({wanted}) and no specific platform was requested"
+        ))),
+        _ => Err(ApiError::not_found(format!(
+            "image with reference {name} was found but its platform ({actual}) does not match the specified platform ({wanted})"
+        ))),
+    }
 }
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
-    Ok(json(&call.api.containers.inspect(id).await?))
+    // Clients ask here first for an object of any kind.
+    let engine = call
+        .engine()
+        .map_err(|_| engine::FindError::NotFound(id.into()))?;
+    let mut shown = container::inspected(&engine, &engine.inspect(id)?);
+    if call.query.flag("size") {
+        let size = engine.container_size(&shown.id).await?;
+        shown.size_rw = Some(signed(size.writable));
+        shown.size_root_fs = Some(signed(size.total));
+    }
+    Ok(json(&shown))
+}
+
+impl From<CreateError> for ApiError {
+    fn from(error: CreateError) -> ApiError {
+        let status = match &error {
+            CreateError::Image(error) => return image_error(error.kind(), error.to_string()),
+            CreateError::NameInUse { .. } => StatusCode::CONFLICT,
+            error if error.is_permanent() => StatusCode::BAD_REQUEST,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        match std::error::Error::source(&error) {
+            Some(cause) => ApiError::new(status, format!("{error}: {cause}")),
+            None => ApiError::new(status, error.to_string()),
+        }
+    }
 }

@@ -42,11 +42,16 @@ pub(crate) fn version(call: &Call) -> Response<Body> {
 
 pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
     let mut info = call.api.host.info();
-    let containers = call.api.containers.list().await;
+    let containers = call
+        .api
+        .engine
+        .as_ref()
+        .map(engine::Engine::list)
+        .unwrap_or_default();
     let count = |state: &str| {
         containers
             .iter()
-            .filter(|c| c.summary.state == state)
+            .filter(|c| c.state.name() == state)
             .count() as i64
     };
     info.containers = containers.len() as i64;

@@ -63,6 +63,17 @@ pub enum MountKind {
     },
 }
 
+impl MountKind {
+    /// The word for it in Docker's API.
+    pub fn name(&self) -> &'static str {
+        match self {
+            MountKind::Bind { .. } => "bind",
+            MountKind::Volume(_) => "volume",
+            MountKind::Tmpfs { .. } => "tmpfs",
+        }
+    }
+}
+
 /// What read-only means for the mounts below the source of a bind mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadOnlyRecursion {

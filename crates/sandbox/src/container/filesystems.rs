@@ -46,27 +46,28 @@ const LINKS: [(&str, &str); 6] = [
 ];
 
 /// What tells of, or reaches, the whole host.
-const MASKED: [&str; 12] = [
-    "proc/acpi",
-    "proc/asound",
-    "proc/interrupts",
-    "proc/kcore",
-    "proc/keys",
-    "proc/latency_stats",
-    "proc/sched_debug",
-    "proc/scsi",
-    "proc/timer_list",
-    "proc/timer_stats",
-    "sys/devices/virtual/powercap",
-    "sys/firmware",
+pub const MASKED_PATHS: [&str; 12] = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/interrupts",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
 ];
 
-const READONLY: [&str; 5] = [
-    "proc/bus",
-    "proc/fs",
-    "proc/irq",
-    "proc/sys",
-    "proc/sysrq-trigger",
+/// What a container may read, and would change the whole host by.
+pub const READONLY_PATHS: [&str; 5] = [
+    "/proc/bus",
+    "/proc/fs",
+    "/proc/irq",
+    "/proc/sys",
+    "/proc/sysrq-trigger",
 ];
 
 /// What [`mount_all`] leaves for later steps.
@@ -205,20 +206,20 @@ fn mount_cgroups(
 
 /// Hides and protects parts of `/proc` and `/sys`; what this kernel does not have is no error.
 pub(super) fn protect(root: &Root, mounted: &Mounted) -> Result<(), SetupError> {
-    for path in READONLY {
-        make_readonly(root, path).context(|| format!("cannot make /{path} read-only"))?;
+    for path in READONLY_PATHS {
+        make_readonly(root, path).context(|| format!("cannot make {path} read-only"))?;
     }
-    for path in MASKED {
-        mask(root, path, mounted).context(|| format!("cannot mask /{path}"))?;
+    for path in MASKED_PATHS {
+        mask(root, path, mounted).context(|| format!("cannot mask {path}"))?;
     }
     for cpu in 0.. {
         // The throttling counters of each CPU tell what other containers do.
-        let directory = format!("sys/devices/system/cpu/cpu{cpu}");
+        let directory = format!("/sys/devices/system/cpu/cpu{cpu}");
         if root.open(Path::new(&directory), OFlags::PATH).is_err() {
             break;
         }
         let path = format!("{directory}/thermal_throttle");
-        mask(root, &path, mounted).context(|| format!("cannot mask /{path}"))?;
+        mask(root, &path, mounted).context(|| format!("cannot mask {path}"))?;
     }
     Ok(())
 }

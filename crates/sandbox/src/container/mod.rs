@@ -11,7 +11,7 @@ pub(crate) mod devices;
 pub(crate) mod error;
 pub(crate) mod exec;
 pub(crate) mod files;
-mod filesystems;
+pub(crate) mod filesystems;
 mod init;
 pub(crate) mod labels;
 pub(crate) mod limits;

@@ -1,0 +1,59 @@
+//! The JSON of containers, to and from the engine's nouns. Each file has both directions of its matter: `read` fills a
+//! [`ContainerConfig`], `show` says the same again, so that what `inspect` returns is accepted by `create`.
+
+mod host;
+mod inspect;
+mod mounts;
+pub(crate) mod network;
+mod process;
+pub(crate) mod resources;
+mod security;
+mod short_mounts;
+
+pub(crate) use host::restart_policy;
+pub(crate) use inspect::{inspected, summary};
+
+use crate::ApiError;
+use api_types::container::CreateRequest;
+use engine::{ContainerConfig, ContainerDefaults};
+
+/// What a request asks for, but for the name.
+pub(crate) fn read(
+    request: &CreateRequest,
+    defaults: &ContainerDefaults,
+) -> Result<ContainerConfig, ApiError> {
+    let mut config = process::read(&request.config)?;
+    host::read(&request.host_config, defaults, &mut config)?;
+    security::read(&request.host_config, &mut config)?;
+    resources::read(&request.host_config, &mut config.resources)?;
+    config.mounts = mounts::read(request)?;
+    network::read(request, &mut config)?;
+    defaults.fill(&mut config);
+    Ok(config)
+}
+
+fn invalid<T>(text: impl Into<String>) -> Result<T, ApiError> {
+    Err(ApiError::bad_request(text))
+}
+
+/// Refuses the first of these that is asked for, by its name.
+fn refuse_unbuilt(options: &[(bool, &str)]) -> Result<(), ApiError> {
+    match options.iter().find(|(asked, _)| *asked) {
+        Some((_, name)) => Err(ApiError::not_built(name)),
+        None => Ok(()),
+    }
+}
+
+fn unsigned(name: &str, number: i64) -> Result<u64, ApiError> {
+    u64::try_from(number)
+        .or_else(|_| invalid(format!("invalid {name} {number}: it cannot be negative")))
+}
+
+pub(crate) fn signed(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
+/// Go prints a list to which nothing was added as `null`.
+fn or_null<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
+    Some(Vec::from_iter(items)).filter(|items| !items.is_empty())
+}

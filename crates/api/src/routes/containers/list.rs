@@ -1,0 +1,246 @@
+//! `GET /containers/json`.
+
+use crate::ApiError;
+use crate::body::{Body, json};
+use crate::container::{signed, summary};
+use crate::filter::Expressions;
+use crate::router::Call;
+use api_types::Filters;
+use api_types::container::{Port, Summary};
+use engine::{ContainerView, Engine, Phase, State};
+use http::Response;
+use std::ops::RangeInclusive;
+
+/// Parents of an image that are looked at: more than any build makes, and an end where a loaded archive names a circle.
+const MAX_ANCESTORS: usize = 1000;
+
+const FILTERS: [&str; 16] = [
+    "ancestor",
+    "before",
+    "expose",
+    "exited",
+    "health",
+    "id",
+    "is-task",
+    "isolation",
+    "label",
+    "name",
+    "network",
+    "publish",
+    "since",
+    "status",
+    "volume",
+    "annotation",
+];
+
+/// Filters that a slip would make empty for ever.
+const KNOWN_VALUES: [(&str, &[&str]); 3] = [
+    ("is-task", &["true", "false", "1", "0"]),
+    ("health", &["none", "starting", "healthy", "unhealthy"]),
+    (
+        "status",
+        &[
+            "created",
+            "running",
+            "paused",
+            "restarting",
+            "removing",
+            "exited",
+            "dead",
+        ],
+    ),
+];
+
+pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
+    let engine = call.engine()?;
+    let wanted = Wanted::read(&engine, call.query.filters(&FILTERS)?)?;
+    let limit = match call.query.get("limit") {
+        "" => 0,
+        text => text
+            .parse::<i64>()
+            .map_err(|_| ApiError::bad_request(format!("invalid limit '{text}'")))?,
+    };
+    let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+    let of_any_state = ["status", "exited"]
+        .iter()
+        .any(|it| wanted.filters.contains(it));
+    let all = call.query.flag("all") || limit.is_some() || of_any_state;
+
+    let mut views = engine.list();
+    views.retain(|view| (all || view.state.is_up()) && wanted.admits(view));
+    views.sort_by_key(|view| std::cmp::Reverse(view.record.created_at));
+    let now = call.api.host.now();
+    let known = views.iter().map(|view| summary(&engine, view, now));
+    let nothing = ContainerView {
+        record: Default::default(),
+        state: State::default(),
+    };
+    let unreadable = engine
+        .unreadable()
+        .iter()
+        .filter(|_| all && wanted.admits(&nothing));
+    let found = known
+        .chain(unreadable.map(|id| dead(id)))
+        .filter(|line| wanted.matches(line));
+    let mut found: Vec<_> = found.take(limit.unwrap_or(usize::MAX)).collect();
+    if call.query.flag("size") {
+        for line in &mut found {
+            // One that is removed meanwhile has no size.
+            if let Ok(size) = engine.container_size(&line.id).await {
+                (line.size_rw, line.size_root_fs) = (signed(size.writable), signed(size.total));
+            }
+        }
+    }
+    Ok(json(&found))
+}
+
+/// A container of which nothing is known but that it is there; Docker's word for one that it cannot handle.
+fn dead(id: &str) -> Summary {
+    Summary {
+        id: id.into(),
+        names: vec![format!("/{id}")],
+        state: "dead".into(),
+        status: "Dead".into(),
+        ..Default::default()
+    }
+}
+
+/// The filters, checked and looked up.
+struct Wanted {
+    engine: Engine,
+    filters: Filters,
+    names: Expressions,
+    exit_codes: Vec<i32>,
+    /// When the containers of these filters were made.
+    before: Vec<u64>,
+    since: Vec<u64>,
+    exposed: Vec<Ports>,
+    published: Vec<Ports>,
+}
+
+impl Wanted {
+    fn read(engine: &Engine, filters: Filters) -> Result<Wanted, ApiError> {
+        for (filter, known) in KNOWN_VALUES {
+            if let Some(value) = filters.values(filter).find(|v| !known.contains(v)) {
+                return Err(ApiError::bad_request(format!(
+                    "invalid filter '{filter}={value}': use one of {}",
+                    known.join(", ")
+                )));
+            }
+        }
+        let times = |filter| -> Result<Vec<u64>, ApiError> {
+            filters
+                .values(filter)
+                .map(|name| Ok(engine.inspect(name)?.record.created_at))
+                .collect()
+        };
+        Ok(Wanted {
+            engine: engine.clone(),
+            names: Expressions::read(&filters, "name")?,
+            exit_codes: parsed(&filters, "exited", |text| text.parse().ok())?,
+            before: times("before")?,
+            since: times("since")?,
+            exposed: parsed(&filters, "expose", Ports::parse)?,
+            published: parsed(&filters, "publish", Ports::parse)?,
+            filters,
+        })
+    }
+
+    /// By what is known without making its line.
+    fn admits(&self, view: &ContainerView) -> bool {
+        let (filters, record, state) = (&self.filters, &view.record, &view.state);
+        let is_task = record
+            .config
+            .labels
+            .contains_key("com.docker.swarm.task.id");
+        let health = state.health.as_ref().map_or("none", |it| it.status.name());
+        let has_ended_so =
+            state.phase == Phase::Exited && self.exit_codes.contains(&state.exit_code);
+        (self.exit_codes.is_empty() || has_ended_so)
+            && self.before.iter().all(|time| record.created_at < *time)
+            && self.since.iter().all(|time| record.created_at > *time)
+            && filters.labels("label", &record.process.labels)
+            && filters.labels("annotation", &record.config.annotations)
+            && filters.exact("health", health)
+            && filters.exact("isolation", "default")
+            && filters.any("is-task", |it| matches!(it, "true" | "1") == is_task)
+            && filters.any("ancestor", |it| self.descends(&record.image_id, it))
+    }
+
+    /// Whether an image is the other one, or was made of it on this host.
+    fn descends(&self, image: &str, ancestor: &str) -> bool {
+        let find = |name: &str| self.engine.images().inspect(name).ok();
+        let line = std::iter::successors(find(image), |it| find(it.parent.as_ref()?.as_str()));
+        find(ancestor)
+            .is_some_and(|ancestor| line.take(MAX_ANCESTORS).any(|it| it.id == ancestor.id))
+    }
+
+    fn matches(&self, line: &Summary) -> bool {
+        let filters = &self.filters;
+        // Docker's names begin with a slash, which expressions may have or leave out.
+        let mut names = line
+            .names
+            .iter()
+            .flat_map(|name| [name, name.trim_start_matches('/')]);
+        names.any(|name| self.names.is_match(name))
+            && filters.prefix("id", &line.id)
+            && filters.exact("status", &line.state)
+            && self.has_port(&line.ports)
+            && filters.any("volume", |wanted| {
+                line.mounts
+                    .iter()
+                    .any(|it| it.name == wanted || it.source == wanted || it.destination == wanted)
+            })
+            && filters.any("network", |wanted| {
+                let mut networks = line.network_settings.iter().flat_map(|it| &it.networks);
+                networks.any(|(name, it)| name == wanted || it.network_id.starts_with(wanted))
+            })
+    }
+
+    /// Either filter of ports is enough, as in Docker.
+    fn has_port(&self, ports: &[Port]) -> bool {
+        let is_wanted = |port: &Port| {
+            self.exposed
+                .iter()
+                .any(|it| it.has(port.private_port, &port.kind))
+                || self
+                    .published
+                    .iter()
+                    .any(|it| it.has(port.public_port, &port.kind))
+        };
+        (self.exposed.is_empty() && self.published.is_empty()) || ports.iter().any(is_wanted)
+    }
+}
+
+fn parsed<T>(
+    filters: &Filters,
+    filter: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Vec<T>, ApiError> {
+    let invalid = |text| ApiError::bad_request(format!("invalid filter '{filter}={text}'"));
+    filters
+        .values(filter)
+        .map(|text| parse(text).ok_or_else(|| invalid(text)))
+        .collect()
+}
+
+/// `80`, `8000-8080/udp`.
+struct Ports {
+    numbers: RangeInclusive<u16>,
+    protocol: String,
+}
+
+impl Ports {
+    fn parse(text: &str) -> Option<Ports> {
+        let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
+        Some(Ports {
+            numbers: first.parse().ok()?..=last.parse().ok()?,
+            protocol: protocol.into(),
+        })
+    }
+
+    fn has(&self, number: u16, protocol: &str) -> bool {
+        self.numbers.contains(&number) && self.protocol == protocol
+    }
+}

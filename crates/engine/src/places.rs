@@ -1,0 +1,42 @@
+//! Where on the host the parts of a container are.
+
+use crate::config::ContainerConfig;
+use crate::engine::Engine;
+use std::path::PathBuf;
+
+/// The directories of one container.
+#[derive(Clone, Debug, Default)]
+pub struct Places {
+    /// Holds `hosts`, `hostname` and `resolv.conf`.
+    pub files: PathBuf,
+    /// Holds `upper`, `work` and `merged`.
+    pub root: PathBuf,
+    /// The layers of its image, the top one first.
+    pub lower: Vec<PathBuf>,
+}
+
+impl Engine {
+    /// The directories of the container with this id.
+    pub fn places(&self, id: &str) -> Places {
+        let container = self.0.get(id);
+        let layers = container.as_ref().and_then(|found| found.layers.as_ref());
+        Places {
+            files: self.0.paths.container(id),
+            root: self.0.paths.rootfs(id),
+            lower: layers.map(|held| held.lower.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Where the content of the volume of this name is.
+    pub fn volume_path(&self, name: &str) -> PathBuf {
+        self.0.paths.volumes().join(name).join("_data")
+    }
+
+    /// The control group that a container's own is in.
+    pub fn cgroup_parent<'a>(&'a self, config: &'a ContainerConfig) -> &'a str {
+        match config.cgroup_parent.as_str() {
+            "" => &self.0.config.cgroup_parent,
+            own => own,
+        }
+    }
+}
