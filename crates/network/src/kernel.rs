@@ -11,6 +11,7 @@ mod mac;
 mod namespace;
 mod neighbour;
 mod reserve;
+mod stacked;
 pub(crate) mod sysctl;
 mod tcp;
 mod way_back;
@@ -18,7 +19,7 @@ pub(crate) mod wireguard;
 
 pub(crate) use address::Owned;
 pub(crate) use changes::{Changed, Changes};
-pub(crate) use device::{Veth, Vxlan};
+pub(crate) use device::{Veth, Vxlan, delete_now};
 pub(crate) use links::{Kind, Link, Links};
 pub(crate) use mac::Mac;
 pub(crate) use namespace::Namespace;
@@ -26,6 +27,7 @@ pub(crate) use neighbour::{Forwarding, Neighbour};
 #[cfg(test)]
 pub(crate) use reserve::sctp;
 pub(crate) use reserve::{Reservation, reserve};
+pub(crate) use stacked::Stacked;
 pub(crate) use tcp::Tcp;
 pub(crate) use way_back::WayBack;
 

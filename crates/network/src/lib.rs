@@ -2,6 +2,7 @@
 //!
 //! Which interfaces and addresses there are (asked by netlink), which of them a node listens on and advertises, with
 //! Docker's rules and texts; and the data plane, which makes the kernel carry what the managers decided.
+//! Beside it are the networks of this host alone, [`local`].
 
 mod address;
 pub mod dns;
@@ -9,6 +10,7 @@ pub mod doctor;
 mod holder;
 mod interfaces;
 mod kernel;
+pub mod local;
 mod names;
 mod netlink;
 pub mod nft;

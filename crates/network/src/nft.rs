@@ -14,6 +14,7 @@ mod expressions;
 mod flows;
 mod foreign;
 mod host;
+mod local;
 mod spread;
 mod table;
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use container::Services;
 use exchange::exchange;
 use expressions::{ConnectionState, DeviceName, Family, Verdict, decide, is_in_state};
 use ipnet::IpNet;
+pub(crate) use local::{Bridge, Forward, LocalRules};
 use model::network::Protocol;
 use nix::errno::Errno;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,6 +36,8 @@ use table::Table;
 
 /// The name of our table.
 pub(crate) const TABLE: &str = "starling";
+/// That of the networks of one host, which come and go without the cluster's.
+pub(crate) const LOCAL_TABLE: &str = "starling-local";
 
 /// Where destinations are changed: behind conntrack, before filters.
 const DESTINATION_NAT: i32 = -100;
@@ -173,12 +177,21 @@ pub struct Filter {
 impl Filter {
     /// Makes it a container's table. To be called in the network namespace that it is of.
     pub fn follow_container(&mut self, rules: &ContainerRules) -> Result<(), NftError> {
-        self.follow(container::table(rules)?)
+        self.follow(TABLE, container::table(rules)?)
     }
 
     /// Makes it the host's table. To be called in the network namespace that it is of.
     pub fn follow_host(&mut self, rules: &HostRules) -> Result<(), NftError> {
-        self.follow(host::table(rules)?)
+        self.follow(TABLE, host::table(rules)?)
+    }
+
+    /// Makes it the table of a host's own networks. To be called in the network namespace that it is of.
+    pub(crate) fn follow_local(&mut self, rules: &LocalRules) -> Result<(), NftError> {
+        if rules.bridges.is_empty() {
+            self.table = None;
+            return exchange(&exchange::open()?, &batch::remove(LOCAL_TABLE));
+        }
+        self.follow(LOCAL_TABLE, local::table(rules)?)
     }
 
     /// Its content is not what it was.
@@ -186,13 +199,13 @@ impl Filter {
         self.table = None;
     }
 
-    fn follow(&mut self, new: Table) -> Result<(), NftError> {
+    fn follow(&mut self, name: &str, new: Table) -> Result<(), NftError> {
         let socket = match &mut self.socket {
             Some(socket) => socket,
             none => none.insert(exchange::open()?),
         };
         if let Some(old) = self.table.take()
-            && let Some(changes) = batch::change(TABLE, &old, &new)
+            && let Some(changes) = batch::change(name, &old, &new)
         {
             let done = match changes.is_empty() {
                 true => Ok(()),
@@ -208,7 +221,7 @@ impl Filter {
                 }
             }
         }
-        exchange(socket, &batch::replace(TABLE, &new))?;
+        exchange(socket, &batch::replace(name, &new))?;
         self.table = Some(new);
         Ok(())
     }
@@ -230,6 +243,11 @@ pub(crate) fn remove() -> Result<(), NftError> {
 /// port would send to them for ever, while open connections end by themselves.
 pub fn forget(members: &[IpAddr]) -> Result<(), NftError> {
     flows::forget(members)
+}
+
+/// Lets datagrams to these ports of the calling thread's network namespace meet the rules again: they lead elsewhere now.
+pub(crate) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
+    flows::forget_ports(ports)
 }
 
 /// Conntrack works in a namespace as long as a rule needs it. This one is always there, since without conntrack all

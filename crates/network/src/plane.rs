@@ -10,12 +10,12 @@ mod guard;
 mod host;
 mod leg;
 mod outside;
-mod parts;
+pub(crate) mod parts;
 mod plan;
 mod planner;
 mod ports;
 mod record;
-mod relays;
+pub(crate) mod relays;
 mod reserved;
 mod share;
 #[cfg(test)]
@@ -27,11 +27,13 @@ mod work;
 use crate::Holder;
 use crate::dns::SocketError;
 use crate::kernel::KernelError;
+use crate::local::LocalNetworks;
 use crate::nft::NftError;
-pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu};
+pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};
 use model::{NetworkId, NodeId, TaskId};
+pub(crate) use plan::bridge as overlay_bridge;
 use std::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -147,6 +149,11 @@ impl DataPlane {
             );
         }
         Ok(DataPlane(shared))
+    }
+
+    /// Keeps out of the subnets of this host's own networks, and tells their containers what is on the cluster's.
+    pub fn work_beside(&self, local: LocalNetworks) {
+        self.0.local.get_or_init(|| local);
     }
 
     /// Makes the kernel follow what is new, and whatever it did not follow before.

@@ -87,7 +87,7 @@ impl Upstreams {
     }
 
     /// Whom to ask now, in this order.
-    pub(super) fn servers(&self) -> Vec<SocketAddr> {
+    pub(crate) fn servers(&self) -> Vec<SocketAddr> {
         match &self.source {
             Source::Given(servers) => servers.to_vec(),
             Source::File(file) => file.servers(),

@@ -86,6 +86,26 @@ impl Links {
         done.tried(|| format!("remove the route to {to} by {}", link.name))
     }
 
+    /// Sends what has no better way to `gateway`; straight out of the device when that is the unspecified address.
+    pub(crate) async fn route_all(&self, link: &Link, gateway: IpAddr) -> Result<(), KernelError> {
+        let (mut route, by) = match gateway {
+            IpAddr::V4(by) => (
+                RouteMessageBuilder::<Ipv4Addr>::new().build(),
+                RouteAddress::Inet(by),
+            ),
+            IpAddr::V6(by) => (
+                RouteMessageBuilder::<Ipv6Addr>::new().build(),
+                RouteAddress::Inet6(by),
+            ),
+        };
+        route.attributes.push(RouteAttribute::Oif(link.index));
+        if !gateway.is_unspecified() {
+            route.attributes.push(RouteAttribute::Gateway(by));
+        }
+        let done = self.handle.route().add(route).replace().execute().await;
+        done.tried(|| format!("route by {gateway} on {}", link.name))
+    }
+
     /// Sends what has no better way to `gateway`, in packets of `mtu` bytes at most.
     pub(crate) async fn add_default_route(
         &self,

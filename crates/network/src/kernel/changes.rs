@@ -3,7 +3,6 @@
 use super::namespace::THREAD;
 use super::{KernelError, Namespace, Tried};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
-use crate::nft;
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
@@ -53,10 +52,15 @@ pub(crate) struct Changes {
     filters: AsyncFd<OwnedFd>,
     /// What is being told is about our table. It may take longer than somebody listens.
     is_ours: AtomicBool,
+    /// The name of that table.
+    table: &'static str,
 }
 
 impl Changes {
-    pub(crate) async fn of(namespace: &Namespace) -> Result<Changes, KernelError> {
+    pub(crate) async fn of(
+        namespace: &Namespace,
+        table: &'static str,
+    ) -> Result<Changes, KernelError> {
         let open = || {
             let routes = listen(SockProtocol::NetlinkRoute, OF_ROUTES)?;
             Ok::<_, Errno>((routes, listen(SockProtocol::NetlinkNetFilter, OF_FILTERS)?))
@@ -67,6 +71,7 @@ impl Changes {
             routes: register(routes).tried(tried)?,
             filters: register(filters).tried(tried)?,
             is_ours: AtomicBool::new(false),
+            table,
         })
     }
 
@@ -76,7 +81,7 @@ impl Changes {
             if kind == FILTERS_CHANGED {
                 return self.is_ours.swap(false, Ordering::Relaxed) && is_by_another(data);
             }
-            let is_ours = text(data, TABLE).is_some_and(|name| name == nft::TABLE.as_bytes());
+            let is_ours = text(data, TABLE).is_some_and(|name| name == self.table.as_bytes());
             self.is_ours.fetch_or(is_ours, Ordering::Relaxed);
             false
         };

@@ -1,11 +1,14 @@
 //! Making, changing and removing devices.
 
 use super::{KernelError, Link, Links, Mac, Namespace, Tried};
+use crate::netlink::{Attributes, Socket, message};
 use netlink_packet_route::link::{
     AfSpecInet6, AfSpecUnspec, BridgePortState, In6AddrGenMode, InfoData, InfoVeth, LinkAttribute,
     LinkMessage,
 };
+use nix::sys::socket::SockProtocol;
 use rtnetlink::{LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan};
+use std::io;
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 
@@ -31,6 +34,23 @@ pub(crate) struct Veth<'a> {
     pub(crate) mac: Mac,
     pub(crate) mtu: u32,
     pub(crate) bridge: u32,
+}
+
+/// Removes a device of the calling thread's namespace, if it is there. The kernel keeps the thread for some ten milliseconds.
+pub(crate) fn delete_now(name: &str) -> Result<(), KernelError> {
+    const ANY_DEVICE: [u8; 16] = [0; 16];
+    let delete = || {
+        let socket = Socket::open(SockProtocol::NetlinkRoute)?;
+        let named = Attributes::new().text(libc::IFLA_IFNAME, name);
+        socket.send(&message(libc::RTM_DELLINK, 0, &ANY_DEVICE, &named))?;
+        let mut error = None;
+        socket.receive(|reply| error = reply.error())?;
+        match error {
+            None | Some(0 | libc::ENODEV) => Ok(()),
+            Some(error) => Err(io::Error::from_raw_os_error(error)),
+        }
+    };
+    delete().tried(|| format!("remove the device {name}"))
 }
 
 impl Links {
@@ -94,6 +114,13 @@ impl Links {
         let apart = LinkBridgePort::new(port.index).isolated(true);
         let done = self.changing().set_port(apart.build()).execute().await;
         done.tried(|| format!("keep {} apart from its neighbours", port.name))
+    }
+
+    /// Lets frames leave by this port of a bridge that came in by it.
+    pub(crate) async fn let_turn(&self, port: &Link) -> Result<(), KernelError> {
+        let turning = LinkBridgePort::new(port.index).hairpin(true);
+        let done = self.changing().set_port(turning.build()).execute().await;
+        done.tried(|| format!("switch on the hairpin mode of {}", port.name))
     }
 
     /// Lets the bridge answer for neighbours that it knows, and keeps frames for all away from the tunnels.
@@ -179,7 +206,7 @@ impl Links {
         done.tried(|| format!("remove the device {}", link.name))
     }
 
-    async fn make(
+    pub(super) async fn make(
         &self,
         message: LinkMessage,
         tried: impl FnOnce() -> String,
@@ -187,7 +214,7 @@ impl Links {
         self.changing().add(message).execute().await.tried(tried)
     }
 
-    async fn change(
+    pub(super) async fn change(
         &self,
         change: LinkMessageBuilder<LinkUnspec>,
         tried: impl FnOnce() -> String,

@@ -60,13 +60,21 @@ pub(crate) enum Kind {
 impl Links {
     /// Connects to the kernel in `namespace`.
     pub(crate) async fn open(namespace: &Namespace) -> Result<Links, KernelError> {
+        Links::open_after(namespace, || Ok(())).await
+    }
+
+    /// The same after some work in there, which saves a thread.
+    pub(crate) async fn open_after(
+        namespace: &Namespace,
+        work: fn() -> Result<(), KernelError>,
+    ) -> Result<Links, KernelError> {
         let runtime = tokio::runtime::Handle::current();
         let socket = namespace
             .run(move || {
                 let _runtime = runtime.enter();
-                rtnetlink::new_connection()
+                work().map(|()| rtnetlink::new_connection())
             })
-            .await?;
+            .await??;
         let (connection, handle, _) = socket.tried(|| "open a netlink socket".to_owned())?;
         Ok(Links {
             handle,

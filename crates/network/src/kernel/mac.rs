@@ -10,6 +10,8 @@ pub(crate) struct Mac(pub(crate) [u8; 6]);
 
 /// First bytes of bridges' addresses, which are those of no endpoint.
 const BRIDGE: [u8; 2] = [0x02, 0x44];
+/// The same for networks of one host.
+const LOCAL_BRIDGE: [u8; 2] = [0x02, 0x45];
 
 impl Mac {
     /// That of an endpoint with these addresses.
@@ -21,6 +23,28 @@ impl Mac {
     pub(crate) fn of_bridge(vni: u32) -> Mac {
         let [a, b, c, d] = vni.to_be_bytes();
         Mac([BRIDGE[0], BRIDGE[1], a, b, c, d])
+    }
+
+    /// That of the bridge of a network of one host.
+    pub(crate) fn of_local_bridge(gateways: &[IpAddr]) -> Mac {
+        let [.., a, b, c, d] = endpoint_mac(gateways).unwrap_or_default();
+        Mac([LOCAL_BRIDGE[0], LOCAL_BRIDGE[1], a, b, c, d])
+    }
+
+    pub(crate) fn is_local_bridge(self) -> bool {
+        self.0.starts_with(&LOCAL_BRIDGE)
+    }
+
+    /// Reads one that a single device can have.
+    pub(crate) fn parse(text: &str) -> Option<Mac> {
+        const GROUP: u8 = 1;
+        let byte = |part: &str| {
+            let is_hex = part.len() == 2 && part.bytes().all(|c| c.is_ascii_hexdigit());
+            u8::from_str_radix(part, 16).ok().filter(|_| is_hex)
+        };
+        let bytes: Vec<u8> = text.split([':', '-']).map(byte).collect::<Option<_>>()?;
+        let bytes: [u8; 6] = bytes.try_into().ok()?;
+        (bytes[0] & GROUP == 0 && bytes != [0; 6]).then_some(Mac(bytes))
     }
 
     /// The address of IPv6 that a device with it has on its wire (RFC 4291, appendix A).

@@ -36,17 +36,35 @@ const HEADER: usize = 4;
 /// Deletes the flows to members that do not end by themselves: those of datagrams, and connections that were never answered,
 /// whose clients try again.
 pub(super) fn forget(members: &[IpAddr]) -> Result<(), NftError> {
+    let members: BTreeSet<Vec<u8>> = members.iter().map(octets).collect();
+    delete(|flow| is_to_member(flow, &members))
+}
+
+/// Deletes the flows of datagrams to these ports, but for those of containers to the outside.
+pub(super) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
+    const DESTINATION_PORT: u16 = 3;
+    const SOURCE_CHANGED: u32 = 0x10;
+    const DESTINATION_CHANGED: u32 = 0x20;
+    delete(|flow| {
+        let protocol = find(find(flow, ORIGINAL)?, PROTOCOL)?;
+        let port = u16::from_be_bytes(find(protocol, DESTINATION_PORT)?.try_into().ok()?);
+        let status = u32::from_be_bytes(find(flow, STATUS)?.try_into().ok()?);
+        let leaves = status & (SOURCE_CHANGED | DESTINATION_CHANGED) == SOURCE_CHANGED;
+        Some(find(protocol, PROTOCOL_NUMBER)? == [UDP] && ports.contains(&port) && !leaves)
+    })
+}
+
+fn delete(is_meant: impl Fn(&[u8]) -> Option<bool>) -> Result<(), NftError> {
     if is_quiet() {
         return Ok(());
     }
-    let members: BTreeSet<Vec<u8>> = members.iter().map(octets).collect();
     let socket = open()?;
     socket.send(&message(GET, ALL, ANY, &Attributes::new()))?;
     let mut deletions = Vec::new();
     let mut errors = Vec::new();
     socket.receive(|reply| {
         errors.extend(reply.error());
-        deletions.extend(deletion(&reply, &members));
+        deletions.extend(deletion(&reply, &is_meant));
     })?;
     for deletion in deletions {
         socket.send(&deletion)?;
@@ -67,9 +85,7 @@ fn is_quiet() -> bool {
     count.is_ok_and(|count| count.trim() == "0")
 }
 
-/// The message that deletes the flow, if it is such a one to a member.
-fn deletion(reply: &Reply<'_>, members: &BTreeSet<Vec<u8>>) -> Option<Vec<u8>> {
-    let flow = reply.data.get(HEADER..)?;
+fn is_to_member(flow: &[u8], members: &BTreeSet<Vec<u8>>) -> Option<bool> {
     let answer = find(flow, ANSWER)?;
     let protocol = find(find(answer, PROTOCOL)?, PROTOCOL_NUMBER)?;
     let addresses = find(answer, ADDRESSES)?;
@@ -77,7 +93,13 @@ fn deletion(reply: &Reply<'_>, members: &BTreeSet<Vec<u8>>) -> Option<Vec<u8>> {
     let status = find(flow, STATUS).and_then(|status| status.try_into().ok());
     let is_answered = status.is_some_and(|status| u32::from_be_bytes(status) & ANSWERED != 0);
     let goes_on = protocol == [UDP] || protocol == [TCP] && !is_answered;
-    if !goes_on || !members.contains(source) {
+    Some(goes_on && members.contains(source))
+}
+
+/// The message that deletes the flow, if it is meant.
+fn deletion(reply: &Reply<'_>, is_meant: impl Fn(&[u8]) -> Option<bool>) -> Option<Vec<u8>> {
+    let flow = reply.data.get(HEADER..)?;
+    if !is_meant(flow)? {
         return None;
     }
     let family = *reply.data.first()?;

@@ -17,11 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Before conntrack, which would take time for what is dropped.
-const RAW: i32 = -300;
+pub(super) const RAW: i32 = -300;
 /// Where sources are changed: last.
-const SOURCE_NAT: i32 = 100;
+pub(super) const SOURCE_NAT: i32 = 100;
 
-const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
+pub(super) const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
 
 pub(super) fn table(rules: &HostRules) -> Result<Table, NftError> {
     let mut table = Table::default();
@@ -205,7 +205,7 @@ fn add_way_inside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
     );
 }
 
-fn add_way_outside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
+pub(super) fn add_way_outside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
     table.rule(
         "masquerade",
         "the way outside",
@@ -279,12 +279,12 @@ fn add_way_back(
     Ok(())
 }
 
-fn port_key(protocol: u8, port: u16) -> Vec<u8> {
+pub(super) fn port_key(protocol: u8, port: u16) -> Vec<u8> {
     let [high, low] = port.to_be_bytes();
     vec![protocol, 0, 0, 0, high, low, 0, 0]
 }
 
-fn member_octets(member: &SocketAddr) -> Vec<u8> {
+pub(super) fn member_octets(member: &SocketAddr) -> Vec<u8> {
     let [high, low] = member.port().to_be_bytes();
     [octets(&member.ip()).as_slice(), &[high, low, 0, 0]].concat()
 }

@@ -77,7 +77,7 @@ pub(crate) async fn prepare(
 fn is_ours(bridge: &Link) -> bool {
     let is_network =
         bridge.name.starts_with(plan::BRIDGE) && bridge.mac.is_some_and(Mac::is_bridge);
-    is_network || bridge.name == outside::BRIDGE
+    is_network || bridge.name == outside::BRIDGE || bridge.mac.is_some_and(Mac::is_local_bridge)
 }
 
 /// The largest packet of the device that has the tunnels' address.

@@ -29,7 +29,8 @@ pub(crate) async fn filter(
     .await
 }
 
-async fn write(
+/// Changes a table inside of its namespace.
+pub(crate) async fn write(
     namespace: &Namespace,
     filter: &mut Filter,
     write: impl FnOnce(&mut Filter) -> Result<(), NftError> + Send + 'static,
@@ -50,7 +51,7 @@ pub(crate) async fn forget(namespace: &Namespace, members: Vec<IpAddr>) -> Resul
 }
 
 /// Where containers ask, as in Docker.
-const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
+pub(crate) const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// The resolver of a container.
 #[derive(Debug)]

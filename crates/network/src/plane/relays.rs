@@ -13,7 +13,7 @@ use model::network::Protocol;
 use socket2::{Domain, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
@@ -109,7 +109,8 @@ impl Relays {
         }
         let open = move || {
             let each = missing.into_iter().map(|(port, left)| {
-                let socket = left.map_or_else(|| listen(port), |left| Ok(left.into()));
+                let place = (Ipv6Addr::UNSPECIFIED, port.1).into();
+                let socket = left.map_or_else(|| listen(port.0, place), |left| Ok(left.into()));
                 (port, socket)
             });
             each.collect::<Vec<(Port, io::Result<Socket>)>>()
@@ -124,7 +125,8 @@ impl Relays {
                     {
                         tracing::debug!(%error, "the socket of a published port does not outlive this daemon");
                     }
-                    serve(host, protocol, number, socket)
+                    let server = (Ipv4Addr::LOCALHOST, number).into();
+                    Door::of(protocol, socket).map(|door| door.serve(host, server))
                 }
                 Err(error) => Err(error),
             };
@@ -169,38 +171,60 @@ fn ports(rules: &HostRules) -> BTreeSet<Port> {
         .collect()
 }
 
-fn listen((protocol, port): Port) -> io::Result<Socket> {
+/// Listens at an address of IPv6, in the present thread's network namespace.
+pub(crate) fn listen(protocol: Protocol, place: SocketAddr) -> io::Result<Socket> {
     let is_stream = protocol == Protocol::Tcp;
     let kind = if is_stream { Type::STREAM } else { Type::DGRAM };
     let socket = Socket::new(Domain::IPV6, kind, None)?;
     // That of IPv4 is reserved.
     socket.set_only_v6(true)?;
     socket.set_reuse_address(is_stream)?;
-    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.bind(&place.into())?;
     if is_stream {
         socket.listen(BACKLOG)?;
     }
     Ok(socket)
 }
 
-fn serve(
-    host: &Namespace,
-    protocol: Protocol,
-    port: u16,
-    socket: Socket,
-) -> io::Result<AbortOnDropHandle<()>> {
-    // What an earlier daemon left may have been changed.
-    socket.set_nonblocking(true)?;
-    let host = host.clone();
-    let serving = match protocol {
-        Protocol::Tcp => {
-            let listener = tokio::net::TcpListener::from_std(socket.into())?;
-            tokio::spawn(streams::serve(host, listener, port))
+/// A socket whose clients are passed on.
+pub(crate) enum Door {
+    Streams(Arc<tokio::net::TcpListener>),
+    Datagrams(Arc<datagrams::Asked>),
+}
+
+impl Door {
+    pub(crate) fn of(protocol: Protocol, socket: Socket) -> io::Result<Door> {
+        // What an earlier daemon left may have been changed.
+        socket.set_nonblocking(true)?;
+        Ok(match protocol {
+            Protocol::Tcp => {
+                Door::Streams(tokio::net::TcpListener::from_std(socket.into())?.into())
+            }
+            Protocol::Udp | Protocol::Sctp => {
+                Door::Datagrams(datagrams::Asked::of(socket.into())?.into())
+            }
+        })
+    }
+
+    /// Passes them on to `server`, as `host` reaches it.
+    pub(crate) fn serve(&self, host: &Namespace, server: SocketAddr) -> AbortOnDropHandle<()> {
+        let host = host.clone();
+        AbortOnDropHandle::new(match self {
+            Door::Streams(socket) => tokio::spawn(streams::serve(host, Arc::clone(socket), server)),
+            Door::Datagrams(socket) => {
+                tokio::spawn(datagrams::serve(host, Arc::clone(socket), server))
+            }
+        })
+    }
+
+    /// Returns when its port is free. Serving must have been given up: the runtime drops what is aborted at its next turn.
+    pub(crate) async fn close(self) {
+        let holders = || match &self {
+            Door::Streams(socket) => Arc::strong_count(socket),
+            Door::Datagrams(socket) => Arc::strong_count(socket),
+        };
+        while holders() > 1 {
+            tokio::task::yield_now().await;
         }
-        Protocol::Udp | Protocol::Sctp => {
-            let socket = datagrams::Asked::of(socket.into())?;
-            tokio::spawn(datagrams::serve(host, socket, port))
-        }
-    };
-    Ok(AbortOnDropHandle::new(serving))
+    }
 }

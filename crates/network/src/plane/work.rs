@@ -15,6 +15,7 @@ use super::view::Views;
 use super::{Joining, PlaneError, Settings};
 use crate::dns::{Keeping, Upstreams};
 use crate::kernel::{Changes, KernelError, Link, Links, Namespace, Tried, sysctl};
+use crate::local::{LocalNetworks, Overlay};
 use crate::nft::{self, Filter, HostRules};
 use crate::secure::Secure;
 use futures_util::{StreamExt as _, stream};
@@ -27,6 +28,7 @@ use std::fs;
 use std::future::ready;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, watch};
 
 /// Containers that are brought up to date at a time. Each takes a thread for a moment, and the kernel does some of it for one
@@ -49,6 +51,8 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// How often something was mended that somebody else had changed.
     pub(super) repairs: watch::Sender<u64>,
+    /// The networks of this host alone.
+    pub(super) local: OnceLock<LocalNetworks>,
 }
 
 #[derive(Default)]
@@ -104,6 +108,16 @@ impl State {
         let taken: BTreeSet<_> = others.chain(openings.map(Opening::port)).collect();
         let mut ports = task.ports.iter();
         ports.find(|port| taken.contains(&(port.protocol, port.published)))
+    }
+
+    /// What containers that are no tasks see of each network.
+    fn overlays(&self) -> BTreeMap<String, Overlay> {
+        let networks = self.plan.iter().flat_map(|plan| &plan.networks);
+        let overlays = networks.map(|(id, segment)| {
+            let (names, services) = (Arc::clone(&segment.names), segment.services.clone());
+            (id.to_string(), Overlay { names, services })
+        });
+        overlays.collect()
     }
 
     /// Managers have said what there should be.
@@ -177,6 +191,7 @@ impl Shared {
             upstreams: Upstreams::of_file(NAMESERVERS.into()),
             state: Mutex::new(state),
             repairs: watch::Sender::new(0),
+            local: OnceLock::new(),
         })
     }
 
@@ -188,7 +203,7 @@ impl Shared {
 
     /// What happens to the host's network.
     pub(super) async fn changes(&self) -> Result<Changes, KernelError> {
-        Changes::of(&self.host).await
+        Changes::of(&self.host, nft::TABLE).await
     }
 
     /// Brings the host's devices and all containers to what the state says. What fails holds up nothing else.
@@ -222,6 +237,9 @@ impl Shared {
         for container in state.containers.values() {
             let gone = container.neighbours_among(&state.gone);
             self.forgetting.forget(container.namespace(), gone);
+        }
+        if let Some(local) = self.local.get() {
+            local.follow_overlays(state.overlays(), &state.gone).await;
         }
         let filtered = self.filter(state).await;
         state.is_behind = is_behind || filtered.is_err();
@@ -460,7 +478,13 @@ impl Shared {
             None => {
                 host::prepare(&self.host, &self.links.all().await?, None).await?;
                 let subnets = state.planner.iter().flat_map(Planner::subnets);
-                let subnets: Vec<IpNet> = subnets.collect();
+                let mut subnets: Vec<IpNet> = subnets.collect();
+                subnets.extend(
+                    self.local
+                        .get()
+                        .into_iter()
+                        .flat_map(LocalNetworks::subnets),
+                );
                 outside::find(&self.links, &bridge, &subnets).await?
             }
         };

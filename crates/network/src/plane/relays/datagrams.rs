@@ -5,9 +5,10 @@ use nix::sys::socket::sockopt::Ipv6RecvPacketInfo;
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn6, recvmsg, sendmsg, setsockopt,
 };
+use socket2::{Domain, Socket, Type};
 use std::collections::HashMap;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{Ipv4Addr, SocketAddrV6};
+use std::net::{SocketAddr, SocketAddrV6};
 use std::os::fd::AsRawFd as _;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -27,7 +28,7 @@ const LARGEST: usize = 65_535;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// The socket that clients ask. It knows which of the host's addresses each of them has asked, and answers from there.
-pub(super) struct Asked(UdpSocket);
+pub(crate) struct Asked(UdpSocket);
 
 /// Who asked, and where.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -95,8 +96,7 @@ impl Asked {
     }
 }
 
-pub(super) async fn serve(host: Namespace, socket: Asked, port: u16) {
-    let socket = Arc::new(socket);
+pub(super) async fn serve(host: Namespace, socket: Arc<Asked>, to: SocketAddr) {
     let mut ways: HashMap<Client, Way> = HashMap::new();
     let mut buffer = vec![0; LARGEST];
     loop {
@@ -113,7 +113,7 @@ pub(super) async fn serve(host: Namespace, socket: Asked, port: u16) {
             Some(server) => server,
             None => {
                 make_room(&mut ways);
-                let Ok(server) = connect(&host, port).await else {
+                let Ok(server) = connect(&host, to).await else {
                     continue;
                 };
                 let server = Arc::new(server);
@@ -159,16 +159,16 @@ fn last(used: &Mutex<Instant>) -> Instant {
     *used.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn connect(host: &Namespace, port: u16) -> io::Result<UdpSocket> {
+async fn connect(host: &Namespace, to: SocketAddr) -> io::Result<UdpSocket> {
     // A socket belongs to the namespace in which it is opened.
     let open = move || {
-        let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-        socket.connect((Ipv4Addr::LOCALHOST, port))?;
+        let socket = Socket::new(Domain::for_address(to), Type::DGRAM, None)?;
+        socket.connect(&to.into())?;
         socket.set_nonblocking(true)?;
         io::Result::Ok(socket)
     };
     let socket = host.run(open).await.map_err(io::Error::other)??;
-    UdpSocket::from_std(socket)
+    UdpSocket::from_std(socket.into())
 }
 
 /// Brings a member's answers to its client, until nothing was heard of both for a while.

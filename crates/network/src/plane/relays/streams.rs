@@ -3,7 +3,7 @@
 use crate::kernel::Namespace;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -19,7 +19,7 @@ const MOST: usize = 1024;
 /// Pause after a connection could not be taken, as when too many files are open.
 const RETRY: Duration = Duration::from_millis(100);
 
-pub(super) async fn serve(host: Namespace, listener: TcpListener, port: u16) {
+pub(super) async fn serve(host: Namespace, listener: Arc<TcpListener>, to: SocketAddr) {
     let places = Arc::new(Semaphore::new(MOST));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else {
@@ -30,7 +30,7 @@ pub(super) async fn serve(host: Namespace, listener: TcpListener, port: u16) {
                 let host = host.clone();
                 tokio::spawn(async move {
                     // What fails ends with its connection: its client sees that.
-                    let _ = pass_on(&host, client, port).await;
+                    let _ = pass_on(&host, client, to).await;
                     drop(place);
                 });
             }
@@ -39,11 +39,16 @@ pub(super) async fn serve(host: Namespace, listener: TcpListener, port: u16) {
     }
 }
 
-async fn pass_on(host: &Namespace, mut client: TcpStream, port: u16) -> io::Result<()> {
+async fn pass_on(host: &Namespace, mut client: TcpStream, to: SocketAddr) -> io::Result<()> {
     // A socket belongs to the namespace in which it is opened.
-    let socket = host.run(TcpSocket::new_v4).await;
+    let open = if to.is_ipv4() {
+        TcpSocket::new_v4
+    } else {
+        TcpSocket::new_v6
+    };
+    let socket = host.run(open).await;
     let socket = socket.map_err(io::Error::other)??;
-    let server = socket.connect((Ipv4Addr::LOCALHOST, port).into());
+    let server = socket.connect(to);
     let mut server = timeout(PATIENCE, server).await??;
     for stream in [&client, &server] {
         stream.set_nodelay(true)?;

@@ -1,0 +1,98 @@
+//! Devices that share the wire of another one.
+
+use super::{KernelError, Link, Links, Mac, Namespace};
+use netlink_packet_route::link::{IpVlanFlags, IpVlanMode, MacVlanMode};
+use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan};
+use std::os::fd::AsRawFd as _;
+
+/// How the wire is shared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stacked {
+    /// Each device has a hardware address of its own.
+    Macvlan(MacVlanMode),
+    /// All have their parent's.
+    Ipvlan(IpVlanMode, IpVlanFlags),
+}
+
+impl Stacked {
+    /// By Docker's name of the mode.
+    pub(crate) fn macvlan(mode: &str) -> Option<Stacked> {
+        Some(Stacked::Macvlan(match mode {
+            "" | "bridge" => MacVlanMode::Bridge,
+            "private" => MacVlanMode::Private,
+            "vepa" => MacVlanMode::Vepa,
+            "passthru" => MacVlanMode::Passthrough,
+            _ => return None,
+        }))
+    }
+
+    /// By Docker's names of the mode and the flag.
+    pub(crate) fn ipvlan(mode: &str, flag: &str) -> Option<Stacked> {
+        let mode = match mode {
+            "" | "l2" => IpVlanMode::L2,
+            "l3" => IpVlanMode::L3,
+            "l3s" => IpVlanMode::L3S,
+            _ => return None,
+        };
+        let flag = match flag {
+            "" | "bridge" => IpVlanFlags::empty(),
+            "private" => IpVlanFlags::Private,
+            "vepa" => IpVlanFlags::Vepa,
+            _ => return None,
+        };
+        Some(Stacked::Ipvlan(mode, flag))
+    }
+
+    /// The host routes its packets: it has no neighbours, and so no gateway.
+    pub(crate) fn is_routed(self) -> bool {
+        matches!(self, Stacked::Ipvlan(IpVlanMode::L3 | IpVlanMode::L3S, _))
+    }
+}
+
+impl Links {
+    /// Makes one that is in `inside` from the first moment.
+    pub(crate) async fn make_stacked(
+        &self,
+        kind: Stacked,
+        name: &str,
+        mac: Mac,
+        parent: &Link,
+        inside: &Namespace,
+    ) -> Result<(), KernelError> {
+        let inside = inside.file().as_raw_fd();
+        let (driver, device) = match kind {
+            Stacked::Macvlan(mode) => {
+                let device = LinkMacVlan::new(name, parent.index, mode).address(mac.0.to_vec());
+                ("macvlan", device.setns_by_fd(inside).build())
+            }
+            Stacked::Ipvlan(mode, flag) => {
+                let device = LinkIpVlan::new(name, parent.index, mode).flag(flag);
+                ("ipvlan", device.setns_by_fd(inside).build())
+            }
+        };
+        let tried = || {
+            format!(
+                "make a device on {} (the kernel needs the module {driver})",
+                parent.name
+            )
+        };
+        self.make(device, tried).await
+    }
+
+    pub(crate) async fn rename(&self, link: &Link, name: &str) -> Result<(), KernelError> {
+        let change = rtnetlink::LinkUnspec::new_with_index(link.index).name(name);
+        self.change(change, || format!("name a device {name}"))
+            .await
+    }
+
+    pub(crate) async fn make_vlan(
+        &self,
+        name: &str,
+        parent: &Link,
+        id: u16,
+    ) -> Result<(), KernelError> {
+        let tried = || format!("make the device {name} (the kernel needs the module 8021q)");
+        self.make(LinkVlan::new(name, parent.index, id).build(), tried)
+            .await
+    }
+}

@@ -1,0 +1,181 @@
+//! A container's devices, their addresses and its routes.
+
+use super::error::{NetworkError, Result};
+use super::options::Options;
+use super::{Driver, Endpoint, LocalNetworks, Place, State};
+use crate::kernel::{
+    KernelError, Link, Links, Mac, Namespace, Neighbour, Veth, delete_now, sysctl,
+};
+use ipnet::IpNet;
+
+/// A container's namespace while something is made in it.
+pub(super) struct Inside {
+    pub(super) namespace: Namespace,
+    links: Links,
+}
+
+impl Inside {
+    /// A new one, with a loopback device.
+    pub(super) async fn make(path: &std::path::Path) -> Result<Inside> {
+        let namespace = Namespace::make(path).await?;
+        let links = Links::open_after(&namespace, settings).await?;
+        links.switch_on(&links.named("lo").await?).await?;
+        Ok(Inside { namespace, links })
+    }
+
+    pub(super) async fn of(namespace: Namespace) -> Result<Inside> {
+        let links = Links::open(&namespace).await?;
+        Ok(Inside { namespace, links })
+    }
+
+    /// Sets the default routes that are not those of the `old` place.
+    pub(super) async fn route(&self, old: &Place, new: &Place) -> Result<()> {
+        for v4 in [true, false] {
+            let way = new.way_out(v4);
+            if way != old.way_out(v4)
+                && let Some((device, gateway)) = way
+            {
+                self.links
+                    .route_all(&self.links.named(&device).await?, gateway)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn furnish(&self, endpoint: &Endpoint) -> Result<()> {
+        let (device, config) = (&endpoint.device, &endpoint.config);
+        let link_local = config.link_local.iter();
+        let link_local =
+            link_local.map(|a| IpNet::new_assert(*a, if a.is_ipv4() { 16 } else { 64 }));
+        let addresses: Vec<IpNet> = endpoint
+            .addresses
+            .iter()
+            .map(|a| a.0)
+            .chain(link_local)
+            .collect();
+        let mut sysctls = Vec::new();
+        if addresses.iter().any(|address| address.addr().is_ipv6()) {
+            let v6 = [
+                ("accept_dad", "0"),
+                ("ndisc_notify", "1"),
+                ("disable_ipv6", "0"),
+            ];
+            sysctls.extend(
+                v6.map(|(name, value)| (format!("ipv6/conf/{device}/{name}"), value.to_owned())),
+            );
+        }
+        sysctls.extend(config.sysctls(device).unwrap_or_default());
+        if !sysctls.is_empty() {
+            let set = move || {
+                sysctls
+                    .iter()
+                    .try_for_each(|(name, value)| sysctl::set(name, value))
+            };
+            self.namespace.run(set).await??;
+        }
+        let link = self.links.named(device).await?;
+        for address in addresses {
+            self.links.add_address(&link, address).await?;
+        }
+        Ok(self.links.switch_on(&link).await?)
+    }
+}
+
+fn settings() -> std::result::Result<(), KernelError> {
+    // Neighbours may remember another hardware address for the container's.
+    sysctl::set("ipv4/conf/all/arp_notify", "1")?;
+    // Devices without an IPv6 address that was given to them have none.
+    sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
+}
+
+impl LocalNetworks {
+    /// Connects a container to its network's device.
+    pub(super) async fn plug(
+        &self,
+        place: &Place,
+        endpoint: &Endpoint,
+        to: &Link,
+        inside: &Inside,
+    ) -> Result<()> {
+        let (links, name) = (&self.0.links, endpoint.cable());
+        let mac = Mac::parse(&endpoint.mac);
+        let mac = mac.ok_or_else(|| {
+            NetworkError::Invalid(format!("invalid MAC address {}", endpoint.mac))
+        })?;
+        let options = match endpoint.driver {
+            Driver::Overlay => None,
+            _ => Some(Options::of(&*self.get(&endpoint.network_id)?)?),
+        };
+        if let Some(kind) = options.as_ref().and_then(|options| options.stacked) {
+            // Older kernels look for its name on the host, which has an eth0 of its own.
+            links
+                .make_stacked(kind, &name, mac, to, &inside.namespace)
+                .await?;
+            inside
+                .links
+                .rename(&inside.links.named(&name).await?, &endpoint.device)
+                .await?;
+            return inside.furnish(endpoint).await;
+        }
+        let veth = Veth {
+            name: &name,
+            peer: &endpoint.device,
+            mac,
+            mtu: to.mtu,
+            bridge: to.index,
+        };
+        links.make_veth(&veth, &inside.namespace).await?;
+        let end = links.named(&name).await?;
+        if let Some(options) = options {
+            if !options.icc {
+                links.keep_apart(&end).await?;
+            }
+            // Where bridged frames pass the packet filter, those to a container's own published port turn in the bridge.
+            if !place.request.ports.is_empty() {
+                links.let_turn(&end).await?;
+            }
+            for address in endpoint.ips() {
+                // Usually the host remembers no last owner.
+                let _ = links
+                    .remove_neighbour(Neighbour {
+                        device: to.index,
+                        address,
+                        mac,
+                    })
+                    .await;
+            }
+        }
+        links.switch_on_silently(&end).await?;
+        inside.furnish(endpoint).await
+    }
+
+    /// Silences containers that have ended and had an address of this endpoint.
+    pub(super) async fn displace(&self, state: &mut State, new: &Endpoint) {
+        let clashes = |old: &mut Endpoint| {
+            old.network_id == new.network_id
+                && (old.mac == new.mac || old.addresses.iter().any(|a| new.addresses.contains(a)))
+        };
+        let mut cables = Vec::new();
+        for endpoints in state.lingering.values_mut() {
+            cables.extend(endpoints.extract_if(.., clashes).map(|old| old.cable()));
+        }
+        for cable in cables {
+            if let Ok(Some(end)) = self.device(&cable).await {
+                // The kernel may be removing it with its namespace just now.
+                let _ = self.0.links.close_port(&end).await;
+            }
+        }
+    }
+
+    /// Removes an endpoint's device, which takes the kernel some ten milliseconds.
+    pub(super) async fn unplug(&self, endpoint: &Endpoint, inside: &Namespace) -> Result<()> {
+        if matches!(endpoint.driver, Driver::Bridge | Driver::Overlay) {
+            return self.delete_device(endpoint.cable()).await;
+        }
+        let names = [endpoint.device.clone(), endpoint.cable()];
+        Ok(inside
+            .run(move || names.iter().try_for_each(|name| delete_now(name)))
+            .await??)
+    }
+}

@@ -1,0 +1,289 @@
+//! Making, finding and removing networks.
+
+use super::addresses::{choose, overlap};
+use super::error::{NetworkError, Result, note};
+use super::network::WAY_OUT;
+use super::options::Options;
+use super::{Driver, LocalNetworks, Network, Pool, store};
+use crate::kernel::{Kind, Mac, sysctl};
+use ipnet::IpNet;
+use model::task::BRIDGE_NETWORK_ID;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+/// A route to more than this is a default route in parts, as a VPN sets it. Bits of its prefix.
+const WIDEST_ROUTE: u8 = 8;
+
+/// Nanoseconds since 1970.
+pub(super) fn now() -> i64 {
+    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
+    since.as_nanos().try_into().unwrap_or(i64::MAX)
+}
+
+impl LocalNetworks {
+    /// All networks.
+    pub fn list(&self) -> Vec<Arc<Network>> {
+        let mut all = self.all();
+        all.retain(|network| network.id != WAY_OUT);
+        all
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Network>> {
+        self.shown().networks.values().cloned().collect()
+    }
+
+    pub(super) fn get(&self, id: &str) -> Result<Arc<Network>> {
+        let network = self.shown().networks.get(id).cloned();
+        network.ok_or_else(|| NetworkError::unknown(id))
+    }
+
+    pub(super) fn put(&self, network: Network) -> Arc<Network> {
+        let network = Arc::new(network);
+        self.shown()
+            .networks
+            .insert(network.id.clone(), Arc::clone(&network));
+        network
+    }
+
+    /// The network of this id or name.
+    pub fn named(&self, text: &str) -> Option<Arc<Network>> {
+        let all = self.list();
+        let by_id = all.iter().find(|network| network.id == text);
+        by_id
+            .or_else(|| all.iter().find(|network| network.name == text))
+            .cloned()
+    }
+
+    /// The network of this id, name or beginning of an id.
+    ///
+    /// # Errors
+    /// When there is none, or more than one.
+    pub fn find(&self, text: &str) -> Result<Arc<Network>> {
+        if let Some(network) = self.named(text) {
+            return Ok(network);
+        }
+        // The ids of predefined networks begin with words: `hostnet` must not mean the host's own.
+        let least = |network: &Network| if network.is_predefined() { 12 } else { 1 };
+        let mut all = self.list();
+        all.retain(|network| text.len() >= least(network) && network.id.starts_with(text));
+        match all.len() {
+            0 | 1 => all.pop().ok_or_else(|| NetworkError::unknown(text)),
+            many => Err(NetworkError::Invalid(format!(
+                "network {text} is ambiguous ({many} matches found based on ID prefix)"
+            ))),
+        }
+    }
+
+    /// The subnets of all networks, also of those that have no device yet.
+    pub(crate) fn subnets(&self) -> Vec<IpNet> {
+        self.subnets_but("")
+    }
+
+    fn subnets_but(&self, id: &str) -> Vec<IpNet> {
+        let all = self.all();
+        let others = all.iter().filter(|network| network.id != id);
+        others
+            .flat_map(|network| &network.pools)
+            .map(|pool| *pool.subnet)
+            .collect()
+    }
+
+    /// The addresses at which containers reach this host.
+    ///
+    /// # Errors
+    /// When the default bridge cannot be made.
+    pub async fn host_gateway(&self) -> Result<Vec<IpAddr>> {
+        let given = &self.0.settings.defaults.host_gateway;
+        if !given.is_empty() {
+            return Ok(given.clone());
+        }
+        let mut state = self.0.state.lock().await;
+        let (network, _) = self.activate(&mut state, BRIDGE_NETWORK_ID).await?;
+        Ok(network.pools.iter().map(Pool::gateway).collect())
+    }
+
+    /// Gives a network its id and the subnets that it lacks, and stores it durably.
+    ///
+    /// # Errors
+    /// When it cannot be; nothing has changed then.
+    pub async fn create(&self, mut network: Network) -> Result<Arc<Network>> {
+        (network.id, network.created_at) = (store::new_id(), now());
+        let (ipv4, ipv6) = (network.ipv4, network.ipv6);
+        network
+            .pools
+            .retain(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
+        network.check()?;
+        if ipv6 && !sysctl::has_v6() {
+            return Err(NetworkError::Invalid(
+                "this host's kernel has no IPv6".into(),
+            ));
+        }
+        let _state = self.0.state.lock().await;
+        if self.named(&network.name).is_some() {
+            return Err(NetworkError::Conflict(format!(
+                "network with name {} already exists",
+                network.name
+            )));
+        }
+        let mut taken = self.subnets();
+        for pool in &network.pools {
+            if taken.iter().any(|other| overlap(other, &pool.subnet)) {
+                return Err(NetworkError::Forbidden(
+                    "invalid pool request: Pool overlaps with other one on this address space"
+                        .into(),
+                ));
+            }
+            taken.push(*pool.subnet);
+        }
+        network.borrows_device = self.check_device(&network).await?;
+        self.check_addresses(&network).await?;
+        self.complete(&mut network, &[]).await?;
+        let (path, stored) = (
+            store::file(&self.0.settings.data_dir, &network.id),
+            network.clone(),
+        );
+        self.0
+            .host
+            .run(move || store::save(&path, &stored, true))
+            .await??;
+        let network = self.put(network);
+        self.emit(network.event("create"));
+        Ok(network)
+    }
+
+    /// Whether its device is there already, and somebody else's.
+    async fn check_device(&self, network: &Network) -> Result<bool> {
+        let options = Options::of(network)?;
+        let name = &options.device;
+        if let Some(other) = self.sharer(network, name) {
+            if network.driver == other.driver && network.driver != Driver::Bridge {
+                return Ok(other.borrows_device);
+            }
+            return Err(NetworkError::Forbidden(format!(
+                "cannot create network {}: conflicts with network {} ({name}): networks have same bridge name or parent",
+                network.name, other.name
+            )));
+        }
+        let wire = match options.vlan() {
+            Some((wire, _)) => self.device(wire).await?,
+            None => None,
+        };
+        match self.device(name).await? {
+            Some(device) if !options.has_parent && device.kind != Kind::Bridge => Err(
+                NetworkError::Forbidden(format!("existing interface {name} is not a bridge")),
+            ),
+            None if options.has_parent && wire.is_none() => Err(NetworkError::Invalid(format!(
+                "parent interface {name} was not found on the host; a VLAN is named like eth0.10"
+            ))),
+            device => {
+                Ok(device.is_some_and(|device| !device.mac.is_some_and(Mac::is_local_bridge)))
+            }
+        }
+    }
+
+    /// A bridge in the subnet of another device would cut the host off from that one's neighbours.
+    pub(super) async fn check_addresses(&self, network: &Network) -> Result<()> {
+        let options = Options::of(network)?;
+        let own = self.device(&options.device).await?.map(|link| link.index);
+        let mut others = self.0.links.addresses().await?;
+        others.retain(|owned| Some(owned.device) != own);
+        for pool in network
+            .pools
+            .iter()
+            .filter(|pool| options.is_gateway_of(pool))
+        {
+            if let Some(other) = others
+                .iter()
+                .find(|other| pool.subnet.contains(&other.address.addr()))
+            {
+                return Err(NetworkError::Forbidden(format!(
+                    "the subnet {} of network {} overlaps this host's address {}: give the network another one",
+                    pool.subnet, network.name, other.address
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Another network with this device.
+    fn sharer(&self, network: &Network, device: &str) -> Option<Arc<Network>> {
+        let mut others = self
+            .all()
+            .into_iter()
+            .filter(|other| other.id != network.id);
+        others.find(|other| Options::of(other).is_ok_and(|options| options.device == device))
+    }
+
+    /// Gives it a subnet of each family of which it has none: one of `preferred`, if that is still free.
+    pub(super) async fn complete(&self, network: &mut Network, preferred: &[Pool]) -> Result<()> {
+        let links = &self.0.links;
+        let mut taken = links.routed().await?;
+        taken.retain(|route| route.prefix_len() >= WIDEST_ROUTE);
+        taken.extend(links.addresses().await?.iter().map(|owned| owned.address));
+        taken.extend(
+            self.0
+                .upstreams
+                .servers()
+                .iter()
+                .map(|server| IpNet::from(server.ip())),
+        );
+        taken.extend(self.subnets_but(&network.id));
+        for v4 in network.families() {
+            if network.pools_of(v4).next().is_some() {
+                continue;
+            }
+            let mut preferred = preferred
+                .iter()
+                .filter(|pool| pool.is_v4() == v4)
+                .map(|pool| *pool.subnet);
+            let subnet = preferred.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)));
+            let pools = &self.0.settings.defaults.pools;
+            let Some(subnet) = subnet.or_else(|| choose(pools, v4, &taken, store::chance())) else {
+                return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, name a subnet, or give the daemon default-address-pools".into()));
+            };
+            network.pools.push(Pool::of(subnet));
+        }
+        network.pools.sort_by_key(|pool| !pool.is_v4());
+        Ok(())
+    }
+
+    /// Removes the network of this id with its device and rules. Containers that do not run do not hold it.
+    ///
+    /// # Errors
+    /// When it is predefined, or in use.
+    pub async fn remove(&self, id: &str) -> Result<()> {
+        let mut state = self.0.state.lock().await;
+        let network = self.get(id)?;
+        let name = &network.name;
+        if network.is_predefined() {
+            return Err(NetworkError::Forbidden(format!(
+                "{name} is a pre-defined network and cannot be removed"
+            )));
+        }
+        let users = state.endpoints_on(id);
+        let users: Vec<String> = users
+            .map(|(place, e)| format!("name:{:?} id:\"{:.12}\"", place.request.name, e.id))
+            .collect();
+        if !users.is_empty() {
+            return Err(NetworkError::Forbidden(format!(
+                "error while removing network: network {name} has active endpoints ({})",
+                users.join(", ")
+            )));
+        }
+        // The file last: as long as it is there, the rest is found.
+        let device = Options::of(&network)?.device;
+        if !network.borrows_device && self.sharer(&network, &device).is_none() {
+            self.delete_device(device).await?;
+        }
+        state.names.remove(id);
+        if state.active.remove(id) {
+            note(self.filter(&mut state).await);
+        }
+        let path = store::file(&self.0.settings.data_dir, id);
+        self.0.host.run(move || store::remove(&path)).await??;
+        self.shown().networks.remove(id);
+        self.emit(network.event("destroy"));
+        Ok(())
+    }
+}

@@ -1,0 +1,241 @@
+//! What a network has on the host: its device and its rules, made when they are needed and repaired when others change them.
+
+use super::error::{Result, note};
+use super::network::BUILT_IN;
+use super::options::{Mode, Options};
+use super::recovery::USED;
+use super::{Driver, LocalNetworks, Network, Pool, Shared, State};
+use crate::kernel::{Changed, Changes, Link, Mac, Tried, delete_now, sysctl};
+use crate::nft::{Bridge, LOCAL_TABLE, LocalRules};
+use crate::plane::{parts, prepare_host};
+use ipnet::IpNet;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Between a change and the look at what is different: changes come in groups, our own ones among them.
+const PAUSE: Duration = Duration::from_millis(500);
+
+impl LocalNetworks {
+    pub(super) async fn device(&self, name: &str) -> Result<Option<Link>> {
+        Ok(self.0.links.some([name.to_owned()]).await?.remove(name))
+    }
+
+    pub(super) async fn delete_device(&self, name: String) -> Result<()> {
+        Ok(self.0.host.run(move || delete_now(&name)).await??)
+    }
+
+    /// Makes what is missing of a network; returns it with its device.
+    pub(super) async fn activate(
+        &self,
+        state: &mut State,
+        id: &str,
+    ) -> Result<(Arc<Network>, Link)> {
+        let mut network = self.get(id)?;
+        let options = Options::of(&network)?;
+        let there = self.device(&options.device).await?;
+        let was_active = state.active.contains(id);
+        if let Some(device) = there.as_ref().filter(|device| was_active && device.up) {
+            return Ok((network, device.clone()));
+        }
+        if there.is_none() && state.endpoints_on(id).next().is_none() {
+            // Others may have taken its subnet while it had no device.
+            if BUILT_IN.contains(&id) {
+                network = self.renumber(&network).await?;
+            }
+            self.check_addresses(&network).await?;
+        }
+        state.active.insert(id.to_owned());
+        let device = self.raise(state, &network, &options, there).await;
+        if device.is_err() && !was_active {
+            state.active.remove(id);
+        }
+        Ok((network, device?))
+    }
+
+    /// Gives a bridge that nobody made the subnets of the daemon's settings, else free ones.
+    pub(super) async fn renumber(&self, old: &Network) -> Result<Arc<Network>> {
+        let mut new = old.clone();
+        new.pools.clone_from(&self.0.settings.defaults.subnets);
+        new.pools.retain(|_| old.is_default());
+        self.complete(&mut new, &old.pools).await?;
+        Ok(self.put(new))
+    }
+
+    /// Makes all that it has on the host; what is there already stays.
+    pub(super) async fn raise(
+        &self,
+        state: &mut State,
+        network: &Network,
+        options: &Options,
+        there: Option<Link>,
+    ) -> Result<Link> {
+        let (links, name) = (&self.0.links, &options.device);
+        if state.guard.is_none() {
+            let used = self.0.settings.run_dir.join(USED);
+            std::fs::write(&used, "").tried(|| format!("write {}", used.display()))?;
+            let changes = Changes::of(&self.0.host, LOCAL_TABLE).await?;
+            let guard = tokio::spawn(guard(changes, Arc::downgrade(&self.0)));
+            state.guard = Some(AbortOnDropHandle::new(guard));
+        }
+        // The rules first: the network is not open for a moment.
+        self.filter(state).await?;
+        if there.is_none() {
+            if let Some((wire, id)) = options.vlan() {
+                links.make_vlan(name, &links.named(wire).await?, id).await?;
+            } else if !options.has_parent {
+                let gateways: Vec<IpAddr> = network.pools.iter().map(Pool::gateway).collect();
+                links
+                    .make_bridge(name, Mac::of_local_bridge(&gateways))
+                    .await?;
+            }
+        }
+        let mut device = links.named(name).await?;
+        if !network.borrows_device && !options.has_parent && device.mtu != options.mtu {
+            links.set_mtu(&device, options.mtu).await?;
+            device.mtu = options.mtu;
+        }
+        if network.driver == Driver::Bridge {
+            self.furnish_bridge(network, options, &device).await?;
+        }
+        match (device.up, network.borrows_device) {
+            (true, _) => {}
+            (false, true) => links.switch_on(&device).await?,
+            (false, false) => links.switch_on_silently(&device).await?,
+        }
+        let cables: Vec<String> = state
+            .endpoints_on(&network.id)
+            .map(|(_, e)| e.cable())
+            .collect();
+        for cable in links.some(cables).await?.values() {
+            if cable.bridge != Some(device.index) {
+                links.set_bridge(cable, device.index).await?;
+            }
+            if !options.icc {
+                links.keep_apart(cable).await?;
+            }
+        }
+        Ok(device)
+    }
+
+    async fn furnish_bridge(
+        &self,
+        network: &Network,
+        options: &Options,
+        bridge: &Link,
+    ) -> Result<()> {
+        let (links, host) = (&self.0.links, &self.0.host);
+        prepare_host(host, &links.all().await?, None).await?;
+        let (name, ipv6, is_own) = (bridge.name.clone(), network.ipv6, !network.borrows_device);
+        let set = move || {
+            if ipv6 {
+                sysctl::forward_v6()?;
+                sysctl::allow_v6(&name)?;
+            }
+            if is_own {
+                // No container may pose as the host's router.
+                sysctl::set_if_there(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
+            }
+            sysctl::let_loopback_out(&name)
+        };
+        host.run(set).await??;
+        for pool in &network.pools {
+            if !options.is_gateway_of(pool) {
+                continue;
+            }
+            links
+                .add_address(bridge, *pool.with_length(pool.gateway()))
+                .await?;
+            // The kernel asks for neighbours from this address when it passes packets on.
+            if let Some(mac) = bridge.mac.filter(|_| is_own && !pool.is_v4()) {
+                links
+                    .add_address(bridge, IpNet::new_assert(mac.link_local().into(), 64))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the host's table if it would change.
+    pub(super) async fn filter(&self, state: &mut State) -> Result<()> {
+        let mut rules = LocalRules::default();
+        for id in &state.active {
+            let network = self.get(id)?;
+            if network.driver == Driver::Bridge {
+                rules.bridges.push(bridge_rules(&network)?);
+            }
+        }
+        rules.forwards.extend(
+            state
+                .sandboxes
+                .values()
+                .flat_map(|sandbox| sandbox.forwards()),
+        );
+        if state.rules.take().is_none_or(|old| old != rules) {
+            let new = rules.clone();
+            parts::write(&self.0.host, &mut state.filter, move |filter| {
+                filter.follow_local(&new)
+            })
+            .await?;
+        }
+        state.rules = Some(rules);
+        Ok(())
+    }
+
+    async fn repair(&self, is_filter_changed: bool) {
+        let mut state = self.0.state.lock().await;
+        if is_filter_changed {
+            state.rules = None;
+            state.filter.distrust();
+        }
+        note(self.filter(&mut state).await);
+        for network in self.all() {
+            if !network.borrows_device && state.endpoints_on(&network.id).next().is_some() {
+                note(self.activate(&mut state, &network.id).await);
+            }
+        }
+    }
+}
+
+fn bridge_rules(network: &Network) -> Result<Bridge> {
+    let options = Options::of(network)?;
+    let pools = network.pools.iter();
+    let unprotected = pools
+        .clone()
+        .filter(|pool| options.mode(pool) == Mode::Unprotected);
+    Ok(Bridge {
+        subnets: pools.map(|pool| *pool.subnet).collect(),
+        unprotected: unprotected.map(|pool| *pool.subnet).collect(),
+        internal: network.internal,
+        icc: options.icc,
+        masquerade: options.masquerade,
+        device: options.device,
+    })
+}
+
+/// Boxed, since what it repairs with may start it.
+fn guard(changes: Changes, shared: Weak<Shared>) -> futures_util::future::BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let mut is_filter = !matches!(changes.next().await, Ok(Changed::Devices));
+            if !is_filter {
+                sleep(PAUSE).await;
+            }
+            let end = Instant::now() + PAUSE;
+            while Instant::now() < end
+                && let Ok(next) = timeout(Duration::ZERO, changes.next()).await
+            {
+                is_filter |= !matches!(next, Ok(Changed::Devices));
+            }
+            match shared.upgrade() {
+                Some(shared) => LocalNetworks(shared).repair(is_filter).await,
+                None => return,
+            }
+            if is_filter {
+                sleep(PAUSE).await;
+            }
+        }
+    })
+}

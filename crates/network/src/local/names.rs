@@ -1,0 +1,207 @@
+//! The names that containers know one another by, and the services that they see on overlay networks.
+
+use super::error::{Result, note};
+use super::{Driver, Endpoint, LocalNetworks, Place, State};
+use crate::dns::{Names, Upstreams, Zone};
+use crate::nft::{Balanced, ContainerRules, Filter, Services};
+use crate::plane::parts;
+use model::NetworkId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+const DNS_PORT: u16 = 53;
+
+/// What is on a network of the cluster.
+#[derive(PartialEq)]
+pub(crate) struct Overlay {
+    pub(crate) names: Arc<Names>,
+    pub(crate) services: Balanced,
+}
+
+/// A container's resolver, and the table that leads to it.
+pub(super) struct Resolver {
+    names: parts::Names,
+    asks_host: bool,
+    filter: Filter,
+}
+
+impl State {
+    /// Tells all containers on the networks of these endpoints who is there now.
+    pub(super) fn spread_names(&mut self, changed: &[Endpoint]) {
+        for endpoint in changed
+            .iter()
+            .filter(|e| e.has_names() && e.driver != Driver::Overlay)
+        {
+            let names = self.names_on(&endpoint.network_id, &endpoint.network);
+            self.names
+                .insert(endpoint.network_id.clone(), Arc::new(names));
+            for sandbox in self.sandboxes.values() {
+                if let (Some(resolver), Some(_)) =
+                    (&sandbox.resolver, sandbox.place.on(&endpoint.network_id))
+                {
+                    resolver.names.follow(&self.zone(&sandbox.place));
+                }
+            }
+        }
+    }
+
+    fn names_on(&self, id: &str, network: &str) -> Names {
+        let mut addresses: BTreeMap<String, BTreeSet<IpAddr>> = BTreeMap::new();
+        let mut names = Names {
+            network: network.to_lowercase(),
+            ..Names::default()
+        };
+        for (place, endpoint) in self.endpoints_on(id) {
+            for name in place.request.names(&endpoint.config.aliases) {
+                addresses
+                    .entry(key(&name))
+                    .or_default()
+                    .extend(endpoint.ips());
+            }
+            for address in endpoint.ips() {
+                names
+                    .reverse
+                    .insert(address, format!("{}.{network}", place.request.name));
+            }
+        }
+        names.addresses = addresses
+            .into_iter()
+            .map(|(name, all)| (name, Vec::from_iter(all)))
+            .collect();
+        names
+    }
+
+    /// Its own links come first.
+    fn zone(&self, place: &Place) -> Arc<Zone> {
+        let (mut links, mut networks) = (Names::default(), Vec::new());
+        for endpoint in place.ranked() {
+            let overlay = self
+                .overlays
+                .get(&endpoint.network_id)
+                .map(|overlay| &overlay.names);
+            let Some(names) = overlay.or(self.names.get(&endpoint.network_id)) else {
+                continue;
+            };
+            for (target, alias) in &endpoint.config.links {
+                if let Some(addresses) = names.addresses.get(&key(target)) {
+                    links.addresses.insert(key(alias), addresses.clone());
+                }
+            }
+            networks.push(Arc::clone(names));
+        }
+        networks.insert(0, Arc::new(links));
+        Arc::new(Zone(networks))
+    }
+
+    fn services(&self, place: &Place) -> Services {
+        let mut services = Services::default();
+        for overlay in place
+            .endpoints()
+            .filter_map(|e| self.overlays.get(&e.network_id))
+        {
+            services.follow(&Balanced::default(), &overlay.services);
+        }
+        services
+    }
+}
+
+fn key(name: &str) -> String {
+    name.trim_end_matches('.').to_lowercase()
+}
+
+impl LocalNetworks {
+    /// Starts a container's resolver if it needs one, and brings it up to date.
+    pub(super) async fn serve_names(&self, state: &mut State, container: &str) -> Result<()> {
+        let Some(sandbox) = state
+            .sandboxes
+            .get(container)
+            .filter(|s| s.place.has_resolver())
+        else {
+            return Ok(());
+        };
+        let (zone, services) = (state.zone(&sandbox.place), state.services(&sandbox.place));
+        let sandbox = state.sandbox(container)?;
+        let (place, namespace) = (&sandbox.place, &sandbox.namespace);
+        let servers = &place.request.nameservers;
+        // Whoever may not reach the outside may not have it asked either: questions can carry secrets away.
+        let asks_host = servers.is_empty() && place.endpoints().any(|e| !e.internal);
+        let (resolver, is_new) = match sandbox.resolver.take() {
+            Some(resolver) if resolver.asks_host == asks_host => (resolver, false),
+            old => {
+                let servers = servers
+                    .iter()
+                    .map(|server| SocketAddr::new(*server, DNS_PORT));
+                let upstreams = match asks_host {
+                    true => self.0.upstreams.clone(),
+                    false => Upstreams::given(servers).asked_from(namespace.clone()),
+                };
+                let names = parts::Names::start(parts::Names::open(namespace).await?, upstreams)?;
+                let filter = old.map(|old| old.filter).unwrap_or_default();
+                (
+                    Resolver {
+                        names,
+                        asks_host,
+                        filter,
+                    },
+                    true,
+                )
+            }
+        };
+        let resolver = sandbox.resolver.insert(resolver);
+        resolver.names.follow(&zone);
+        let rules = ContainerRules {
+            services,
+            mesh: None,
+            resolver: Some(resolver.names.port),
+        };
+        parts::filter(namespace, &mut resolver.filter, rules).await?;
+        if is_new && self.place(container).is_some() {
+            // Programs that keep their socket would go on asking at the last one's port.
+            parts::forget(namespace, vec![parts::RESOLVER.into()]).await?;
+        }
+        Ok(())
+    }
+
+    /// A container has another name. Nothing for one that does not run.
+    pub async fn rename(&self, container: &str, name: &str) {
+        let mut state = self.0.state.lock().await;
+        let Ok(sandbox) = state.sandbox(container) else {
+            return;
+        };
+        name.clone_into(&mut sandbox.place.request.name);
+        let place = Arc::new(sandbox.place.clone());
+        note(self.save(&place));
+        state.spread_names(&place.endpoints);
+        self.shown().places.insert(container.into(), place);
+    }
+
+    /// Takes what is on the cluster's networks now, and the members that are gone from them.
+    pub(crate) async fn follow_overlays(
+        &self,
+        new: BTreeMap<String, Overlay>,
+        gone: &BTreeMap<NetworkId, BTreeSet<IpAddr>>,
+    ) {
+        let mut state = self.0.state.lock().await;
+        let old = std::mem::replace(&mut state.overlays, new);
+        for place in self.places() {
+            let container = &place.request.container;
+            if place
+                .endpoints()
+                .all(|e| old.get(&e.network_id) == state.overlays.get(&e.network_id))
+            {
+                continue;
+            }
+            note(self.serve_names(&mut state, container).await);
+            let gone: Vec<IpAddr> = place
+                .endpoints()
+                .filter_map(|e| gone.get(e.network_id.as_str()))
+                .flatten()
+                .copied()
+                .collect();
+            if let Ok(sandbox) = state.sandbox(container) {
+                note(parts::forget(&sandbox.namespace, gone).await);
+            }
+        }
+    }
+}

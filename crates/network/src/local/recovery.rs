@@ -1,0 +1,169 @@
+//! Going on with what an earlier daemon left. Where that was nothing, the host is only looked at.
+
+use super::catalog::now;
+use super::error::{Result, note};
+use super::network::BUILT_IN;
+use super::options::Options;
+use super::{LocalNetworks, Network, Place, Pool, Sandbox, Settings, Shared, State, store};
+use crate::dns::Upstreams;
+use crate::kernel::{Links, Namespace};
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+use tokio::sync::broadcast;
+
+/// Events that a listener may be behind.
+const QUEUE: usize = 1024;
+/// A file that says that a container of this daemon was on a network since the host started: else devices with our names are
+/// another daemon's.
+pub(super) const USED: &str = "bridges.used";
+
+impl LocalNetworks {
+    /// Reads the networks and goes on with all places; [`LocalNetworks::leave`] those of containers that have ended. The host's
+    /// network is that of the calling thread.
+    ///
+    /// # Errors
+    /// When the directories or the kernel's network cannot be used.
+    pub async fn open(settings: Settings) -> Result<LocalNetworks> {
+        // Before anything is awaited: later it may be another thread.
+        let host = Namespace::current()?;
+        let stored: Vec<Network> = store::load(&settings.data_dir, store::PRESENT)?;
+        let built_in = Network::built_in(&settings.defaults).map(|network| Network {
+            created_at: now(),
+            ..network
+        });
+        let networks = LocalNetworks(Arc::new(Shared {
+            links: Links::open(&host).await?,
+            settings,
+            host,
+            upstreams: Upstreams::of_file("/etc/resolv.conf".into()),
+            shown: Default::default(),
+            state: Default::default(),
+            events: broadcast::Sender::new(QUEUE),
+        }));
+        for network in stored.into_iter().chain(built_in) {
+            networks.put(network);
+        }
+        let mut state = networks.0.state.lock().await;
+        networks.find_places(&mut state).await?;
+        for id in BUILT_IN {
+            note(networks.find_subnets(&state, id).await);
+        }
+        networks.resume(&mut state).await;
+        drop(state);
+        Ok(networks)
+    }
+
+    async fn find_places(&self, state: &mut State) -> Result<()> {
+        let dir = &self.0.settings.run_dir;
+        let mut left: Vec<Place> = store::load(dir, store::LEFT)?;
+        for place in store::load::<Place>(dir, store::PRESENT)? {
+            let Some(namespace) = Namespace::open(&place.namespace)? else {
+                left.push(place);
+                continue;
+            };
+            let mut sandbox = Sandbox {
+                place,
+                namespace,
+                resolver: None,
+                held: Vec::new(),
+            };
+            note(self.bind_again(&mut sandbox).await);
+            let container = sandbox.place.request.container.clone();
+            self.shown()
+                .places
+                .insert(container.clone(), Arc::new(sandbox.place.clone()));
+            state.sandboxes.insert(container, sandbox);
+        }
+        // A namespace is made before its place is written down, and is empty until then.
+        for path in fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+        {
+            if path.extension().is_none() && !path.with_extension(store::PRESENT).exists() {
+                note(Namespace::remove(&path));
+            }
+        }
+        for place in left {
+            state
+                .lingering
+                .insert(place.id.clone(), place.endpoints.clone());
+            self.sweep_later(place);
+        }
+        Ok(())
+    }
+
+    fn was_used(&self) -> bool {
+        self.0.settings.run_dir.join(USED).exists()
+    }
+
+    /// A bridge that nobody made keeps its subnets while containers are on it; else it follows the daemon's settings.
+    async fn find_subnets(&self, state: &State, id: &str) -> Result<()> {
+        let mut network = Network::clone(&*self.get(id)?);
+        let Some((_, endpoint)) = state.endpoints_on(id).next() else {
+            if self.was_used() {
+                self.delete_device(Options::of(&network)?.device).await?;
+            }
+            if network.is_default() {
+                self.renumber(&network).await?;
+            }
+            return Ok(());
+        };
+        let pools = endpoint.addresses.iter().map(|address| {
+            let gateway = endpoint.gateway(address.addr().is_ipv4());
+            let mut given = network.pools.iter();
+            let given = given
+                .find(|pool| *pool.subnet == address.trunc() && Some(pool.gateway()) == gateway);
+            given.cloned().unwrap_or(Pool {
+                gateway,
+                ..Pool::of(address.trunc())
+            })
+        });
+        let (pools, ipv6): (Vec<Pool>, _) = (pools.collect(), endpoint.address(false).is_some());
+        if ipv6 != network.ipv6 || network.pools.iter().any(|given| !pools.contains(given)) {
+            tracing::warn!(
+                "the default bridge keeps its addresses: stop its containers and restart the daemon to change them"
+            );
+        }
+        (network.pools, network.ipv6) = (pools, ipv6);
+        self.put(network);
+        Ok(())
+    }
+
+    async fn resume(&self, state: &mut State) {
+        if !self.was_used() && state.sandboxes.is_empty() {
+            return;
+        }
+        // All of them before the table is written: it must lack none for a moment.
+        let mut found = Vec::new();
+        for network in self.all() {
+            let Ok(options) = Options::of(&network) else {
+                continue;
+            };
+            let device = self.device(&options.device).await.unwrap_or_default();
+            if device.is_some() && !network.borrows_device
+                || state.endpoints_on(&network.id).next().is_some()
+            {
+                state.active.insert(network.id.clone());
+                found.push((network, options, device));
+            }
+        }
+        note(self.filter(state).await);
+        for (network, options, device) in found {
+            note(self.raise(state, &network, &options, device).await);
+        }
+        let (places, mut seen) = (self.places(), BTreeSet::new());
+        let mut endpoints: Vec<_> = places
+            .iter()
+            .flat_map(|place| place.endpoints.clone())
+            .collect();
+        endpoints.retain(|endpoint| seen.insert(endpoint.network_id.clone()));
+        state.spread_names(&endpoints);
+        for place in places {
+            note(self.serve_names(state, &place.request.container).await);
+            note(self.publish(state, &place.request.container).await);
+        }
+    }
+}

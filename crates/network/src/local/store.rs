@@ -1,0 +1,108 @@
+//! Networks and places as files: one for each, replaced as a whole.
+
+use crate::kernel::{KernelError, Tried};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, DirBuilder, File};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+const FORMAT: u32 = 1;
+/// Endings of files: what is there, a place whose container has ended, and what is being written.
+pub(super) const PRESENT: &str = "json";
+pub(super) const LEFT: &str = "left";
+const UNFINISHED: &str = "new";
+
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    format: u32,
+    content: T,
+}
+
+/// A number that nobody has had; no secret.
+pub(super) fn chance() -> u64 {
+    RandomState::new().hash_one(())
+}
+
+/// 64 hexadecimal digits.
+pub(super) fn new_id() -> String {
+    [(); 4].map(|()| format!("{:016x}", chance())).concat()
+}
+
+pub(super) fn file(dir: &Path, id: &str) -> PathBuf {
+    dir.join(id).with_extension(PRESENT)
+}
+
+/// Writes it; `durably`, so that it survives a loss of power.
+pub(super) fn save(
+    path: &Path,
+    content: &impl Serialize,
+    durably: bool,
+) -> Result<(), KernelError> {
+    let new = path.with_extension(UNFINISHED);
+    let write = || {
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec(&Stored {
+            format: FORMAT,
+            content,
+        })?)?;
+        if durably {
+            file.sync_all()?;
+        }
+        fs::rename(&new, path)?;
+        if durably { sync_above(path) } else { Ok(()) }
+    };
+    write()
+        .inspect_err(|_| drop(fs::remove_file(&new)))
+        .tried(|| format!("write {}", path.display()))
+}
+
+/// Removes it durably.
+pub(super) fn remove(path: &Path) -> Result<(), KernelError> {
+    let removed = fs::remove_file(path).and_then(|()| sync_above(path));
+    removed.tried(|| format!("remove {}", path.display()))
+}
+
+/// The file's directory may be new, too.
+fn sync_above(path: &Path) -> io::Result<()> {
+    let mut above = path.ancestors().skip(1).take(2);
+    above.try_for_each(|dir| File::open(dir)?.sync_all())
+}
+
+/// All with this ending. What cannot be read is left as it is.
+pub(super) fn load<T: DeserializeOwned>(dir: &Path, ending: &str) -> Result<Vec<T>, KernelError> {
+    let tried = || format!("read the directory {}", dir.display());
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o711)
+        .create(dir)
+        .tried(tried)?;
+    let mut all = Vec::new();
+    for entry in fs::read_dir(dir).tried(tried)? {
+        let path = entry.tried(tried)?.path();
+        let found = path.extension().unwrap_or_default();
+        if found == UNFINISHED {
+            fs::remove_file(&path).tried(tried)?;
+        } else if found == ending {
+            match read(&path) {
+                Ok(content) => all.push(content),
+                Err(error) => {
+                    tracing::error!(%error, "{} cannot be read and is left as it is", path.display())
+                }
+            }
+        }
+    }
+    Ok(all)
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    match serde_json::from_slice(&fs::read(path)?)? {
+        Stored {
+            format: FORMAT,
+            content,
+        } => Ok(content),
+        _ => Err(io::Error::other("a later version has written it")),
+    }
+}
