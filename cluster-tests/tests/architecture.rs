@@ -37,7 +37,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("network", &["model"]),
     (
         "engine",
-        &["notation", "rooted", "model", "sandbox", "images"],
+        &[
+            "notation", "rooted", "model", "sandbox", "images", "network",
+        ],
     ),
     (
         "executor",

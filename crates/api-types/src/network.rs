@@ -57,6 +57,18 @@ go_json! {
         networks_deleted: Option<Vec<String>> = "NetworksDeleted",
     }
 
+    /// Body of `POST /networks/{id}/connect`.
+    pub struct ConnectRequest {
+        container: String = "Container",
+        endpoint_config: Option<EndpointSettings> = "EndpointConfig" omitempty,
+    }
+
+    /// Body of `POST /networks/{id}/disconnect`.
+    pub struct DisconnectRequest {
+        container: String = "Container",
+        force: bool = "Force",
+    }
+
     /// Another network whose configuration is used.
     pub struct ConfigReference {
         network: String = "Network",

@@ -7,8 +7,8 @@ use crate::query::Query;
 use crate::routes::node_engine;
 use crate::routes::{
     attach, container_files, container_logs, container_usage, containers, doctor, events, exec,
-    images, life, login, logs, missing, networks, nodes, payloads, service_actions, service_update,
-    services, swarm, system, tasks, volumes,
+    images, life, login, logs, missing, network_endpoints, networks, nodes, payloads,
+    service_actions, service_update, services, swarm, system, tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, query};
@@ -209,6 +209,8 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["networks"]) => networks::list(call).await,
         ("POST", ["networks", "create"]) => networks::create(call).await,
         ("POST", ["networks", "prune"]) => networks::prune(call).await,
+        ("POST", ["networks", id, "connect"]) => network_endpoints::connect(call, id).await,
+        ("POST", ["networks", id, "disconnect"]) => network_endpoints::disconnect(call, id).await,
         ("GET", ["networks", id]) => networks::inspect(call, id).await,
         ("DELETE", ["networks", id]) => networks::remove(call, id).await,
         _ => missing::refuse(call, method, path).await,

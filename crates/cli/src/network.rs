@@ -1,8 +1,10 @@
 //! `network`: the networks that containers can have.
 
 mod change;
+mod connect;
 
 pub use change::{CreateArgs, PruneArgs, RmArgs};
+pub use connect::{ConnectArgs, DisconnectArgs};
 
 use crate::error::Result;
 use crate::inspect::{InspectFormat, inspect};
@@ -33,9 +35,13 @@ const LAYOUT: Layout = Layout {
 pub enum NetworkCommand {
     /// Create a network
     #[command(
-        after_help = "Examples:\n  starling network create -d overlay shop\n  starling network create -d overlay --subnet 10.5.0.0/20 --internal backend"
+        after_help = "Examples:\n  starling network create dev\n  starling network create -d overlay shop\n  starling network create -d overlay --subnet 10.5.0.0/20 --internal backend"
     )]
     Create(CreateArgs),
+    /// Connect a container to a network
+    Connect(ConnectArgs),
+    /// Disconnect a container from a network
+    Disconnect(DisconnectArgs),
     /// List networks
     #[command(visible_alias = "list")]
     Ls(ListArgs),
@@ -78,6 +84,8 @@ pub struct InspectArgs {
 pub async fn run(session: &mut Session, command: &NetworkCommand) -> Result<()> {
     match command {
         NetworkCommand::Create(args) => change::create(session, args).await,
+        NetworkCommand::Connect(args) => connect::connect(session, args).await,
+        NetworkCommand::Disconnect(args) => connect::disconnect(session, args).await,
         NetworkCommand::Ls(args) => list(session, args).await,
         NetworkCommand::Rm(args) => change::remove(session, args).await,
         NetworkCommand::Prune(args) => change::prune(session, args).await,

@@ -12,8 +12,6 @@ const NOT_YET: &[&str] = &[
     "buildx",
     "checkpoint",
     "compose",
-    "connect",
-    "disconnect",
     "export",
     "import",
     "plugin",

@@ -2,6 +2,7 @@
 
 mod mount;
 
+use crate::networks::{NetworkDefaults, NetworkingConfig};
 pub use mount::{MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,6 +32,8 @@ pub struct EngineConfig {
     pub absence_limit: Duration,
     /// What containers get where nobody says otherwise.
     pub defaults: ContainerDefaults,
+    /// The default bridge, and where subnets come from.
+    pub networks: NetworkDefaults,
 }
 
 /// What containers get where nobody says otherwise: the daemon's settings.
@@ -117,6 +120,8 @@ pub struct ContainerConfig {
     pub drain_period: Option<Duration>,
     /// Which network.
     pub network: NetworkMode,
+    /// Its networks, ports and links.
+    pub networking: NetworkingConfig,
     /// Bind mounts, volumes and tmpfs. In a record, volumes without a name have got one, and the image's are there.
     pub mounts: Vec<MountConfig>,
     /// The root file system is read-only.
@@ -297,7 +302,7 @@ pub enum SeccompConfig {
     Custom(String),
 }
 
-/// Networks that a container can have so far.
+/// Networks that a container can have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {
     /// The host's own.
@@ -305,7 +310,11 @@ pub enum NetworkMode {
     /// A namespace of its own with the loopback device only.
     #[default]
     Loopback,
-    /// A namespace that is made before each start.
+    /// A namespace of its own on the networks of [`ContainerConfig::networking`]; with the first one as it was asked for.
+    Connected(String),
+    /// That of this other container.
+    Container(String),
+    /// A namespace that somebody else makes before each start.
     Joined {
         /// The file on which it is mounted.
         namespace: PathBuf,

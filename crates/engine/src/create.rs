@@ -74,6 +74,7 @@ impl Engine {
             path: "/dev/urandom".into(),
             source,
         })?;
+        self.prepare_networks(&mut config, rootfs.config.exposed_ports.iter())?;
         let process = merge(&id, &config, &rootfs.config, &host::hostname())?;
         check(&config)?;
         let name = config.name.clone();

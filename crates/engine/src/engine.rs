@@ -6,6 +6,7 @@ pub(crate) use crate::container::Container;
 use crate::error::{FindError, OpenError};
 use crate::events::{self, ContainerAction, ContainerEvent};
 use crate::files;
+use crate::networks::Networks;
 use crate::paths::Paths;
 use crate::record::load::{Loaded, load};
 use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, State};
@@ -40,6 +41,7 @@ pub(crate) struct Inner {
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
     pub(crate) volumes: volumes::Store,
+    pub(crate) networks: Networks,
     /// This daemon ends: restart policies are left to the next one.
     pub(crate) closing: AtomicBool,
     /// There is something in the trash.
@@ -213,6 +215,7 @@ impl Engine {
                 tracing::warn!(container = id, %error, "the files of a removed container stay until the next start");
             }
         }
+        let networks = Networks::open(&config).await?;
         let mut at = SupervisorConfig::new(&config.exec_root, &config.supervisor_binary);
         at.absence_limit = config.absence_limit;
         let (supervisor, reports) = Supervisor::connect_or_start(&at).await?;
@@ -228,6 +231,7 @@ impl Engine {
             index: Mutex::new(index),
             events: broadcast::Sender::new(events::QUEUE),
             volumes,
+            networks,
             closing: AtomicBool::new(false),
             trash: Arc::new(Notify::new()),
             execs: crate::streams::Execs::default(),
@@ -259,6 +263,7 @@ impl Engine {
     async fn end_lost_runs(&self) -> Result<(), sandbox::ClientError> {
         let held = self.0.supervisor().list().await?;
         let held: BTreeSet<&str> = held.iter().map(|state| state.id.as_str()).collect();
+        self.tidy_networks(&held).await;
         for container in self.0.all() {
             let id = &container.id;
             if held.contains(id.as_str()) {

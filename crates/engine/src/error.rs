@@ -6,6 +6,9 @@ use std::path::PathBuf;
 /// The engine cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
+    /// Their files or the kernel's network cannot be used.
+    #[error("cannot open the networks of this host")]
+    Networks(#[from] crate::NetworkError),
     /// A directory cannot be made or read.
     #[error("cannot use the directory {path}")]
     Directory {
@@ -54,6 +57,9 @@ pub enum FindError {
 /// A container could not be made; nothing of it is left.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
+    /// It cannot be on networks like that.
+    #[error(transparent)]
+    Network(#[from] crate::NetworkError),
     /// Docker's text.
     #[error(
         "Conflict. The container name \"/{name}\" is already in use by container \"{id}\". \
@@ -170,6 +176,9 @@ pub enum VolumeError {
 /// A container did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// It cannot come to its networks.
+    #[error("failed to set up container networking: {0}")]
+    Network(crate::NetworkError),
     /// There is none.
     #[error(transparent)]
     Find(#[from] FindError),

@@ -3,8 +3,9 @@
 
 use crate::config::{ContainerConfig, DnsConfig, NetworkMode};
 use std::fmt::Write as _;
-use std::fs::{DirBuilder, Permissions};
-use std::io;
+use std::fs::{DirBuilder, File, Permissions};
+use std::io::{self, Read as _, Write as _};
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;
 
@@ -16,6 +17,15 @@ const HOSTS: &str = "127.0.0.1\tlocalhost\n\
     ff02::1\tip6-allnodes\n\
     ff02::2\tip6-allrouters\n";
 
+/// Stands for the host's address in a line for `hosts`.
+pub(crate) const HOST_GATEWAY: &str = "host-gateway";
+/// Bytes of a container's `hosts` that are read: it can write there whatever it likes.
+const LONGEST_HOSTS: u64 = 4 << 20;
+
+const RESOLV: &str = "/etc/resolv.conf";
+/// Where systemd-resolved listens, and where it says whom it asks.
+const SYSTEMD_STUB: &str = "127.0.0.53";
+const SYSTEMD_RESOLV: &str = "/run/systemd/resolve/resolv.conf";
 /// Where the resolver of a container on a network listens.
 const RESOLVER: &str = "127.0.0.11";
 /// Search domains of a container that wants none, not even the host's.
@@ -52,24 +62,129 @@ pub(crate) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Writes them into the container's directory.
-pub(crate) fn write(dir: &Path, config: &ContainerConfig, hostname: &str) -> io::Result<()> {
-    let of_host = read("/etc/resolv.conf");
-    let resolv = match &config.network {
-        NetworkMode::Joined { .. } => resolv_conf(&inside(&config.dns), &of_host),
-        NetworkMode::Host | NetworkMode::Loopback => resolv_conf(&config.dns, &of_host),
-    };
-    let files = [
-        ("hostname", format!("{hostname}\n")),
-        ("hosts", hosts(config, hostname, &read("/etc/hosts"))),
-        ("resolv.conf", resolv),
-    ];
-    for (name, text) in files {
-        let path = dir.join(name);
-        std::fs::write(&path, text)?;
-        set_mode(&path, READABLE)?;
+/// What a container's files say beyond its own settings.
+#[derive(Default)]
+pub(crate) struct Surroundings {
+    /// What of the host's `resolv.conf` is of use to it.
+    resolv: String,
+    pub(crate) has_resolver: bool,
+    /// What [`HOST_GATEWAY`] stands for.
+    pub(crate) host_gateway: Vec<IpAddr>,
+    /// Further lines of `hosts`.
+    pub(crate) hosts: Vec<String>,
+}
+
+impl Surroundings {
+    pub(crate) fn of(config: &ContainerConfig) -> Surroundings {
+        let mut resolv = read(RESOLV);
+        if matches!(config.network, NetworkMode::Connected(_)) {
+            if resolv.lines().filter_map(nameserver).eq([SYSTEMD_STUB]) {
+                resolv = std::fs::read_to_string(SYSTEMD_RESOLV).unwrap_or(resolv);
+            }
+            resolv = reachable(&resolv);
+        }
+        let has_resolver = matches!(config.network, NetworkMode::Joined { .. });
+        Surroundings {
+            resolv,
+            has_resolver,
+            ..Surroundings::default()
+        }
     }
-    Ok(())
+
+    pub(crate) fn has_nameserver(&self) -> bool {
+        self.resolv.lines().any(|line| nameserver(line).is_some())
+    }
+}
+
+fn nameserver(line: &str) -> Option<&str> {
+    line.trim_start()
+        .strip_prefix("nameserver")?
+        .split_whitespace()
+        .next()
+}
+
+/// Without the servers that only the host reaches.
+fn reachable(resolv: &str) -> String {
+    let is_reached = |server: &str| {
+        server
+            .parse()
+            .is_ok_and(|server: Ipv4Addr| !server.is_loopback())
+    };
+    let lines = resolv.split_inclusive('\n');
+    lines
+        .filter(|line| nameserver(line).is_none_or(is_reached))
+        .collect()
+}
+
+/// Writes them into a new container's directory.
+pub(crate) fn write(dir: &Path, config: &ContainerConfig, hostname: &str) -> io::Result<()> {
+    overwrite(&dir.join("hostname"), &format!("{hostname}\n"))?;
+    renew(dir, config, hostname, &Surroundings::of(config))
+}
+
+/// Writes those that depend on its networks.
+pub(crate) fn renew(
+    dir: &Path,
+    config: &ContainerConfig,
+    hostname: &str,
+    around: &Surroundings,
+) -> io::Result<()> {
+    let resolv = match around.has_resolver {
+        true => resolv_conf(&inside(&config.dns), &around.resolv),
+        false => resolv_conf(&config.dns, &around.resolv),
+    };
+    overwrite(&dir.join("resolv.conf"), &resolv)?;
+    overwrite(
+        &dir.join("hosts"),
+        &hosts(config, hostname, &read("/etc/hosts"), around),
+    )
+}
+
+/// A running container has got a resolver.
+pub(crate) fn use_resolver(dir: &Path, dns: &DnsConfig) -> io::Result<()> {
+    overwrite(
+        &dir.join("resolv.conf"),
+        &resolv_conf(&inside(dns), &read(RESOLV)),
+    )
+}
+
+/// Takes lines out of a container's `hosts` and adds others.
+pub(crate) fn edit_hosts(
+    dir: &Path,
+    goes: impl Fn(&str) -> bool,
+    new: &[String],
+) -> io::Result<()> {
+    let path = dir.join("hosts");
+    let old = io::read_to_string(File::open(&path)?.take(LONGEST_HOSTS))?;
+    if old.len() as u64 == LONGEST_HOSTS {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    let lines = old
+        .lines()
+        .filter(|line| !goes(line))
+        .chain(new.iter().map(String::as_str));
+    overwrite(
+        &path,
+        &lines.flat_map(|line| [line, "\n"]).collect::<String>(),
+    )
+}
+
+/// In place, since it may be mounted; and never empty in between, which ext4 would answer by a write to the disk.
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    let old = file.metadata()?;
+    file.write_all(text.as_bytes())?;
+    if old.len() > text.len() as u64 {
+        file.set_len(text.len() as u64)?;
+    }
+    match old.permissions().mode() & 0o777 {
+        READABLE => Ok(()),
+        _ => file.set_permissions(Permissions::from_mode(READABLE)),
+    }
 }
 
 /// Names are asked of the resolver that each container on a network has. Docker's option makes it see single words as
@@ -91,10 +206,10 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str) -> String {
+fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str, around: &Surroundings) -> String {
     let mut text = match &config.network {
         NetworkMode::Host => of_host.to_owned(),
-        NetworkMode::Loopback | NetworkMode::Joined { .. } => HOSTS.to_owned(),
+        _ => HOSTS.to_owned(),
     };
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
@@ -102,8 +217,15 @@ fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str) -> String {
     for line in &config.extra_hosts {
         let (address, names) = line.split_once(' ').unwrap_or((line, ""));
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "{address}\t{names}");
+        let _ = match address {
+            HOST_GATEWAY => around
+                .host_gateway
+                .iter()
+                .try_for_each(|address| writeln!(text, "{address}\t{names}")),
+            _ => writeln!(text, "{address}\t{names}"),
+        };
     }
+    text.extend(around.hosts.iter().flat_map(|line| [line.as_str(), "\n"]));
     if let NetworkMode::Joined { networks, .. } = &config.network {
         if networks.is_empty() {
             // Programs ask for themselves. Debian's way for hosts without an address of their own.
@@ -150,12 +272,18 @@ mod tests {
     use crate::config::JoinedNetwork;
 
     #[test]
+    fn a_container_is_told_only_servers_that_it_reaches() {
+        let host = "nameserver 127.0.0.1\nnameserver fe80::1%eth0\nnameserver 10.0.0.1\nsearch a\n";
+        assert_eq!(reachable(host), "nameserver 10.0.0.1\nsearch a\n");
+    }
+
+    #[test]
     fn hosts_are_dockers_lines_or_the_hosts() {
         let mut config = ContainerConfig {
             extra_hosts: vec!["10.0.0.9 db db.local".into()],
             ..ContainerConfig::default()
         };
-        let own = hosts(&config, "c", "1.2.3.4 box");
+        let own = hosts(&config, "c", "1.2.3.4 box", &Surroundings::default());
         assert!(own.starts_with("127.0.0.1\tlocalhost\n"), "{own}");
         assert!(own.ends_with("10.0.0.9\tdb db.local\n"), "{own}");
         config.network = NetworkMode::Joined {
@@ -165,11 +293,11 @@ mod tests {
                 ..JoinedNetwork::default()
             }],
         };
-        let joined = hosts(&config, "c", "1.2.3.4 box");
+        let joined = hosts(&config, "c", "1.2.3.4 box", &Surroundings::default());
         assert!(joined.ends_with("db.local\n10.0.1.5\tc\n"), "{joined}");
         config.network = NetworkMode::Host;
         assert_eq!(
-            hosts(&config, "c", "1.2.3.4 box"),
+            hosts(&config, "c", "1.2.3.4 box", &Surroundings::default()),
             "1.2.3.4 box\n10.0.0.9\tdb db.local\n"
         );
     }

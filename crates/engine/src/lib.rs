@@ -9,6 +9,7 @@
 //! <data root>/containers/<id>/   record, hostname, hosts, resolv.conf, <id>-json.log[.1, .2]
 //! <data root>/rootfs/<id>/       upper, work and merged of the overlay, a copy of the record
 //! <data root>/volumes/<name>/    volume.json, _data
+//! <data root>/networks/          <id>.json for each network of this host
 //! <data root>/mounts/            parts of volumes while a container is being started
 //! <data root>/trash/             what is being deleted
 //! ```
@@ -37,6 +38,7 @@ mod inject;
 mod limits;
 pub mod logs;
 mod merge;
+pub mod networks;
 mod paths;
 mod places;
 mod record;
@@ -69,6 +71,7 @@ pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
+pub use networks::{ClusterNetworks, NetworkError, Seat, SeatRequest};
 pub use places::Places;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;

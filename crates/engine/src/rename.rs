@@ -59,6 +59,8 @@ impl Engine {
         let changed = container.change(|record| record.config.name = name);
         changed.await.map_err(RenameError::Record)?;
         reservation.replace(&old_name);
+        self.rename_on_networks(&container.id, &old_name, &container.record().config.name)
+            .await;
         self.0.emit(container, ContainerAction::Rename { old_name });
         Ok(())
     }

@@ -63,7 +63,10 @@ pub(crate) fn build(
     spec.resolv_file = Some(files.join("resolv.conf"));
     spec.network = match &config.network {
         NetworkMode::Host => Network::Host,
-        NetworkMode::Loopback => Network::Loopback,
+        // The others get theirs when they start.
+        NetworkMode::Loopback | NetworkMode::Connected(_) | NetworkMode::Container(_) => {
+            Network::Loopback
+        }
         NetworkMode::Joined { namespace, .. } => Network::Joined(namespace.clone()),
     };
     let mounts = config.mounts.iter().map(|m| mount(m, sources));

@@ -78,6 +78,7 @@ impl Engine {
 
     /// Gives back what [`Engine::acquire`] got, here or in an earlier daemon, before anybody hears of the end.
     pub(crate) async fn release(&self, container: &Arc<Container>) {
+        self.leave_networks(&container.id).await;
         if container.has_volumes() {
             self.volumes_started(container, true).await;
         }
@@ -127,6 +128,8 @@ impl Engine {
         spec.run = container.state.borrow().run + 1;
         spec.cgroup_parent.clone_from(&inner.config.cgroup_parent);
         spec.stop = crate::supervise::stop_rule(record);
+        let joined = self.join_networks(record, &mut spec).await;
+        joined.map_err(StartError::Network)?;
         Ok(spec)
     }
 

@@ -143,6 +143,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     });
     let hub = EventHub::default();
     tokio::spawn(events::containers(engine.clone(), hub.clone()));
+    tokio::spawn(events::networks(engine.networks().events(), hub.clone()));
     tokio::spawn(events::volumes(engine.clone(), hub.clone()));
     let swarm = Swarm::open(SwarmConfig::new(config.data_root.join("swarm"))).await;
     let (busy, agent_runs) = watch::channel(false);
@@ -233,6 +234,7 @@ fn engine_config(config: &Config) -> anyhow::Result<EngineConfig> {
         cgroup_parent: config.cgroup_parent.clone(),
         prefer_offline_images: EngineConfig::prefers_offline_images(),
         defaults: config.defaults.clone(),
+        networks: config.networks.clone(),
         absence_limit: config.absence_limit.unwrap_or(sandbox::ABSENCE_LIMIT),
     })
 }

@@ -1,61 +1,376 @@
-//! A container's networks, ports and links.
+//! A container's networks, ports and links, both ways.
 
 use crate::ApiError;
-use api_types::container::{self as json, CreateRequest};
+use crate::convert::local_network::{list, read_endpoint, read_links, show_endpoint, text};
+use api_types::container::{self as json, CreateRequest, PortBinding, PortMap};
 use api_types::network::EndpointSettings;
-use engine::{ContainerConfig, ContainerView, Engine, JoinedNetwork, NetworkMode};
+use engine::networks::{ContainerPort, EndpointConfig, Place, PortConfig};
+use engine::{
+    ContainerConfig, ContainerRecord, ContainerView, Engine, JoinedNetwork, NetworkMode, Phase,
+};
 use model::network::endpoint_mac_text;
+use model::task::{BRIDGE_NETWORK, HOST_NETWORK};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+const NO_NETWORK: &str = "none";
+
+fn network_name(asked: &str) -> &str {
+    match asked {
+        "" | "default" => BRIDGE_NETWORK,
+        name => name,
+    }
+}
 
 pub(crate) fn read(request: &CreateRequest, config: &mut ContainerConfig) -> Result<(), ApiError> {
-    config.network = match request.host_config.network_mode.as_str() {
-        "host" => NetworkMode::Host,
-        "" | "default" | "none" => NetworkMode::Loopback,
-        other => return Err(ApiError::not_built(&format!("--network {other}"))),
+    let (host, networking) = (&request.host_config, &mut config.networking);
+    let mode = network_name(&host.network_mode);
+    for exposed in request.config.exposed_ports.keys() {
+        networking.exposed.extend(read_exposed(exposed)?);
+    }
+    for (port, bindings) in host.port_bindings.iter().flatten() {
+        let port = port.parse()?;
+        // An empty list asks for any port.
+        let any = bindings
+            .as_ref()
+            .filter(|all| all.is_empty())
+            .map(|_| PortBinding::default());
+        for binding in bindings.iter().flatten().chain(&any) {
+            networking.ports.push(read_port(port, binding)?);
+        }
+    }
+    networking.publish_all = host.publish_all_ports;
+    networking.links = read_links(host.links.as_ref())?;
+    for (network, asked) in &request.networking_config.endpoints_config {
+        networking
+            .endpoints
+            .push(read_endpoint(network_name(network), asked)?);
+    }
+    config.network = match mode.strip_prefix("container:") {
+        Some(other) => {
+            check_shared(request, other)?;
+            networking
+                .endpoints
+                .retain(|endpoint| endpoint.network != mode);
+            NetworkMode::Container(other.into())
+        }
+        None if request.config.network_disabled => {
+            networking.endpoints.clear();
+            NetworkMode::Loopback
+        }
+        None => {
+            read_mac(&request.config.mac_address, mode, &mut networking.endpoints)?;
+            let is_plain = |e: &EndpointConfig| {
+                *e == EndpointConfig {
+                    network: mode.into(),
+                    ..Default::default()
+                }
+            };
+            match mode {
+                HOST_NETWORK | NO_NETWORK if networking.endpoints.iter().all(is_plain) => {
+                    networking.endpoints.clear();
+                    if mode == HOST_NETWORK {
+                        NetworkMode::Host
+                    } else {
+                        NetworkMode::Loopback
+                    }
+                }
+                _ => NetworkMode::Connected(mode.into()),
+            }
+        }
     };
     Ok(())
 }
 
-pub(crate) fn show(_: &Engine, view: &ContainerView, shown: &mut json::Container) {
-    let mode = &view.record.config.network;
-    shown.host_config.get_or_insert_default().network_mode = network_name(mode).into();
-    shown.network_settings.get_or_insert_default().networks = networks(mode);
-}
-
-pub(crate) fn summarize(_: &Engine, view: &ContainerView, shown: &mut json::Summary) {
-    let mode = &view.record.config.network;
-    shown.host_config.network_mode = network_name(mode).into();
-    shown.network_settings.get_or_insert_default().networks = networks(mode);
-}
-
-fn network_name(mode: &NetworkMode) -> &'static str {
-    match mode {
-        NetworkMode::Host => "host",
-        NetworkMode::Loopback => "none",
-        // Docker's word for a container that has networks with names.
-        NetworkMode::Joined { .. } => "default",
+/// Older clients name one hardware address, which is for the first network.
+fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) -> Result<(), ApiError> {
+    if !mac.is_empty() {
+        if endpoints.is_empty() {
+            endpoints.push(EndpointConfig {
+                network: mode.into(),
+                ..Default::default()
+            });
+        }
+        if let Some(first) = endpoints
+            .iter_mut()
+            .min_by_key(|e| e.network != mode)
+            .filter(|e| e.mac.is_empty())
+        {
+            first.mac = mac.into();
+        }
     }
+    if [HOST_NETWORK, NO_NETWORK].contains(&mode) && endpoints.iter().any(|e| !e.mac.is_empty()) {
+        return Err(ApiError::bad_request(
+            "conflicting options: mac-address and the network mode",
+        ));
+    }
+    Ok(())
+}
+
+/// What is the other container's to say. An inspection shows a host name that nobody chose, and that is no conflict.
+fn check_shared(request: &CreateRequest, other: &str) -> Result<(), ApiError> {
+    if other.is_empty() {
+        return Err(ApiError::bad_request(
+            "invalid network mode: invalid container format container:<name|id>",
+        ));
+    }
+    let (host, hostname) = (&request.host_config, &request.config.hostname);
+    let has = |list: &Option<Vec<String>>| list.as_ref().is_some_and(|list| !list.is_empty());
+    let is_id = hostname.len() == 12 && hostname.bytes().all(|c| c.is_ascii_hexdigit());
+    let publishes = host.publish_all_ports
+        || host
+            .port_bindings
+            .as_ref()
+            .is_some_and(|all| !all.is_empty());
+    let conflicts = [
+        (!hostname.is_empty() && !is_id, "hostname and the"),
+        (
+            has(&host.dns) || has(&host.dns_search) || has(&host.dns_options),
+            "dns and the",
+        ),
+        (has(&host.extra_hosts), "custom host-to-IP mapping and the"),
+        (
+            !request.config.mac_address.is_empty(),
+            "mac-address and the",
+        ),
+        (publishes, "port publishing and the container type"),
+    ];
+    match conflicts.iter().find(|(is, _)| *is) {
+        Some((_, what)) => Err(ApiError::bad_request(format!(
+            "conflicting options: {what} network mode"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn read_range(text: &str) -> Result<RangeInclusive<u16>, ApiError> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(first..=last),
+        _ => Err(ApiError::bad_request(format!(
+            "invalid port specification: {text:?}"
+        ))),
+    }
+}
+
+fn read_exposed(text: &str) -> Result<Vec<ContainerPort>, ApiError> {
+    let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    read_range(numbers)?
+        .map(|number| Ok(format!("{number}/{protocol}").parse()?))
+        .collect()
+}
+
+fn read_port(port: ContainerPort, asked: &PortBinding) -> Result<PortConfig, ApiError> {
+    let address = match asked.host_ip.trim_matches(['[', ']']) {
+        "" => None,
+        text => Some(
+            text.parse()
+                .map_err(|_| ApiError::bad_request(format!("invalid host IP address: {text}")))?,
+        ),
+    };
+    // Some clients repeat the protocol.
+    let published = match asked.host_port.split('/').next().unwrap_or_default() {
+        "" | "0" => None,
+        text => Some(read_range(text)?),
+    };
+    Ok(PortConfig {
+        port,
+        address,
+        published,
+    })
+}
+
+fn mode(config: &ContainerConfig) -> String {
+    match &config.network {
+        NetworkMode::Host => HOST_NETWORK.into(),
+        NetworkMode::Loopback => NO_NETWORK.into(),
+        NetworkMode::Joined { .. } => "default".into(),
+        NetworkMode::Connected(first) => first.clone(),
+        NetworkMode::Container(other) => format!("container:{other}"),
+    }
+}
+
+pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Container) {
+    let (record, config) = (&view.record, &view.record.config);
+    let networking = &config.networking;
+    if let Some(shown) = &mut shown.config {
+        shown.exposed_ports = networking
+            .exposed
+            .iter()
+            .map(|port| (port.to_string(), json::Nothing {}))
+            .collect();
+        shown.mac_address = text(networking.endpoints.first().map(|first| &first.mac));
+    }
+    if let Some(shown) = &mut shown.host_config {
+        shown.network_mode = mode(config);
+        shown.port_bindings = Some(asked_ports(&networking.ports));
+        shown.publish_all_ports = networking.publish_all;
+        shown.links = list(
+            networking
+                .links
+                .iter()
+                .map(|(name, alias)| format!("/{name}:/{}/{alias}", config.name)),
+        );
+    }
+    let place = engine.networks().place(&record.id);
+    let networks = networks(engine, record, place.as_deref());
+    let bridge = networks.get(BRIDGE_NETWORK).cloned().unwrap_or_default();
+    let mut map = PortMap::new();
+    for port in ports(view, place.as_deref()) {
+        let bindings = map
+            .entry(format!("{}/{}", port.private_port, port.kind))
+            .or_default();
+        if port.public_port > 0 {
+            bindings.get_or_insert_default().push(PortBinding {
+                host_ip: port.ip,
+                host_port: port.public_port.to_string(),
+            });
+        }
+    }
+    shown.network_settings = Some(json::NetworkSettings {
+        sandbox_id: text(place.as_ref().map(|place| &place.id)),
+        sandbox_key: text(place.as_ref().map(|place| place.namespace.display())),
+        ports: map,
+        endpoint_id: bridge.endpoint_id,
+        gateway: bridge.gateway,
+        ip_address: bridge.ip_address,
+        ip_prefix_len: bridge.ip_prefix_len,
+        ipv6_gateway: bridge.ipv6_gateway,
+        global_ipv6_address: bridge.global_ipv6_address,
+        global_ipv6_prefix_len: bridge.global_ipv6_prefix_len,
+        mac_address: bridge.mac_address,
+        networks,
+        ..Default::default()
+    });
+}
+
+pub(crate) fn summarize(engine: &Engine, view: &ContainerView, summary: &mut json::Summary) {
+    let place = engine.networks().place(&view.record.id);
+    let mut networks = networks(engine, &view.record, place.as_deref());
+    for shown in networks.values_mut() {
+        (
+            shown.links,
+            shown.aliases,
+            shown.driver_opts,
+            shown.dns_names,
+        ) = (None, None, None, None);
+    }
+    summary.host_config.network_mode = mode(&view.record.config);
+    summary.network_settings = Some(json::SummaryNetworkSettings { networks });
+    summary.ports = ports(view, place.as_deref());
+}
+
+fn asked_ports(ports: &[PortConfig]) -> PortMap {
+    let mut map = PortMap::new();
+    for asked in ports {
+        let host_port = text(asked.published.as_ref().map(|range| match range.len() {
+            1 => range.start().to_string(),
+            _ => format!("{}-{}", range.start(), range.end()),
+        }));
+        let bindings = map.entry(asked.port.to_string()).or_default();
+        bindings.get_or_insert_default().push(PortBinding {
+            host_ip: text(asked.address),
+            host_port,
+        });
+    }
+    map
+}
+
+/// Each binding, and each exposed port that has none.
+fn ports(view: &ContainerView, place: Option<&Place>) -> Vec<json::Port> {
+    let config = &view.record.config;
+    let is_task =
+        view.state.phase == Phase::Running && matches!(config.network, NetworkMode::Joined { .. });
+    let mut all = Vec::new();
+    for port in config
+        .networking
+        .exposed
+        .iter()
+        .filter(|_| is_task || place.is_some())
+    {
+        let bare = json::Port {
+            private_port: port.number,
+            kind: port.protocol.name().into(),
+            ..Default::default()
+        };
+        let bindings = place
+            .iter()
+            .flat_map(|place| &place.bindings)
+            .filter(|binding| binding.port == *port);
+        let bound = list(bindings.map(|binding| json::Port {
+            ip: binding.host.ip().to_string(),
+            public_port: binding.host.port(),
+            ..bare.clone()
+        }));
+        all.extend(bound.unwrap_or(vec![bare]));
+    }
+    all
 }
 
 /// By the names of the networks.
-fn networks(mode: &NetworkMode) -> BTreeMap<String, EndpointSettings> {
-    match mode {
-        NetworkMode::Joined { networks, .. } if !networks.is_empty() => {
-            let networks = networks.iter();
-            networks.map(|n| (n.name.clone(), endpoint(n))).collect()
+fn networks(
+    engine: &Engine,
+    record: &ContainerRecord,
+    place: Option<&Place>,
+) -> BTreeMap<String, EndpointSettings> {
+    let id = |name: &str| {
+        text(
+            engine
+                .networks()
+                .named(name)
+                .as_ref()
+                .map(|network| &network.id),
+        )
+    };
+    let only = |name: &str| {
+        [(
+            name.into(),
+            EndpointSettings {
+                network_id: id(name),
+                ..Default::default()
+            },
+        )]
+        .into()
+    };
+    let endpoint = |config: &EndpointConfig| {
+        let given = place.and_then(|place| place.on(&config.network));
+        let mut shown = show_endpoint(config, given);
+        shown.dns_names = (config.network != BRIDGE_NETWORK).then(|| record.names_on(config));
+        if given.is_none() {
+            shown.network_id = id(&config.network);
         }
+        (
+            given
+                .map_or(&config.network, |given| &given.network)
+                .clone(),
+            shown,
+        )
+    };
+    match &record.config.network {
+        NetworkMode::Host => only(HOST_NETWORK),
+        NetworkMode::Loopback => only(NO_NETWORK),
         // Docker's name of the way outside.
-        NetworkMode::Joined { .. } => {
-            BTreeMap::from([("bridge".to_owned(), EndpointSettings::default())])
-        }
-        _ => BTreeMap::from([(network_name(mode).to_owned(), EndpointSettings::default())]),
+        NetworkMode::Joined { networks, .. } if networks.is_empty() => only(BRIDGE_NETWORK),
+        NetworkMode::Joined { networks, .. } => networks
+            .iter()
+            .map(|n| (n.name.clone(), of_task(n)))
+            .collect(),
+        NetworkMode::Connected(_) | NetworkMode::Container(_) => record
+            .config
+            .networking
+            .endpoints
+            .iter()
+            .map(endpoint)
+            .collect(),
     }
 }
 
-fn endpoint(network: &JoinedNetwork) -> EndpointSettings {
+fn of_task(network: &JoinedNetwork) -> EndpointSettings {
     let of_family = |v4: bool| {
-        let mut addresses = network.addresses.iter();
-        let address = addresses.find(|(address, _)| address.is_ipv4() == v4);
+        let address = network
+            .addresses
+            .iter()
+            .find(|(address, _)| address.is_ipv4() == v4);
         address.map_or_else(Default::default, |(address, length)| {
             (address.to_string(), i64::from(*length))
         })

@@ -4,6 +4,7 @@ mod additions;
 mod cluster;
 mod container_in;
 mod container_out;
+pub(crate) mod local_network;
 mod merge;
 mod mount;
 mod network;

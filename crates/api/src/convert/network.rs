@@ -59,7 +59,7 @@ fn subnet(asked: json::IpamConfig) -> Result<SubnetSpec, ApiError> {
     })
 }
 
-fn parse<T: FromStr>(what: &str, text: &str, why: &str) -> Result<T, ApiError> {
+pub(super) fn parse<T: FromStr>(what: &str, text: &str, why: &str) -> Result<T, ApiError> {
     text.trim().parse().map_err(|_| {
         invalid(format!(
             "invalid network config:\ninvalid {what} {text}: {why}"

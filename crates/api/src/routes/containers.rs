@@ -34,11 +34,14 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .images()
         .inspect(&config.image)
         .map_err(CreateError::from)?;
-    let warnings = Vec::from_iter(check_platform(
+    let mut warnings = Vec::from_iter(check_platform(
         &config.image,
         &image,
         call.query.get("platform"),
     )?);
+    if config.network == engine::NetworkMode::Host && !config.networking.ports.is_empty() {
+        warnings.push("Published ports are discarded when using host network mode".into());
+    }
     // Unlike `[""]`, an empty list leaves the image's command.
     if config.command.is_empty() && request.config.entrypoint.is_some_and(|it| it.0.is_empty()) {
         config.command = image.config.cmd.clone().unwrap_or_default();
@@ -107,6 +110,7 @@ impl From<CreateError> for ApiError {
     fn from(error: CreateError) -> ApiError {
         let status = match &error {
             CreateError::Image(error) => return image_error(error.kind(), error.to_string()),
+            CreateError::Network(error) => return error.clone().into(),
             CreateError::NameInUse { .. } => StatusCode::CONFLICT,
             error if error.is_permanent() => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,

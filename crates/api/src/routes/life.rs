@@ -202,6 +202,7 @@ impl From<StartError> for ApiError {
     fn from(error: StartError) -> ApiError {
         let status = match error {
             StartError::Find(error) => return error.into(),
+            StartError::Network(ref error) => crate::convert::local_network::status(error),
             StartError::Paused | StartError::Removing | StartError::AlreadyRan(_) => {
                 StatusCode::CONFLICT
             }

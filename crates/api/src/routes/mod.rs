@@ -13,6 +13,7 @@ pub(crate) mod life;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod missing;
+pub(crate) mod network_endpoints;
 mod network_members;
 pub(crate) mod networks;
 pub(crate) mod node_engine;

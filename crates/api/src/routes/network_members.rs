@@ -1,8 +1,10 @@
 //! Who is on a network, for `GET /networks/{id}`: hosts, this host's containers and, when asked for, services.
 
+use crate::convert::local_network::show_member;
 use crate::{Api, ApiError};
 use api_types::StringMap;
 use api_types::network::{EndpointResource, Network, PeerInfo, ServiceInfo, ServiceTask};
+use engine::{ContainerView, NetworkMode, Phase};
 use model::control::{Query, Selector, TaskSelector};
 use model::network::{Attachment, endpoint_mac_text};
 use model::{Service, Task, TaskState};
@@ -65,6 +67,31 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
         }
     }
     Ok(())
+}
+
+/// Adds the running containers of this host that no manager has put there.
+pub(super) fn add_containers(api: &Api, network: &mut Network) {
+    let Some(engine) = &api.engine else {
+        return;
+    };
+    for ContainerView { record, state } in engine.list() {
+        let name = &record.config.name;
+        let member = match (&record.config.network, network.driver.as_str()) {
+            (NetworkMode::Host, "host") | (NetworkMode::Loopback, "null") => {
+                (state.phase == Phase::Running).then(|| EndpointResource {
+                    name: name.clone(),
+                    ..Default::default()
+                })
+            }
+            _ => engine
+                .networks()
+                .place(&record.id)
+                .and_then(|place| Some(show_member(name, place.on(&network.id)?))),
+        };
+        network
+            .containers
+            .extend(member.map(|member| (record.id.clone(), member)));
+    }
 }
 
 fn place<'a>(places: &'a [Attachment], network: &Network) -> Option<&'a Attachment> {

@@ -1,12 +1,15 @@
-//! `/networks`: the predefined ones, and those of the cluster. Networks of a single host are not built yet.
+//! `/networks`: those of this host, and those of the cluster.
 
 use crate::body::{self, Body, json, json_with, read_json};
+use crate::convert::local_network;
+use crate::events::event;
 use crate::filter::Expressions;
 use crate::router::Call;
 use crate::routes::network_members;
 use crate::{Api, ApiError, convert};
-use api_types::Filters;
-use api_types::network::{CreateRequest, CreateResponse, Ipam, Network, PruneReport};
+use api_types::network::{CreateRequest, CreateResponse, Network, PruneReport};
+use api_types::{Filters, Timestamp};
+use engine::networks::{NetworkError, Place};
 use http::{Response, StatusCode};
 use model::NetworkId;
 use model::control::{ControlError, Query, Selector, Write, Written};
@@ -14,39 +17,57 @@ use model::network::OVERLAY;
 use model::task::{BRIDGE_NETWORK, BRIDGE_NETWORK_ID, HOST_NETWORK, HOST_NETWORK_ID};
 use std::sync::Arc;
 
+const PREDEFINED: [&str; 4] = [BRIDGE_NETWORK, HOST_NETWORK, "none", "default"];
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 
-/// `host` and `bridge` are offered to services, and so have the scope `swarm` where this host is in one.
-fn predefined() -> Vec<Network> {
-    let network = |id: &str, name: &str, scope: &str, driver: &str| Network {
-        id: id.into(),
-        name: name.into(),
-        scope: scope.into(),
-        driver: driver.into(),
-        enable_ipv4: true,
-        ipam: Ipam {
-            driver: "default".into(),
-            options: None,
-            config: None,
-        },
-        ..Default::default()
+/// Those of this host.
+fn local(api: &Api) -> Vec<Network> {
+    let networks = match &api.engine {
+        Some(engine) => engine.networks().list(),
+        None => engine::networks::Network::predefined().map(Arc::new).into(),
     };
-    let none = "none0000000000000000000000000000000000000000000000000000000000000";
-    vec![
-        network(BRIDGE_NETWORK_ID, BRIDGE_NETWORK, "swarm", "bridge"),
-        network(HOST_NETWORK_ID, HOST_NETWORK, "swarm", "host"),
-        network(&none[..64], "none", "local", "null"),
-    ]
+    networks
+        .iter()
+        .map(|network| local_network::show(network))
+        .collect()
+}
+
+fn is_local(network: &Network) -> bool {
+    network.driver != OVERLAY
 }
 
 fn is_predefined(network: &Network) -> bool {
-    network.driver != OVERLAY
+    is_local(network) && PREDEFINED.contains(&network.name.as_str())
+}
+
+/// `host` and `bridge` are offered to services, too.
+fn in_scope(mut network: Network, scope: &str) -> Option<Network> {
+    if scope == "swarm" && [BRIDGE_NETWORK_ID, HOST_NETWORK_ID].contains(&network.id.as_str()) {
+        network.scope = scope.into();
+    }
+    (scope.is_empty() || scope == network.scope).then_some(network)
+}
+
+/// What running containers that are no tasks have on networks.
+fn places(api: &Api) -> Vec<Arc<Place>> {
+    api.engine
+        .iter()
+        .flat_map(|engine| engine.networks().places())
+        .collect()
+}
+
+/// Work that goes on when its client goes away.
+async fn carried_through<T: Send + 'static>(
+    work: impl Future<Output = Result<T, NetworkError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    let done = tokio::spawn(work).await;
+    Ok(done.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 
 /// All that this host knows of: only managers know those of the cluster.
 async fn all(api: &Api) -> Result<Vec<Network>, ApiError> {
-    let mut networks = predefined();
+    let mut networks = local(api);
     match api.swarm.query(Query::Networks(Selector::All)).await {
         Ok(found) => networks.extend(found.networks.iter().map(|n| convert::network(n))),
         Err(ControlError::NotManager(_)) => {}
@@ -97,7 +118,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&listed))
 }
 
-/// Networks that services join, by id.
+/// Networks that services or running containers are on, by id.
 async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     let services = match api.swarm.query(Query::Services(Selector::All)).await {
         Ok(found) => found.services,
@@ -107,22 +128,39 @@ async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     let addresses = services.iter().flat_map(|s| &s.endpoint.addresses);
     let addresses = addresses.map(|a| a.network.to_string());
     let wishes = services.iter().flat_map(|s| s.spec.task.joined_networks());
-    Ok(addresses.chain(wishes.map(str::to_owned)).collect())
+    let places = places(api);
+    let own = places
+        .iter()
+        .flat_map(|place| place.endpoints())
+        .map(|e| e.network_id.clone());
+    Ok(addresses
+        .chain(wishes.map(str::to_owned))
+        .chain(own)
+        .collect())
 }
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let verbose = call.query.boolean("verbose")?;
     let mut network = find(&call.api, id, call.query.get("scope")).await?;
-    if !is_predefined(&network) {
+    if !is_local(&network) {
         network_members::fill(&call.api, &mut network, verbose).await?;
     }
+    network_members::add_containers(&call.api, &mut network);
     Ok(json(&network))
 }
 
 /// The network of this id, name or beginning of an id, in a scope unless that is empty.
 pub(super) async fn find(api: &Api, text: &str, scope: &str) -> Result<Network, ApiError> {
-    let mut networks = all(api).await?;
-    networks.retain(|network| scope.is_empty() || scope == network.scope);
+    let mut own = local(api)
+        .into_iter()
+        .filter_map(|network| in_scope(network, scope));
+    if let Some(network) = own.find(|network| network.id == text || network.name == text) {
+        return Ok(network);
+    }
+    let networks = all(api).await?.into_iter();
+    let mut networks: Vec<Network> = networks
+        .filter_map(|network| in_scope(network, scope))
+        .collect();
     let exact = networks.iter().position(|n| n.id == text);
     let exact = exact.or_else(|| networks.iter().position(|n| n.name == text));
     if let Some(at) = exact {
@@ -139,47 +177,64 @@ pub(super) async fn find(api: &Api, text: &str, scope: &str) -> Result<Network, 
 }
 
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
+    let engine = call.engine();
     let asked: CreateRequest = read_json(&call.headers, call.body).await?;
-    if asked.name.is_empty() {
+    let name = &asked.name;
+    if name.trim().is_empty() {
         return Err(ApiError::bad_request("invalid name: name is empty"));
     }
-    if predefined()
-        .iter()
-        .any(|network| network.name == asked.name)
-    {
-        let text = format!(
-            "operation is not permitted on predefined {} network ",
-            asked.name
-        );
+    if PREDEFINED.contains(&name.as_str()) {
+        let text = format!("operation is not permitted on predefined {name} network ");
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
-    if asked.driver != OVERLAY {
-        let driver = match asked.driver.as_str() {
-            "" => "bridge",
-            driver => driver,
-        };
-        return Err(ApiError::not_built(&format!(
-            "a network with the driver {driver} (for one over all hosts use the driver {OVERLAY}: -d {OVERLAY})"
-        )));
+    // Managers look at the cluster's names themselves; and a cluster without a leader keeps no host from its own networks.
+    let others = match asked.driver.as_str() {
+        OVERLAY => local(&call.api),
+        _ => all(&call.api).await.unwrap_or_default(),
+    };
+    if others.iter().any(|other| other.name == *name) {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("network with name {name} already exists"),
+        ));
     }
-    let spec = convert::network_spec(asked)?;
-    match call
-        .api
+    let id = if asked.driver == OVERLAY {
+        let write = Write::CreateNetwork(Arc::new(convert::network_spec(asked)?));
+        match call.api.swarm.write(write).await? {
+            Written::Network(id) => id.to_string(),
+            _ => {
+                return Err(ApiError::internal(
+                    "the network was created but its id was not told",
+                ));
+            }
+        }
+    } else {
+        let (network, engine) = (local_network::read(asked)?, engine?);
+        carried_through(async move { engine.networks().create(network).await })
+            .await?
+            .id
+            .clone()
+    };
+    Ok(json_with(
+        StatusCode::CREATED,
+        &CreateResponse {
+            id,
+            warning: String::new(),
+        },
+    ))
+}
+
+async fn delete(call: &Call, network: &Network) -> Result<(), ApiError> {
+    let id = network.id.clone();
+    if is_local(network) {
+        let engine = call.engine()?;
+        return carried_through(async move { engine.networks().remove(&id).await }).await;
+    }
+    call.api
         .swarm
-        .write(Write::CreateNetwork(Arc::new(spec)))
-        .await?
-    {
-        Written::Network(id) => Ok(json_with(
-            StatusCode::CREATED,
-            &CreateResponse {
-                id: id.to_string(),
-                warning: String::new(),
-            },
-        )),
-        _ => Err(ApiError::internal(
-            "the network was created but its id was not told",
-        )),
-    }
+        .write(Write::RemoveNetwork(NetworkId::from(id)))
+        .await?;
+    Ok(())
 }
 
 pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
@@ -191,19 +246,14 @@ pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         );
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
-    let write = Write::RemoveNetwork(NetworkId::from(network.id));
-    call.api.swarm.write(write).await?;
+    delete(&call, &network).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
 /// Removes what nobody uses; what somebody began to use meanwhile stays.
 pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&PRUNE_FILTERS)?;
-    if filters.values("until").next().is_some() {
-        return Err(ApiError::not_built(
-            "the filter until of POST /networks/prune",
-        ));
-    }
+    let until = crate::query::until(&filters)?;
     let used = used(&call.api).await?;
     let mut deleted = Vec::new();
     for network in all(&call.api).await? {
@@ -211,16 +261,23 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         let is_spared =
             filters.values("label!").next().is_some() && filters.labels("label!", &network.labels);
         let stays = is_predefined(&network) || network.ingress || used.contains(&network.id);
-        if stays || !has_label || is_spared {
+        let is_young = until.is_some_and(|until| network.created.unix_nanos() > until);
+        if stays || !has_label || is_spared || is_young {
             continue;
         }
-        let write = Write::RemoveNetwork(NetworkId::from(network.id));
-        match call.api.swarm.write(write).await {
-            Ok(_) => deleted.push(network.name),
-            Err(ControlError::FailedPrecondition(_) | ControlError::NotFound(_)) => {}
-            Err(error) => return Err(error.into()),
+        match delete(&call, &network).await {
+            Ok(()) => deleted.push(network.name),
+            Err(error) if error.status.is_client_error() => {}
+            Err(error) => return Err(error),
         }
     }
+    let (reclaimed, now) = (
+        [("reclaimed".into(), "0".into())].into(),
+        Timestamp::now().unix_nanos(),
+    );
+    call.api
+        .events
+        .publish(event("network", "prune", "", reclaimed, "local", now));
     Ok(json(&PruneReport {
         networks_deleted: (!deleted.is_empty()).then_some(deleted),
     }))

@@ -432,7 +432,11 @@ async fn typing_errors_are_told_from_what_is_not_built() {
     refused(&["stats", "--no-stream", "c1"], "not built yet").await;
     succeeds(&server, &["ps"]).await;
     refused(&["network", "rm", "TYPO"], "network TYPO not found").await;
-    refused(&["network", "create", "mine"], "not built yet").await;
+    refused(
+        &["network", "create", "--config-only", "mine"],
+        "not built yet",
+    )
+    .await;
     refused(&["plugin", "inspect", "a/b"], "plugin \"a/b\" not found").await;
     refused(&["container", "prune", "-f"], "not built yet").await;
     let plugins = succeeds(&server, &["plugin", "ls", "-q"]).await;

@@ -6,6 +6,8 @@ use crate::parse::lists::{key_value, label, map};
 use crate::session::{Session, filter_query, filters, object};
 use api_types::network::{CreateRequest, CreateResponse, Ipam, IpamConfig, PruneReport};
 use clap::Args;
+use ipnet::IpNet;
+use std::net::IpAddr;
 
 /// Flags of `network create`.
 #[derive(Debug, Clone, Default, Args)]
@@ -13,7 +15,7 @@ pub struct CreateArgs {
     /// Its name
     #[arg(value_name = "NETWORK")]
     pub name: String,
-    /// Driver: 'overlay' reaches over all hosts
+    /// Driver: 'bridge', 'macvlan' and 'ipvlan' are of this host, 'overlay' reaches over all hosts
     #[arg(short, long, value_name = "DRIVER", default_value = "bridge")]
     pub driver: String,
     /// Options of the driver, as NAME=VALUE
@@ -31,6 +33,9 @@ pub struct CreateArgs {
     /// Let it lead nowhere else
     #[arg(long)]
     pub internal: bool,
+    /// Give it IPv4 addresses [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub ipv4: Option<bool>,
     /// Give it IPv6 addresses, too
     #[arg(long)]
     pub ipv6: bool,
@@ -43,6 +48,9 @@ pub struct CreateArgs {
     /// The gateway's address in its subnet
     #[arg(long, value_name = "ADDRESS")]
     pub gateway: Vec<String>,
+    /// An address that no container gets, as NAME=ADDRESS
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = key_value)]
+    pub aux_address: Vec<(String, String)>,
     /// Where addresses come from
     #[arg(long, value_name = "DRIVER", default_value = "default")]
     pub ipam_driver: String,
@@ -65,7 +73,7 @@ pub struct RmArgs {
 /// Flags of `network prune`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PruneArgs {
-    /// Only those that match, as label= or label!=
+    /// Only those that match, as label=, label!= or until=
     #[arg(long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     /// Do not ask
@@ -74,33 +82,37 @@ pub struct PruneArgs {
 }
 
 impl CreateArgs {
-    /// Ranges and gateways belong to the subnet of their place in the list, as there is one for each family.
-    fn request(&self) -> Result<CreateRequest> {
-        if self.ip_range.len().max(self.gateway.len()) > self.subnet.len() {
-            return Err(Error::usage(
-                "every ip-range or gateway must have a corresponding subnet",
-            ));
+    fn subnets(&self) -> Result<Vec<IpamConfig>> {
+        let subnets = self.subnet.iter().map(|subnet| IpamConfig {
+            subnet: subnet.clone(),
+            ..IpamConfig::default()
+        });
+        let mut all: Vec<IpamConfig> = subnets.collect();
+        for range in &self.ip_range {
+            set_once(&mut subnet_of(&mut all, range)?.ip_range, range)?;
         }
-        let at = |list: &[String], at: usize| list.get(at).cloned().unwrap_or_default();
-        let config = self
-            .subnet
-            .iter()
-            .enumerate()
-            .map(|(i, subnet)| IpamConfig {
-                subnet: subnet.clone(),
-                ip_range: at(&self.ip_range, i),
-                gateway: at(&self.gateway, i),
-                ..IpamConfig::default()
-            });
+        for gateway in &self.gateway {
+            set_once(&mut subnet_of(&mut all, gateway)?.gateway, gateway)?;
+        }
+        for (name, address) in &self.aux_address {
+            subnet_of(&mut all, address)?
+                .aux_address
+                .insert(name.clone(), address.clone());
+        }
+        Ok(all)
+    }
+
+    fn request(&self) -> Result<CreateRequest> {
         Ok(CreateRequest {
             name: self.name.clone(),
             driver: self.driver.clone(),
             scope: self.scope.clone().unwrap_or_default(),
+            enable_ipv4: self.ipv4,
             enable_ipv6: self.ipv6.then_some(true),
             ipam: Some(Ipam {
                 driver: self.ipam_driver.clone(),
                 options: None,
-                config: Some(config.collect()),
+                config: Some(self.subnets()?),
             }),
             internal: self.internal,
             attachable: self.attachable,
@@ -110,6 +122,34 @@ impl CreateArgs {
             ..CreateRequest::default()
         })
     }
+}
+
+/// The subnet that has an address or a range; else the first one, of which the daemon will say why it does not.
+fn subnet_of<'a>(all: &'a mut [IpamConfig], part: &str) -> Result<&'a mut IpamConfig> {
+    let address: Option<IpAddr> = part
+        .split('/')
+        .next()
+        .and_then(|address| address.parse().ok());
+    let has_it = |config: &IpamConfig| {
+        config
+            .subnet
+            .parse::<IpNet>()
+            .ok()
+            .zip(address)
+            .is_some_and(|(subnet, address)| subnet.contains(&address))
+    };
+    let found = all.iter_mut().min_by_key(|config| !has_it(config));
+    found.ok_or_else(|| Error::usage("every ip-range or gateway must have a corresponding subnet"))
+}
+
+fn set_once(place: &mut String, value: &str) -> Result<()> {
+    if !place.is_empty() {
+        return Err(Error::usage(format!(
+            "one subnet cannot have both {place} and {value}"
+        )));
+    }
+    value.clone_into(place);
+    Ok(())
 }
 
 pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<()> {

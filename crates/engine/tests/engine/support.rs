@@ -105,6 +105,7 @@ impl Host {
     /// Opens the engine, again after [`Host::close`].
     pub(crate) async fn open(&mut self) {
         let config = EngineConfig {
+            networks: Default::default(),
             data_root: self.directory.path().join("data"),
             exec_root: self.exec_root(),
             supervisor_binary: crate::SUPERVISOR.into(),

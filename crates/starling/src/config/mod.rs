@@ -2,6 +2,7 @@
 
 mod foreign;
 mod given;
+mod networks;
 mod options;
 mod reload;
 mod tcp;
@@ -64,6 +65,8 @@ pub(crate) struct Config {
     pub(crate) advertise_addr: String,
     /// What containers get that ask for nothing else.
     pub(crate) defaults: ContainerDefaults,
+    /// The default bridge, and where subnets come from.
+    pub(crate) networks: engine::networks::NetworkDefaults,
     /// How long tasks of services outlive the daemon, if not for the usual time.
     pub(crate) absence_limit: Option<Duration>,
     /// What was asked for and has no effect, in words.
@@ -204,6 +207,7 @@ fn refusal(path: &Path) -> String {
 
 fn understand(given: Given) -> anyhow::Result<Config> {
     let mut warnings = foreign::check(&given)?;
+    let networks = networks::read(&given)?;
     let raw: Raw = serde_json::from_value(Value::Object(given))?;
     let absolute = |path: Option<PathBuf>, default: &str, name: &str| {
         let path = path.unwrap_or_else(|| default.into());
@@ -277,6 +281,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             },
         },
         absence_limit,
+        networks,
         warnings,
     })
 }

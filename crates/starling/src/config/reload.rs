@@ -64,6 +64,10 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
             (&now.sockets, now.systemd_sockets) == (&next.sockets, next.systemd_sockets),
         ),
         ("hosts on TCP, or their TLS", now.tcp == next.tcp),
+        (
+            "the default bridge and address pools",
+            now.networks == next.networks,
+        ),
         ("group", now.group == next.group),
         ("absence-limit", now.absence_limit == next.absence_limit),
         ("cgroup-parent", now.cgroup_parent == next.cgroup_parent),
@@ -85,6 +89,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         sockets: now.sockets.clone(),
         systemd_sockets: now.systemd_sockets,
         tcp: now.tcp.clone(),
+        networks: now.networks.clone(),
         group: now.group.clone(),
         absence_limit: now.absence_limit,
         cgroup_parent: now.cgroup_parent.clone(),

@@ -194,7 +194,6 @@ fn an_ordinary_daemon_json_of_docker_works() {
 fn what_protects_and_is_not_built_refuses_the_start() {
     for (args, file, name) in [
         (&[][..], r#"{"userns-remap": "default"}"#, "userns-remap"),
-        (&[], r#"{"icc": false}"#, "icc"),
         (
             &[],
             r#"{"seccomp-profile": "/etc/p.json"}"#,

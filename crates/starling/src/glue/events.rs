@@ -93,6 +93,36 @@ fn volume(happened: &VolumeEvent) -> api_types::events::Event {
     )
 }
 
+/// Publishes what happens to this host's own networks, until the engine is gone.
+pub(crate) async fn networks(
+    mut events: tokio::sync::broadcast::Receiver<engine::networks::NetworkEvent>,
+    hub: EventHub,
+) {
+    loop {
+        match events.recv().await {
+            Ok(happened) => {
+                let mut attributes = api_types::StringMap::from([
+                    ("name".into(), happened.name),
+                    ("type".into(), happened.driver.name().into()),
+                ]);
+                attributes.extend(happened.container.map(|id| ("container".into(), id)));
+                hub.publish(event(
+                    "network",
+                    happened.action,
+                    &happened.id,
+                    attributes,
+                    "local",
+                    unix_nanos(),
+                ));
+            }
+            Err(RecvError::Lagged(missed)) => {
+                tracing::warn!(missed, "events of networks were missed")
+            }
+            Err(RecvError::Closed) => return,
+        }
+    }
+}
+
 /// Publishes that this host's networks were repaired, as long as they are there.
 pub(crate) async fn repairs(mut repairs: watch::Receiver<u64>, hub: EventHub) {
     while repairs.changed().await.is_ok() {

@@ -103,6 +103,7 @@ impl Networks {
         };
         let plane = DataPlane::open(settings).await;
         let plane = plane.context("cannot set up this host's networks")?;
+        plane.work_beside(engine.networks().clone());
         tokio::spawn(events::repairs(plane.repairs(), hub.clone()));
         let (news, incoming) = mpsc::unbounded_channel();
         let known = Arc::new(Mutex::new(Known::default()));

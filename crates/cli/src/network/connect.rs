@@ -1,0 +1,91 @@
+//! `network connect` and `disconnect`.
+
+use crate::error::Result;
+use crate::parse::lists::{key_value, map};
+use crate::session::{Session, object};
+use api_types::network::{ConnectRequest, DisconnectRequest, EndpointIpamConfig, EndpointSettings};
+use clap::Args;
+
+/// Flags of `network connect`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ConnectArgs {
+    /// The network
+    pub network: String,
+    /// The container
+    pub container: String,
+    /// A further name of the container there
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub alias: Vec<String>,
+    /// Its IPv4 address
+    #[arg(long, value_name = "ADDRESS")]
+    pub ip: Option<String>,
+    /// Its IPv6 address
+    #[arg(long, value_name = "ADDRESS")]
+    pub ip6: Option<String>,
+    /// What it calls another container there, as CONTAINER:ALIAS
+    #[arg(long, value_name = "LINK")]
+    pub link: Vec<String>,
+    /// A link-local address for it
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    pub link_local_ip: Vec<String>,
+    /// Options of the driver, as NAME=VALUE
+    #[arg(long, value_name = "OPTION", value_parser = key_value)]
+    pub driver_opt: Vec<(String, String)>,
+    /// The network with the highest one leads outside
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 0,
+        allow_negative_numbers = true
+    )]
+    pub gw_priority: i64,
+}
+
+/// Flags of `network disconnect`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct DisconnectArgs {
+    /// The network
+    pub network: String,
+    /// The container
+    pub container: String,
+    /// Also when the network or the container is gone
+    #[arg(short, long)]
+    pub force: bool,
+}
+
+pub(super) async fn connect(session: &mut Session, args: &ConnectArgs) -> Result<()> {
+    let endpoint = EndpointSettings {
+        ipam_config: Some(EndpointIpamConfig {
+            ipv4_address: args.ip.clone().unwrap_or_default(),
+            ipv6_address: args.ip6.clone().unwrap_or_default(),
+            link_local_ips: args.link_local_ip.clone(),
+        }),
+        links: Some(args.link.clone()),
+        aliases: Some(args.alias.clone()),
+        driver_opts: Some(map(&args.driver_opt)),
+        gw_priority: args.gw_priority,
+        ..EndpointSettings::default()
+    };
+    let request = ConnectRequest {
+        container: args.container.clone(),
+        endpoint_config: Some(endpoint),
+    };
+    let path = object("/networks", &args.network, "/connect")?;
+    session
+        .client
+        .post(&path, &[], Some(&request))
+        .await
+        .map(drop)
+}
+
+pub(super) async fn disconnect(session: &mut Session, args: &DisconnectArgs) -> Result<()> {
+    let request = DisconnectRequest {
+        container: args.container.clone(),
+        force: args.force,
+    };
+    let path = object("/networks", &args.network, "/disconnect")?;
+    match session.client.post(&path, &[], Some(&request)).await {
+        Err(error) if args.force && error.is_not_found() => Ok(()),
+        done => done.map(drop),
+    }
+}
