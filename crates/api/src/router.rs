@@ -187,6 +187,7 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["exec", id, "json"]) => exec::inspect(&call, id),
         ("GET", ["events"]) => events::stream(call),
         ("POST", ["containers", "create"]) => containers::create(call).await,
+        ("POST", ["containers", id, "update"]) => containers::update(call, id).await,
         ("GET", ["containers", "json"]) => containers::list(call).await,
         ("GET", ["containers", id, "json"]) => containers::inspect(call, id).await,
         ("POST", ["containers", id, "start"]) => life::start(call, id).await,

@@ -3,7 +3,7 @@
 mod mount;
 
 use crate::networks::{NetworkDefaults, NetworkingConfig};
-pub use mount::{MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
+pub use mount::{ImageMount, MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -27,6 +27,8 @@ pub(crate) struct Container {
     pub(crate) committing: tokio::sync::Mutex<()>,
     /// Keeps the layers of its root.
     pub(crate) layers: Option<LayerHold>,
+    /// Keeps those of the images that are mounted in it.
+    pub(crate) mounted_layers: Vec<LayerHold>,
     /// Secrets and configs until it starts; none when they have yet to come.
     pub(crate) injected: Mutex<Option<Injected>>,
     /// The last run whose health somebody looks after.
@@ -69,6 +71,7 @@ impl Container {
             busy: tokio::sync::Mutex::new(()),
             committing: tokio::sync::Mutex::new(()),
             layers,
+            mounted_layers: Vec::new(),
             injected: Mutex::new(None),
             monitored: AtomicU64::new(0),
             ends: watch::Sender::default(),
@@ -132,8 +135,10 @@ impl Container {
         names.into_iter()
     }
 
+    /// Mounted images count, too.
     pub(crate) fn has_volumes(&self) -> bool {
-        volumes::of(&self.record().config).next().is_some()
+        let config = &self.record().config;
+        volumes::of(config).next().is_some() || volumes::image::of(config).next().is_some()
     }
 
     pub(crate) fn view(&self) -> ContainerView {

@@ -65,16 +65,8 @@ impl Engine {
             path: "/dev/urandom".into(),
             source,
         })?;
-        let log = self.defaults().log.with(config.log.asked());
-        config.log = log.map_err(CreateError::Invalid)?;
-        clean_targets(&mut config);
-        let of_image = rootfs.config.volumes.iter();
-        let named = volumes::resolve(&mut config, of_image, new_id);
-        named.map_err(|source| CreateError::Files {
-            path: "/dev/urandom".into(),
-            source,
-        })?;
-        self.prepare_networks(&mut config, rootfs.config.exposed_ports.iter())?;
+        self.complete(&mut config, &rootfs.config)?;
+        let mounted_layers = volumes::image::hold(&config, &inner.images)?;
         let process = merge(&id, &config, &rootfs.config, &host::hostname())?;
         check(&config)?;
         let name = config.name.clone();
@@ -92,7 +84,9 @@ impl Engine {
         };
         check_start(&record, &inner.paths)?;
         make_files(&inner.paths, &record).await?;
-        let container = Container::new(record, State::default(), Some(rootfs.hold), &inner.paths);
+        let mut container =
+            Container::new(record, State::default(), Some(rootfs.hold), &inner.paths);
+        container.mounted_layers = mounted_layers;
         if let Err(error) = self.make_volumes(&container).await {
             self.undo(&container);
             return Err(error);
@@ -109,6 +103,29 @@ impl Engine {
         reservation.keep();
         inner.emit(&container, ContainerAction::Create);
         Ok(id)
+    }
+
+    /// Adds what follows from the daemon's settings, from other containers and from images.
+    fn complete(
+        &self,
+        config: &mut ContainerConfig,
+        image: &images::ImageConfig,
+    ) -> Result<(), CreateError> {
+        let log = self.defaults().log.with(config.log.asked());
+        config.log = log.map_err(CreateError::Invalid)?;
+        if config.stop_signal.is_empty() {
+            config.stop_signal = image.stop_signal.clone().unwrap_or_default();
+        }
+        clean_targets(config);
+        self.prepare_networks(config, image.exposed_ports.iter())?;
+        self.resolve_shared(config)?;
+        volumes::image::resolve(config, &self.0.images)?;
+        volumes::resolve(config, image.volumes.iter(), new_id).map_err(|source| {
+            CreateError::Files {
+                path: "/dev/urandom".into(),
+                source,
+            }
+        })
     }
 
     /// Takes its volumes, those that are not there are made and filled.
@@ -185,8 +202,11 @@ fn clean_targets(config: &mut ContainerConfig) {
 /// What the supervisor would refuse at the start is refused now: the task is rejected, as in Docker.
 fn check_start(record: &ContainerRecord, paths: &Paths) -> Result<(), CreateError> {
     // Where a volume is on the host is found out at the start, and does not matter here.
-    let volumes = volumes::of(&record.config);
-    let somewhere = volumes.map(|(target, _)| (target.to_owned(), PathBuf::from("/")));
+    let somewhere = record
+        .config
+        .mounts
+        .iter()
+        .map(|mount| (mount.target.clone(), PathBuf::from("/")));
     let injected = Injected::default();
     let spec = spec::build(record, paths, Vec::new(), &somewhere.collect(), injected)?;
     spec.check().map_err(CreateError::Invalid)
@@ -195,20 +215,29 @@ fn check_start(record: &ContainerRecord, paths: &Paths) -> Result<(), CreateErro
 /// What can be said without touching anything.
 fn check(config: &ContainerConfig) -> Result<(), CreateError> {
     limits::check(&config.ulimits).map_err(CreateError::Invalid)?;
+    // What a manager has accepted for a whole cluster is not judged again by one host's measures.
+    if !config.managed {
+        crate::rename::check_name(&config.name)?;
+        config.resources.check().map_err(CreateError::Invalid)?;
+    }
+    if config
+        .cgroup_parent
+        .split('/')
+        .any(|part| part == "." || part == "..")
+    {
+        let text = format!(
+            "invalid cgroup parent {:?}: write it without . and ..",
+            config.cgroup_parent
+        );
+        return Err(CreateError::Invalid(text));
+    }
     let mut targets = BTreeSet::new();
     for mount in &config.mounts {
         if !targets.insert(&mount.target) {
             let text = format!("Duplicate mount point: {}", mount.target.display());
             return Err(CreateError::Invalid(text));
         }
-        let kind = match &mount.kind {
-            MountKind::Bind { propagation, .. } => {
-                spec::propagation(propagation)?;
-                "bind"
-            }
-            MountKind::Volume(_) => "volume",
-            MountKind::Tmpfs { .. } => "tmpfs",
-        };
+        let kind = mount.kind.name();
         if !mount.target.is_absolute() || mount.target == Path::new("/") {
             let target = mount.target.display();
             let text = format!(

@@ -355,7 +355,11 @@ impl Engine {
     /// Who uses an image, for [`Images::remove`].
     pub fn users_of(&self, image: &ImageId) -> Vec<ContainerUse> {
         let all = self.0.all();
-        let uses = all.iter().filter(|c| c.record().image_id == image.as_str());
+        let uses = all.iter().filter(|container| {
+            let record = container.record();
+            let mut mounted = volumes::image::of(&record.config);
+            record.image_id == image.as_str() || mounted.any(|(_, it)| it.id == image.as_str())
+        });
         uses.map(|container| ContainerUse {
             id: container.id.clone(),
             running: container.state.borrow().is_up(),
@@ -395,7 +399,11 @@ fn index(loaded: &Loaded, images: &Images, paths: &Paths) -> Index {
                 })
                 .ok()
         });
-        index.insert(Arc::new(Container::new(record, state, layers, paths)));
+        let mounted =
+            volumes::image::hold(&record.config, images).inspect_err(|_| images.keep_everything());
+        let mut container = Container::new(record, state, layers, paths);
+        container.mounted_layers = mounted.unwrap_or_default();
+        index.insert(Arc::new(container));
     }
     index
 }

@@ -160,6 +160,17 @@ pub enum VolumeError {
         #[source]
         source: io::Error,
     },
+    /// An image that is mounted like one cannot be had.
+    #[error("cannot mount '/{subpath}' of the image {image}")]
+    Image {
+        /// Its name.
+        image: String,
+        /// The part.
+        subpath: String,
+        /// Why.
+        #[source]
+        source: io::Error,
+    },
     /// A part of it cannot be had.
     #[error("cannot access the subpath '{subpath}' of the volume '{name}'")]
     Subpath {

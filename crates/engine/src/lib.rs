@@ -44,13 +44,16 @@ mod places;
 mod record;
 mod remove;
 mod rename;
+mod resources;
 mod restart;
+mod sharing;
 pub mod signal;
 mod spec;
 mod start;
 mod stop;
 pub mod streams;
 mod supervise;
+mod update;
 pub mod usage;
 mod volumes;
 
@@ -60,7 +63,7 @@ pub use config::{
     PREFER_OFFLINE_VARIABLE, ReadOnlyRecursion, ResourceConfig, SeccompConfig, UlimitConfig,
     VolumeMount,
 };
-pub use config::{IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
+pub use config::{ImageMount, IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
 pub use end::WaitCondition;
 pub use engine::Engine;
 pub use error::{
@@ -78,8 +81,9 @@ pub use remove::RemoveOptions;
 pub use rename::RenameError;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
 pub use sandbox::tuning::{DiskLimit, DiskRate, Tuning};
-pub use sandbox::{MASKED_PATHS, READONLY_PATHS};
+pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support};
 pub use stop::StopOptions;
+pub use update::UpdateError;
 pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView,
 };

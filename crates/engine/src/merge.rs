@@ -30,6 +30,11 @@ pub(crate) fn merge(
     };
     let mut labels = image.labels.clone();
     labels.extend(config.labels.clone());
+    let with_own_shell = (!config.shell.is_empty()).then(|| ImageConfig {
+        shell: Some(config.shell.clone()),
+        ..image.clone()
+    });
+    let image = with_own_shell.as_ref().unwrap_or(image);
     Ok(Process {
         entrypoint,
         command,

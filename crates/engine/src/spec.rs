@@ -7,8 +7,7 @@ use crate::limits::unsigned;
 use crate::paths::Paths;
 use crate::record::ContainerRecord;
 use sandbox::spec::{
-    self, ContainerSpec, Device, InjectedFile, Mount, Network, Propagation, Resources, Rlimit,
-    Rootfs, Seccomp,
+    self, ContainerSpec, Device, InjectedFile, Mount, Network, Propagation, Rlimit, Rootfs, Seccomp,
 };
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -75,6 +74,21 @@ pub(crate) fn build(
     spec.tty = config.tty;
     (spec.terminal_size.height, spec.terminal_size.width) = config.console_size.unwrap_or_default();
     spec.open_stdin = config.open_stdin;
+    give_rights(config, &mut spec);
+    spec.sysctls = config.sysctls.clone().into_iter().collect();
+    spec.rlimits = config.ulimits.iter().map(rlimit).collect();
+    spec.oom_score_adj = config.oom_score_adj;
+    spec.resources = config.resources.limits();
+    spec.namespaces = crate::sharing::namespaces(config);
+    spec.domain_name.clone_from(&config.domain_name);
+    spec.shm_size = match config.ipc {
+        crate::IpcMode::None => 0,
+        _ => config.shm_size.unwrap_or(spec.shm_size),
+    };
+    Ok(spec)
+}
+
+fn give_rights(config: &crate::ContainerConfig, spec: &mut ContainerSpec) {
     spec.groups.clone_from(&config.groups);
     spec.devices = config.devices.iter().map(device).collect();
     spec.privileged = config.privileged;
@@ -89,16 +103,9 @@ pub(crate) fn build(
     spec.no_new_privileges = config.no_new_privileges;
     spec.cap_add.clone_from(&config.cap_add);
     spec.cap_drop.clone_from(&config.cap_drop);
-    spec.sysctls = config.sysctls.clone().into_iter().collect();
-    spec.rlimits = config.ulimits.iter().map(rlimit).collect();
-    spec.oom_score_adj = config.oom_score_adj;
-    let some = |limit: u64| (limit > 0).then_some(limit);
-    spec.resources = Resources {
-        nano_cpus: some(config.resources.nano_cpus),
-        memory_bytes: some(config.resources.memory_bytes),
-        pids_limit: some(config.resources.pids),
-    };
-    Ok(spec)
+    spec.device_rules.clone_from(&config.device_rules);
+    spec.masked_paths.clone_from(&config.masked_paths);
+    spec.readonly_paths.clone_from(&config.readonly_paths);
 }
 
 fn rlimit(ulimit: &crate::config::UlimitConfig) -> Rlimit {
@@ -161,11 +168,14 @@ fn mount(mount: &MountConfig, sources: &Sources) -> Result<Mount, CreateError> {
             recursive: *recursive,
             propagation: propagation(mode)?,
         },
-        MountKind::Volume(volume) => Mount::Bind {
+        MountKind::Volume(crate::VolumeMount { name, .. })
+        | MountKind::Image(crate::ImageMount {
+            reference: name, ..
+        }) => Mount::Bind {
             source: sources
                 .get(&target)
                 .cloned()
-                .ok_or_else(|| crate::VolumeError::NotFound(volume.name.clone()))?,
+                .ok_or_else(|| crate::VolumeError::NotFound(name.clone()))?,
             target,
             readonly: mount.read_only,
             readonly_recursive: spec::ReadOnlyRecursion::IfPossible,

@@ -126,7 +126,8 @@ impl Engine {
             exit_code: crate::record::EXIT_NOT_STARTED,
         })?;
         spec.run = container.state.borrow().run + 1;
-        spec.cgroup_parent.clone_from(&inner.config.cgroup_parent);
+        spec.cgroup_parent = self.cgroup_parent(&record.config).into();
+        self.locate_shared(&mut spec.namespaces)?;
         spec.stop = crate::supervise::stop_rule(record);
         let joined = self.join_networks(record, &mut spec).await;
         joined.map_err(StartError::Network)?;
@@ -150,7 +151,10 @@ impl Engine {
                 let source = store.mount(volume, &record.id, number)?;
                 Ok((target.to_owned(), source))
             });
-            mounted.collect::<Result<spec::Sources, crate::VolumeError>>()
+            let images = engine.mount_images(&record)?.into_iter().map(Ok);
+            mounted
+                .chain(images)
+                .collect::<Result<spec::Sources, crate::VolumeError>>()
         };
         let mounted = tokio::task::spawn_blocking(work).await;
         let mounted = mounted.unwrap_or_else(|e| Err(crate::VolumeError::Invalid(e.to_string())));

@@ -122,7 +122,7 @@ impl Engine {
 
     fn meter(&self, container: &Container) -> io::Result<Meter> {
         let record = container.record();
-        Meter::new(&self.0.config.cgroup_parent, &record.id)
+        Meter::new(self.cgroup_parent(&record.config), &record.id)
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod copy;
 mod device;
+pub(crate) mod image;
 mod store;
 mod subpath;
 
@@ -157,7 +158,7 @@ async fn blocking<T: Send + 'static>(
 pub(crate) fn of(config: &ContainerConfig) -> impl Iterator<Item = (&Path, &VolumeMount)> {
     config.mounts.iter().filter_map(|mount| match &mount.kind {
         MountKind::Volume(volume) => Some((mount.target.as_path(), volume)),
-        MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
+        MountKind::Bind { .. } | MountKind::Tmpfs { .. } | MountKind::Image(_) => None,
     })
 }
 

@@ -89,7 +89,7 @@ pub fn container_config(
         }
     };
     let privileges = spec.privileges.clone().unwrap_or_default();
-    Ok(ContainerConfig {
+    let mut config = ContainerConfig {
         name: task_name(task, node),
         image: spec.image.clone(),
         entrypoint: spec.command.clone(),
@@ -100,21 +100,21 @@ pub fn container_config(
         hostname: text(&spec.hostname)?,
         labels: labels(task, node),
         stop_signal: spec.stop_signal.clone(),
-        stop_timeout: spec.stop_grace_period.or(defaults.stop_timeout),
+        stop_timeout: spec.stop_grace_period,
         drain_period: spec.drain_period,
         network,
         managed: true,
         mounts: crate::mounts::mounts(&spec.mounts, text)?,
         read_only: spec.read_only,
-        no_new_privileges: privileges.no_new_privileges || defaults.no_new_privileges,
+        no_new_privileges: privileges.no_new_privileges,
         cap_add: spec.cap_add.clone(),
         cap_drop: spec.cap_drop.clone(),
         sysctls: spec.sysctls.clone(),
-        ulimits: ulimits(&spec.ulimits, &defaults.ulimits),
+        ulimits: spec.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: oom_score_adj(spec.oom_score_adj)?,
         resources: resources(task.spec.limits()),
         extra_hosts: spec.hosts.clone(),
-        dns: dns(spec, &defaults.dns),
+        dns: dns(spec),
         log: match task.spec.log_driver.clone() {
             Some(driver) => defaults.log.with(driver).map_err(CreateError::Invalid)?,
             None => defaults.log.clone(),
@@ -133,7 +133,9 @@ pub fn container_config(
         },
         selinux: privileges.selinux.as_ref().and_then(selinux),
         ..ContainerConfig::default()
-    })
+    };
+    defaults.fill(&mut config);
+    Ok(config)
 }
 
 /// What is not allowed here, or not built.
@@ -243,15 +245,12 @@ fn labels(task: &AssignedTask, node: &NodeContext) -> Labels {
     labels
 }
 
-/// The task's own, and those of the host that it does not name.
-fn ulimits(own: &[Ulimit], of_host: &[UlimitConfig]) -> Vec<UlimitConfig> {
-    let missing = |limit: &&UlimitConfig| own.iter().all(|own| own.name != limit.name);
-    let own = own.iter().map(|ulimit| UlimitConfig {
+fn ulimit(ulimit: &Ulimit) -> UlimitConfig {
+    UlimitConfig {
         name: ulimit.name.clone(),
         soft: ulimit.soft,
         hard: ulimit.hard,
-    });
-    own.chain(of_host.iter().filter(missing).cloned()).collect()
+    }
 }
 
 /// 0 is what Docker's CLI leaves out.
@@ -275,16 +274,12 @@ fn resources(limits: Limits) -> ResourceConfig {
     }
 }
 
-fn dns(spec: &ContainerSpec, of_host: &DnsConfig) -> DnsConfig {
+fn dns(spec: &ContainerSpec) -> DnsConfig {
     let own = spec.dns.clone().unwrap_or_default();
-    let or = |own: Vec<String>, of_host: &Vec<String>| match own.is_empty() {
-        true => of_host.clone(),
-        false => own,
-    };
     DnsConfig {
-        nameservers: or(own.nameservers, &of_host.nameservers),
-        search: or(own.search, &of_host.search),
-        options: or(own.options, &of_host.options),
+        nameservers: own.nameservers,
+        search: own.search,
+        options: own.options,
     }
 }
 

@@ -28,7 +28,8 @@ mod supervisor;
 mod sys;
 pub mod tuning;
 
-pub use cgroup::meter;
+pub use cgroup::support::Support;
+pub use cgroup::{change_limits, meter};
 pub use client::{
     ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
     SupervisorConfig,

@@ -53,6 +53,21 @@ pub struct ContainerSpec {
     pub resolv_file: Option<PathBuf>,
     /// Which network namespace it gets.
     pub network: Network,
+    /// Which other namespaces.
+    #[serde(default)]
+    pub namespaces: Namespaces,
+    /// Domain name, set in the container's own UTS namespace.
+    #[serde(default)]
+    pub domain_name: String,
+    /// Devices that it may use without being given their nodes: `c 13:* rwm`.
+    #[serde(default)]
+    pub device_rules: Vec<String>,
+    /// In place of [`crate::MASKED_PATHS`].
+    #[serde(default)]
+    pub masked_paths: Option<Vec<String>>,
+    /// In place of [`crate::READONLY_PATHS`].
+    #[serde(default)]
+    pub readonly_paths: Option<Vec<String>>,
     /// Bind mounts and tmpfs; mounted parents first, whatever their order here.
     #[serde(default)]
     pub mounts: Vec<Mount>,
@@ -114,7 +129,7 @@ pub struct ContainerSpec {
     /// -1000 to 1000; 0 when absent.
     #[serde(default)]
     pub oom_score_adj: Option<i32>,
-    /// Size of `/dev/shm` in bytes.
+    /// Size of `/dev/shm` in bytes; with 0 there is none.
     #[serde(default = "default_shm_size")]
     pub shm_size: u64,
     /// Which system call filter.
@@ -163,6 +178,36 @@ pub enum Network {
     Loopback,
     /// One that somebody else made and keeps: a file on which it is mounted.
     Joined(PathBuf),
+}
+
+/// A container's namespaces beside those of mounts, network and users.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Namespaces {
+    /// Of processes.
+    pub pid: Namespace,
+    /// Of shared memory, with `/dev/shm`, semaphores and message queues.
+    pub ipc: Namespace,
+    /// Of the host name.
+    pub uts: Namespace,
+    /// It has no cgroup namespace of its own.
+    pub host_cgroup: bool,
+}
+
+/// Whose a namespace is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Namespace {
+    /// The container's own.
+    #[default]
+    Own,
+    /// The host's.
+    Host,
+    /// That of a container which runs, maybe under another supervisor.
+    Of {
+        /// Its id.
+        id: String,
+        /// Its first process.
+        pid: i32,
+    },
 }
 
 /// A mount on the container's root.
@@ -376,6 +421,9 @@ pub struct Resources {
     /// Number of processes and threads.
     #[serde(default)]
     pub pids_limit: Option<u64>,
+    /// The finer ones.
+    #[serde(default)]
+    pub tuning: crate::tuning::Tuning,
 }
 
 /// Where standard output and error go.
@@ -436,6 +484,11 @@ impl std::fmt::Debug for ContainerSpec {
 }
 
 impl ContainerSpec {
+    /// It may use Docker's default devices and no others.
+    pub(crate) fn has_usual_devices(&self) -> bool {
+        self.devices.is_empty() && self.device_rules.is_empty() && !self.privileged
+    }
+
     /// A container with Docker's defaults: no limits, default capabilities and seccomp, loopback
     /// only.
     pub fn new(
@@ -459,6 +512,11 @@ impl ContainerSpec {
             hostname_file: None,
             resolv_file: None,
             network: Network::Loopback,
+            namespaces: Namespaces::default(),
+            domain_name: String::new(),
+            device_rules: Vec::new(),
+            masked_paths: None,
+            readonly_paths: None,
             mounts: Vec::new(),
             readonly_root: false,
             init: false,

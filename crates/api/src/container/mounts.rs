@@ -4,9 +4,10 @@ use super::{invalid, short_mounts, signed, unsigned};
 use crate::ApiError;
 use api_types::Driver;
 use api_types::container::{CreateRequest, HostConfig, MountPoint};
-use api_types::mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions};
+use api_types::mount::{BindOptions, ImageOptions, Mount, TmpfsOptions, VolumeOptions};
 use engine::{
-    Engine, LOCAL_DRIVER, MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount,
+    Engine, ImageMount, LOCAL_DRIVER, MountConfig, MountKind, MountOrigin, ReadOnlyRecursion,
+    VolumeMount,
 };
 use std::path::Path;
 
@@ -59,6 +60,11 @@ fn read_long(asked: &Mount) -> Result<MountConfig, ApiError> {
         ("bind" | "image", "") => return invalid("field Source must not be empty"),
         ("bind", source) => bind(source, asked.bind_options.clone().unwrap_or_default())?,
         ("volume", name) => volume(name, asked.volume_options.clone().unwrap_or_default())?,
+        ("image", reference) => MountKind::Image(ImageMount {
+            reference: reference.into(),
+            subpath: subpath(asked.image_options.clone().unwrap_or_default().subpath)?,
+            ..ImageMount::default()
+        }),
         ("tmpfs", "") => tmpfs(&asked.tmpfs_options.clone().unwrap_or_default())?,
         ("tmpfs", _) => return invalid("field Source must not be specified"),
         _ => return invalid("mount type unknown: use bind, volume, tmpfs or image"),
@@ -171,6 +177,12 @@ fn show_long(mount: &MountConfig) -> Mount {
                 read_only_force_recursive: recursion == ReadOnlyRecursion::Force,
             });
         }
+        MountKind::Image(ImageMount {
+            reference, subpath, ..
+        }) => {
+            shown.source = reference;
+            shown.image_options = unless_default(ImageOptions { subpath });
+        }
         MountKind::Volume(volume) => {
             if !volume.anonymous {
                 shown.source = volume.name;
@@ -241,6 +253,7 @@ fn point(engine: &Engine, mount: &MountConfig) -> Option<MountPoint> {
             point.driver = LOCAL_DRIVER.into();
             point.mode = mode.unwrap_or("z").into();
         }
+        MountKind::Image(image) => point.name.clone_from(&image.reference),
         MountKind::Tmpfs { .. } => {}
     }
     Some(point)

@@ -65,7 +65,8 @@ fn set<T: Default + PartialEq>(place: &mut T, value: T) {
     }
 }
 
-fn check(asked: &HostConfig) -> Result<(), ApiError> {
+/// Refuses limits that are not built.
+pub(crate) fn check(asked: &HostConfig) -> Result<(), ApiError> {
     let weighs_disks = asked
         .blkio_weight_device
         .as_ref()

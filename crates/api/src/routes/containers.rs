@@ -4,13 +4,13 @@ mod list;
 
 pub(crate) use list::list;
 
-use crate::body::{Body, json, json_with, malformed, read_json_if_any};
+use crate::body::{Body, json, json_with, malformed, read_json, read_json_if_any};
 use crate::container::{self, signed};
 use crate::error::image_error;
 use crate::router::Call;
 use crate::{ApiError, names};
-use api_types::container::{CreateRequest, CreateResponse};
-use engine::CreateError;
+use api_types::container::{CreateRequest, CreateResponse, UpdateConfig, UpdateResponse};
+use engine::{CreateError, ResourceConfig, Support, UpdateError};
 use http::{Response, StatusCode};
 use images::{ImageRecord, WantedPlatform};
 
@@ -34,7 +34,8 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .images()
         .inspect(&config.image)
         .map_err(CreateError::from)?;
-    let mut warnings = Vec::from_iter(check_platform(
+    let mut warnings = Support::of_host().discard(&mut config.resources.tuning);
+    warnings.extend(check_platform(
         &config.image,
         &image,
         call.query.get("platform"),
@@ -106,6 +107,27 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(json(&shown))
 }
 
+pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+    let engine = call.engine()?;
+    let asked: UpdateConfig = read_json(&call.headers, call.body).await?;
+    container::resources::check(&asked)?;
+    let restart = Some(&asked.restart_policy).filter(|policy| !policy.name.is_empty());
+    let restart = restart.map(container::restart_policy).transpose()?;
+    let edit = move |limits: &mut ResourceConfig| {
+        container::resources::read(&asked, limits).map_err(|error| error.message)
+    };
+    let warnings = engine.update(id, restart, edit).await.map_err(|error| {
+        let status = match error {
+            UpdateError::Find(error) => return error.into(),
+            UpdateError::Invalid(_) => StatusCode::BAD_REQUEST,
+            UpdateError::Conflict(_) => StatusCode::CONFLICT,
+            UpdateError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, format!("Cannot update container {id}: {error}"))
+    })?;
+    Ok(json(&UpdateResponse { warnings }))
+}
+
 impl From<CreateError> for ApiError {
     fn from(error: CreateError) -> ApiError {
         let status = match &error {
@@ -115,9 +137,6 @@ impl From<CreateError> for ApiError {
             error if error.is_permanent() => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        match std::error::Error::source(&error) {
-            Some(cause) => ApiError::new(status, format!("{error}: {cause}")),
-            None => ApiError::new(status, error.to_string()),
-        }
+        ApiError::new(status, engine::with_causes(&error))
     }
 }

@@ -51,6 +51,8 @@ pub enum MountKind {
     },
     /// A volume of this host.
     Volume(VolumeMount),
+    /// The files of an image.
+    Image(ImageMount),
     /// A file system in memory.
     Tmpfs {
         /// Limit in bytes.
@@ -69,6 +71,7 @@ impl MountKind {
         match self {
             MountKind::Bind { .. } => "bind",
             MountKind::Volume(_) => "volume",
+            MountKind::Image(_) => "image",
             MountKind::Tmpfs { .. } => "tmpfs",
         }
     }
@@ -104,4 +107,17 @@ pub struct VolumeMount {
     pub options: BTreeMap<String, String>,
     /// Mount only this directory or file of it.
     pub subpath: String,
+}
+
+/// An image in a container, beside the one that is its root.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageMount {
+    /// As it was asked for.
+    pub reference: String,
+    /// Mount only this directory or file of it.
+    pub subpath: String,
+    /// Its id; found out when the container is made.
+    pub id: String,
+    /// What its layers are held by; likewise.
+    pub layers: Option<images::Digest>,
 }

@@ -57,6 +57,11 @@ fn merged(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> 
     if let [only] = lower {
         return Ok(open(only)?);
     }
+    overlay(lower, place, empty)
+}
+
+/// The same as a mount, whatever the number of layers.
+pub(super) fn overlay(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
     match sandbox::takes_single_layers() {
         true => Ok(by_context(lower, empty)?),
         false => by_mount(lower, place, empty),

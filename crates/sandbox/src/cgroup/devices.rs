@@ -48,6 +48,38 @@ impl Rule {
     }
 }
 
+/// Reads Docker's `--device-cgroup-rule`.
+pub(crate) fn parse_rules(texts: &[String]) -> Result<Vec<Rule>, String> {
+    let mut rules = Vec::new();
+    for text in texts {
+        let invalid =
+            || format!("invalid device cgroup rule format: '{text}': write it as 'c 13:* rwm'");
+        let number = |text: &str| match text {
+            "*" => Ok(None),
+            text => text.parse().map(Some).map_err(|_| invalid()),
+        };
+        let [kind @ ("a" | "b" | "c"), major, minor, access] =
+            text.split([' ', ':']).collect::<Vec<_>>()[..]
+        else {
+            return Err(invalid());
+        };
+        if access.is_empty() || access.contains(|letter| !"rwm".contains(letter)) {
+            return Err(invalid());
+        }
+        let (major, minor) = (number(major)?, number(minor)?);
+        for (letter, block) in [("b", true), ("c", false)] {
+            if kind == letter || kind == "a" {
+                rules.push(Rule {
+                    major,
+                    minor,
+                    ..Rule::device(block, 0, 0, access)
+                });
+            }
+        }
+    }
+    Ok(rules)
+}
+
 const fn usable(major: u32, minor: Option<u32>) -> Rule {
     Rule {
         kind: CHARACTER,

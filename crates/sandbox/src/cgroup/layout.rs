@@ -29,6 +29,13 @@ impl V1Controller {
         V1Controller::Blkio,
     ];
 
+    pub(super) fn v2_name(self) -> &'static str {
+        match self {
+            V1Controller::Blkio => "io",
+            other => other.name(),
+        }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             V1Controller::Memory => "memory",
@@ -118,10 +125,15 @@ impl Layout {
 
     /// Controllers that containers need in v2, because v1 does not have them.
     pub(super) fn v2_wanted(&self) -> impl Iterator<Item = &'static str> {
-        [V1Controller::Cpu, V1Controller::Memory, V1Controller::Pids]
-            .into_iter()
-            .filter(|c| self.v1_root(*c).is_none() && self.v2_has(c.name()))
-            .map(V1Controller::name)
+        [
+            V1Controller::Cpu,
+            V1Controller::Memory,
+            V1Controller::Pids,
+            V1Controller::Blkio,
+        ]
+        .into_iter()
+        .filter(|c| self.v1_root(*c).is_none() && self.v2_has(c.v2_name()))
+        .map(V1Controller::v2_name)
     }
 }
 
@@ -178,7 +190,7 @@ pub(super) mod tests {
         assert_eq!(layout.v2_root(), Some(Path::new("/sys/fs/cgroup")));
         assert_eq!(
             layout.v2_wanted().collect::<Vec<_>>(),
-            ["cpu", "memory", "pids"]
+            ["cpu", "memory", "pids", "io"]
         );
     }
 

@@ -7,6 +7,7 @@ mod freezer;
 mod group;
 mod layout;
 pub mod meter;
+pub(crate) mod support;
 mod v1;
 mod v2;
 mod values;
@@ -43,6 +44,8 @@ pub(crate) enum CgroupError {
         "no cgroup hierarchy can restrict devices: mount cgroup2 or the v1 controller \"devices\""
     )]
     NoDevices,
+    #[error("this host's kernel has no {0}: do without that limit")]
+    NoControl(&'static str),
     #[error("no cgroup hierarchy can freeze: mount cgroup2 or the v1 controller \"freezer\"")]
     NoFreezer,
     #[error("cannot load the program that restricts devices: {0}")]
@@ -74,10 +77,13 @@ fn write(path: &Path, value: impl AsRef<[u8]>) -> Result<(), CgroupError> {
 
 fn write_limit(group: &Path, file: &values::ControlFile) -> Result<(), CgroupError> {
     let path = group.join(file.name);
-    if file.optional && !path.exists() {
-        return Ok(());
+    match write(&path, &file.value) {
+        Err(_) if group.exists() && !path.exists() => match file.optional {
+            true => Ok(()),
+            false => Err(CgroupError::NoControl(file.name)),
+        },
+        written => written,
     }
-    write(&path, &file.value)
 }
 
 /// Called by the container's first process: makes the v1 groups, sets all limits and enters.
@@ -94,9 +100,7 @@ pub(crate) fn enter(
         v1::enter(controller, root, group, &limits, devices)?;
     }
     if let Some(path) = group.v2_path(layout) {
-        for file in &limits.v2 {
-            write_limit(&path, file)?;
-        }
+        v2::limit(layout, group, &limits)?;
         if let DeviceAccess::More(more) = devices
             && layout.v1_root(V1Controller::Devices).is_none()
         {
@@ -121,4 +125,19 @@ pub(crate) fn join(layout: &Layout, group: &Group) -> Result<(), CgroupError> {
         }
     }
     Ok(())
+}
+
+/// Changes the limits of the container `id` below this cgroup parent, which runs.
+///
+/// # Errors
+/// In words for the user. Some of the limits may have been changed then.
+pub fn change_limits(parent: &str, id: &str, resources: &Resources) -> Result<(), String> {
+    let layout = Layout::detect().map_err(|error| format!("cannot find the cgroups: {error}"))?;
+    let group = Group::new(parent, id)?;
+    let change = || {
+        let limits = values::changes(&layout, resources)?;
+        v1::change(&layout, &group, &limits)?;
+        v2::limit(&layout, &group, &limits)
+    };
+    change().map_err(|error| error.to_string())
 }

@@ -1,12 +1,16 @@
 //! Groups of the v1 hierarchies.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::group::create;
+use super::group::{create, processes};
 use super::values::Limits;
-use super::{CgroupError, DeviceAccess, Group, V1Controller, devices, write, write_limit};
+use super::{CgroupError, DeviceAccess, Group, Layout, V1Controller, devices, write, write_limit};
+
+/// Rounds of moving processes into a group: one that forks may leave a child behind in a round.
+const GATHER_ROUNDS: u32 = 10;
 
 /// Makes the container's group in one hierarchy, sets its limits and enters it.
 pub(super) fn enter(
@@ -20,7 +24,7 @@ pub(super) fn enter(
     let parent = path.parent().unwrap_or(root);
     if controller == V1Controller::Cpuset {
         // Who did not make a cpuset group of the parent's name does not restrict it.
-        if parent == root || !parent.is_dir() {
+        if !limits.has_v1(controller) && (parent == root || !parent.is_dir()) {
             return Ok(());
         }
         inherit_cpuset(root, parent)?;
@@ -43,6 +47,40 @@ pub(super) fn enter(
     write(&path.join("tasks"), "0")
 }
 
+/// Writes the limits of a container that runs.
+pub(super) fn change(layout: &Layout, group: &Group, limits: &Limits) -> Result<(), CgroupError> {
+    for (controller, root) in layout.v1().filter(|(it, _)| limits.has_v1(*it)) {
+        let path = group.path(root);
+        if controller == V1Controller::Cpuset && !path.exists() {
+            inherit_cpuset(root, &path)?;
+            gather(layout, group, &path);
+        }
+        for (_, file) in limits.v1.iter().filter(|(it, _)| *it == controller) {
+            write_limit(&path, file)?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves a container's processes into a group that it did not have so far.
+fn gather(layout: &Layout, group: &Group, path: &Path) {
+    for _ in 0..GATHER_ROUNDS {
+        let all = group
+            .paths(layout)
+            .into_iter()
+            .flat_map(|it| processes(&it));
+        let all = BTreeSet::from_iter(all);
+        let outside = &all - &BTreeSet::from_iter(processes(path));
+        if outside.is_empty() {
+            return;
+        }
+        for pid in outside {
+            // It may have ended meanwhile.
+            let _ = write(&path.join("cgroup.procs"), pid.to_string());
+        }
+    }
+}
+
 /// Controllers may share a hierarchy: then the second finds the group that the first has just made,
 /// with this process in it.
 fn make(path: &Path) -> Result<(), CgroupError> {
@@ -55,14 +93,15 @@ fn make(path: &Path) -> Result<(), CgroupError> {
     create(path)
 }
 
-/// Gives each group from the root down to `path` its parent's CPUs and memory nodes, where it has
-/// none.
+/// Makes each group from the root down to `path`, and gives it its parent's CPUs and memory nodes
+/// where it has none.
 fn inherit_cpuset(root: &Path, path: &Path) -> Result<(), CgroupError> {
     if path == root {
         return Ok(());
     }
     let parent = path.parent().unwrap_or(root);
     inherit_cpuset(root, parent)?;
+    std::fs::create_dir_all(path).map_err(|source| CgroupError::file("create", path, source))?;
     copy_cpuset(parent, path)
 }
 

@@ -6,7 +6,8 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use super::group::create;
-use super::{CgroupError, Group, Layout, V1Controller, devices, write};
+use super::values::Limits;
+use super::{CgroupError, Group, Layout, V1Controller, devices, write, write_limit};
 
 /// Makes the container's v2 group, ready for `CLONE_INTO_CGROUP`; `None` when no v2 hierarchy is mounted.
 /// `device_program` restricts devices where v1 does not.
@@ -22,7 +23,7 @@ pub(crate) fn prepare(
         };
     };
     let parent = path.parent().unwrap_or(root);
-    enable_controllers(layout, root, parent)?;
+    enable_controllers(&Vec::from_iter(layout.v2_wanted()), root, parent)?;
     create(&path)?;
     let directory = File::open(&path).map_err(|e| CgroupError::file("open", &path, e))?;
     let directory = OwnedFd::from(directory);
@@ -32,21 +33,40 @@ pub(crate) fn prepare(
     Ok(Some(directory))
 }
 
+/// Writes the limits of a group that is there.
+pub(super) fn limit(layout: &Layout, group: &Group, limits: &Limits) -> Result<(), CgroupError> {
+    let Some(root) = layout.v2_root() else {
+        return Ok(());
+    };
+    let path = group.path(root);
+    // Only on demand: with this controller every start and end of a container is slower.
+    if limits
+        .v2
+        .iter()
+        .any(|file| file.name.starts_with("cpuset."))
+    {
+        enable_controllers(&["cpuset"], root, path.parent().unwrap_or(root))?;
+    }
+    limits
+        .v2
+        .iter()
+        .try_for_each(|file| write_limit(&path, file))
+}
+
 /// Makes the groups from the root down to `parent` and hands the controllers down through them.
 /// Cheap when it was done before; it must be done each time because another program may remove an
 /// empty parent.
-fn enable_controllers(layout: &Layout, root: &Path, parent: &Path) -> Result<(), CgroupError> {
-    let wanted: Vec<&str> = layout.v2_wanted().collect();
+fn enable_controllers(wanted: &[&str], root: &Path, parent: &Path) -> Result<(), CgroupError> {
     let below = parent.strip_prefix(root).unwrap_or(Path::new(""));
     let mut path = root.to_owned();
-    enable(&path, &wanted)?;
+    enable(&path, wanted)?;
     for part in below {
         path.push(part);
         match std::fs::create_dir(&path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(CgroupError::file("create", &path, error));
             }
-            _ => enable(&path, &wanted)?,
+            _ => enable(&path, wanted)?,
         }
     }
     Ok(())

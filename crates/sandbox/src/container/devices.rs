@@ -36,6 +36,7 @@ pub(super) struct Node {
 
 /// In words, what is wrong with the spec's devices; the host's nodes are looked at later.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
+    crate::cgroup::devices::parse_rules(&spec.device_rules)?;
     for device in &spec.devices {
         let (host, target) = (device.host.display(), device.container.display());
         if !device.host.is_absolute() {

@@ -88,6 +88,7 @@ pub(super) fn mount_all(
     spec: &ContainerSpec,
     layout: &Layout,
     users: &Users<'_>,
+    shared_memory: Option<OwnedFd>,
 ) -> Result<Mounted, SetupError> {
     let kernel_own = match spec.privileged {
         true => NOSUID | NODEV | NOEXEC,
@@ -112,7 +113,12 @@ pub(super) fn mount_all(
     mount(root, "/dev/pts", "devpts", &pts, NOSUID | NOEXEC)?;
     let size = spec.shm_size.to_string();
     let shm = [("mode", "1777"), ("size", size.as_str())];
-    mount(root, "/dev/shm", "tmpfs", &shm, NOSUID | NODEV | NOEXEC)?;
+    if let Some(shared) = shared_memory {
+        let target = root.plain_directory("/dev/shm")?;
+        attach(shared.as_fd(), target.as_fd()).context(|| "cannot mount the shared /dev/shm")?;
+    } else if spec.shm_size > 0 {
+        mount(root, "/dev/shm", "tmpfs", &shm, NOSUID | NODEV | NOEXEC)?;
+    }
     mount(root, "/dev/mqueue", "mqueue", &[], NOSUID | NODEV | NOEXEC)?;
     mount(root, "/sys", "sysfs", &[], kernel_own)?;
     mount_cgroups(root, layout, kernel_own)?;
@@ -205,12 +211,19 @@ fn mount_cgroups(
 }
 
 /// Hides and protects parts of `/proc` and `/sys`; what this kernel does not have is no error.
-pub(super) fn protect(root: &Root, mounted: &Mounted) -> Result<(), SetupError> {
-    for path in READONLY_PATHS {
+pub(super) fn protect(
+    root: &Root,
+    spec: &ContainerSpec,
+    mounted: &Mounted,
+) -> Result<(), SetupError> {
+    for path in paths(spec.readonly_paths.as_deref(), &READONLY_PATHS) {
         make_readonly(root, path).context(|| format!("cannot make {path} read-only"))?;
     }
-    for path in MASKED_PATHS {
+    for path in paths(spec.masked_paths.as_deref(), &MASKED_PATHS) {
         mask(root, path, mounted).context(|| format!("cannot mask {path}"))?;
+    }
+    if spec.masked_paths.is_some() {
+        return Ok(());
     }
     for cpu in 0.. {
         // The throttling counters of each CPU tell what other containers do.
@@ -222,6 +235,13 @@ pub(super) fn protect(root: &Root, mounted: &Mounted) -> Result<(), SetupError> 
         mask(root, &path, mounted).context(|| format!("cannot mask {path}"))?;
     }
     Ok(())
+}
+
+fn paths<'a>(own: Option<&'a [String]>, usual: &[&'a str]) -> Vec<&'a str> {
+    own.map_or_else(
+        || usual.to_vec(),
+        |own| own.iter().map(String::as_str).collect(),
+    )
 }
 
 fn make_readonly(root: &Root, path: &str) -> std::io::Result<()> {

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{Mode, OFlags};
 
 use super::error::{Context, SetupError};
-use crate::spec::{ContainerSpec, Network, Rlimit};
+use crate::spec::{ContainerSpec, Namespace, Network, Rlimit};
 use crate::sys::check;
 
 /// Docker's names.
@@ -70,6 +70,15 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     {
         return Err(format!(
             "invalid value {score}, range for oom score adj is [-1000, 1000]"
+        ));
+    }
+    let of_ipc = spec
+        .sysctls
+        .iter()
+        .find(|(name, _)| !name.starts_with("net."));
+    if let Some((name, _)) = of_ipc.filter(|_| spec.namespaces.ipc != Namespace::Own) {
+        return Err(format!(
+            "sysctl \"{name}\" is not allowed in an IPC namespace that is not the container's own"
         ));
     }
     spec.sysctls

@@ -16,6 +16,7 @@ mod init;
 pub(crate) mod labels;
 pub(crate) mod limits;
 pub(crate) mod mounts;
+pub(crate) mod namespaces;
 mod network;
 mod process;
 pub(crate) mod program;
@@ -92,6 +93,7 @@ pub(crate) fn validate(
     files::validate(spec)?;
     labels::validate(spec)?;
     userns::validate(spec)?;
+    namespaces::validate(spec)?;
     let asked = capabilities::resolve(&spec.cap_add, &spec.cap_drop, available)?;
     let capabilities = match spec.privileged {
         true => available,
@@ -132,17 +134,6 @@ impl Plan {
     }
 }
 
-/// The namespaces that are made by the clone; the cgroup one is made later, after entering the
-/// groups.
-pub(crate) fn clone_flags(network: &Network) -> u64 {
-    let mut flags =
-        libc::CLONE_NEWNS | libc::CLONE_NEWPID | libc::CLONE_NEWUTS | libc::CLONE_NEWIPC;
-    if *network == Network::Loopback {
-        flags |= libc::CLONE_NEWNET;
-    }
-    flags as u64
-}
-
 /// The whole life of the child. Its extra stream is the socket for the terminal, if it gets one.
 pub(crate) fn run(host: &Host, plan: &Plan, streams: &ChildStreams) -> ! {
     process::run(streams, |given| set_up_and_exec(host, plan, given))
@@ -155,7 +146,7 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
     // Before the container's limits hold: this may start a program of the host.
     let labels = Labels::choose(spec, &AppArmor::new())?;
     enter_cgroups(host, plan, &devices)?;
-    set_hostname(&spec.hostname)?;
+    namespaces::settle(spec)?;
     match &spec.network {
         Network::Host => {}
         Network::Loopback => {
@@ -184,27 +175,24 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
 }
 
 fn enter_cgroups(host: &Host, plan: &Plan, devices: &[Node]) -> Result<(), SetupError> {
-    let rules: Vec<_>;
+    let mut rules =
+        cgroup::devices::parse_rules(&plan.spec.device_rules).map_err(SetupError::new)?;
     let access = if plan.spec.privileged {
         DeviceAccess::All
-    } else if devices.is_empty() {
+    } else if plan.spec.has_usual_devices() {
         DeviceAccess::Default
     } else {
-        rules = devices.iter().map(|node| node.rule).collect();
+        rules.extend(devices.iter().map(|node| node.rule));
         DeviceAccess::More(&rules)
     };
     cgroup::enter(&host.layout, &plan.group, &plan.spec.resources, access)
         .map_err(|error| SetupError::new(error.to_string()))?;
+    if plan.spec.namespaces.host_cgroup {
+        return Ok(());
+    }
     // SAFETY: takes no pointers.
     check(unsafe { libc::unshare(libc::CLONE_NEWCGROUP) })
         .context(|| "cannot make a cgroup namespace")?;
-    Ok(())
-}
-
-fn set_hostname(name: &str) -> Result<(), SetupError> {
-    // SAFETY: the pointer is valid for so many bytes.
-    check(unsafe { libc::sethostname(name.as_ptr().cast(), name.len()) })
-        .context(|| format!("cannot set the hostname \"{name}\""))?;
     Ok(())
 }
 
@@ -218,10 +206,11 @@ fn build_root(
 ) -> Result<Option<OwnedFd>, SetupError> {
     let prepared = mounts::prepare(spec)?;
     root::separate_from_host()?;
+    let shm = namespaces::shared_memory(spec).context(|| "cannot share /dev/shm")?;
     users.map_layers(&spec.rootfs)?;
     users.create_as_root()?;
     let root = Root::mount(&spec.rootfs).map_err(|error| users.explain(error))?;
-    let mounted = filesystems::mount_all(&root, spec, &host.layout, users)?;
+    let mounted = filesystems::mount_all(&root, spec, &host.layout, users, shm)?;
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;
     }
@@ -231,7 +220,7 @@ fn build_root(
     let terminal = terminal.transpose()?;
     limits::apply_sysctls(spec, &mounted.proc)?;
     if !spec.privileged {
-        filesystems::protect(&root, &mounted)?;
+        filesystems::protect(&root, spec, &mounted)?;
     }
     if !spec.cwd.is_empty() && spec.cwd != "/" {
         root.target(Path::new(&spec.cwd), Kind::Directory)?;

@@ -96,7 +96,7 @@ impl Launcher {
     pub(super) fn launch(&self, plan: &Plan) -> Result<Launched, String> {
         let layout = &self.host.layout;
         // Where more devices were asked for, the container's first process restricts its group itself.
-        let usual = plan.spec.devices.is_empty() && !plan.spec.privileged;
+        let usual = plan.spec.has_usual_devices();
         let device_program = self.device_program.as_ref().filter(|_| usual);
         let directory = cgroup::prepare(layout, &plan.group, device_program)
             .map_err(|error| error.to_string())?;
@@ -111,9 +111,8 @@ impl Launcher {
     fn clone(&self, plan: &Plan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
         let (report, child_report) = pipe()?;
         let (ends, streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
-        let flags = container::clone_flags(&plan.spec.network);
         // SAFETY: start-up made sure that there is one thread, and nothing here starts another.
-        match unsafe { sys::clone3(flags, directory.map(AsFd::as_fd)) }? {
+        match unsafe { container::namespaces::clone(&plan.spec, directory.map(AsFd::as_fd)) }? {
             Cloned::Child => container::run(&self.host, plan, &streams),
             Cloned::Parent(pid) => Ok(Launched {
                 pid,

@@ -6,7 +6,7 @@ use crate::cgroup::Group;
 use crate::logfile::LogWriter;
 use crate::places;
 use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
-use crate::spec::ContainerSpec;
+use crate::spec::{ContainerSpec, Namespace};
 use crate::state::{ContainerState, Exit, Status};
 use crate::streams::Process;
 use crate::sys;
@@ -238,6 +238,12 @@ impl Server {
         self.entries = Vec::new();
         let group = Group::from_name(&container.state.cgroup);
         let oom_killed = group.oom_killed(&self.launcher.host.layout);
+        // Only a PID namespace of its own ends with its first process.
+        if live.plan.spec.namespaces.pid != Namespace::Own
+            && let Err(error) = group.kill(&self.launcher.host.layout)
+        {
+            eprintln!("processes of {} may be left: {error}", group.name());
+        }
         self.remove_group(group);
         match live.start.take() {
             None => self.exited(number, status, oom_killed, &live),

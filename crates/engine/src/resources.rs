@@ -1,0 +1,140 @@
+//! Whether limits of control groups make sense, and on this host. The texts are Docker's.
+
+use crate::config::ResourceConfig;
+use sandbox::spec::Resources;
+use std::ops::RangeInclusive;
+
+/// Bytes of memory with less than which hardly a program starts.
+const MIN_MEMORY: u64 = 6 << 20;
+/// Microseconds that the kernel takes as a period of CPU time; the least is that of a quota, too.
+const CPU_PERIODS: RangeInclusive<u64> = 1_000..=1_000_000;
+/// The least quota of the usual period, in billionths of a CPU.
+const MIN_NANO_CPUS: u64 = 10_000_000;
+const ONLINE_CPUS: &str = "/sys/devices/system/cpu/online";
+const ONLINE_NODES: &str = "/sys/devices/system/node/online";
+
+impl ResourceConfig {
+    /// In the sandbox's terms.
+    pub(crate) fn limits(&self) -> Resources {
+        let some = |limit: u64| (limit > 0).then_some(limit);
+        Resources {
+            nano_cpus: some(self.nano_cpus),
+            memory_bytes: some(self.memory_bytes),
+            pids_limit: some(self.pids),
+            tuning: self.tuning.clone(),
+        }
+    }
+
+    /// Says what is wrong with them, if anything is.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if let Some(fault) = self.memory_fault().or(self.cpu_fault()) {
+            return Err(fault.into());
+        }
+        if !matches!(self.tuning.disk_weight, 0 | 10..=1000) {
+            return Err("Range of blkio weight is from 10 to 1000".into());
+        }
+        if self.nano_cpus > 0 {
+            let cpus = ranges(&online(ONLINE_CPUS))
+                .into_iter()
+                .flatten()
+                .flatten()
+                .count() as u64;
+            let most = cpus * crate::host::NANOS_PER_CPU.unsigned_abs();
+            if !(MIN_NANO_CPUS..=most).contains(&self.nano_cpus) {
+                return Err(format!(
+                    "range of CPUs is from 0.01 to {cpus}.00, as there are only {cpus} CPUs available"
+                ));
+            }
+        }
+        for (what, asked, file) in [
+            ("CPUs", &self.tuning.cpuset_cpus, ONLINE_CPUS),
+            ("memory nodes", &self.tuning.cpuset_mems, ONLINE_NODES),
+        ] {
+            if !asked.is_empty() {
+                check_set(what, asked, &online(file))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn memory_fault(&self) -> Option<&'static str> {
+        let (memory, reservation) = (self.memory_bytes, self.tuning.memory_reservation);
+        let both = u64::try_from(self.tuning.memory_swap).unwrap_or(0);
+        Some(if (1..MIN_MEMORY).contains(&memory) {
+            "Minimum memory limit allowed is 6MB"
+        } else if (1..MIN_MEMORY).contains(&reservation) {
+            "Minimum memory reservation allowed is 6MB"
+        } else if (1..memory).contains(&both) {
+            "Minimum memoryswap limit should be larger than memory limit, see usage"
+        } else if memory == 0 && both > 0 {
+            "You should always set the Memory limit when using Memoryswap limit, see usage"
+        } else if (1..reservation).contains(&memory) {
+            "Minimum memory limit can not be less than memory reservation limit, see usage"
+        } else if self.tuning.swappiness > Some(100) {
+            "Valid memory swappiness range is 0-100"
+        } else {
+            return None;
+        })
+    }
+
+    fn cpu_fault(&self) -> Option<&'static str> {
+        let period = self.tuning.cpu_period;
+        let quota = u64::try_from(self.tuning.cpu_quota).unwrap_or(0);
+        Some(if self.nano_cpus > 0 && period > 0 {
+            "Conflicting options: Nano CPUs and CPU Period cannot both be set"
+        } else if self.nano_cpus > 0 && quota > 0 {
+            "Conflicting options: Nano CPUs and CPU Quota cannot both be set"
+        } else if period > 0 && !CPU_PERIODS.contains(&period) {
+            "CPU cfs period can not be less than 1ms (i.e. 1000) or larger than 1s (i.e. 1000000)"
+        } else if (1..*CPU_PERIODS.start()).contains(&quota) {
+            "CPU cfs quota can not be less than 1ms (i.e. 1000)"
+        } else {
+            return None;
+        })
+    }
+}
+
+/// A kernel that is built for one of a kind has no list of them.
+fn online(file: &str) -> String {
+    std::fs::read_to_string(file).map_or("0".into(), |list| list.trim().into())
+}
+
+/// `0-2,5`.
+fn ranges(list: &str) -> Option<Vec<RangeInclusive<u32>>> {
+    let range = |text: &str| {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        Some(first.parse::<u32>().ok()?..=last.parse().ok()?).filter(|range| !range.is_empty())
+    };
+    list.split(',').map(range).collect()
+}
+
+fn check_set(what: &str, asked: &str, online: &str) -> Result<(), String> {
+    let wanted = ranges(asked)
+        .ok_or_else(|| format!("Invalid value {asked} for cpuset {what}: write it as 0-2,5"))?;
+    let there = ranges(online).unwrap_or_default();
+    if wanted
+        .into_iter()
+        .flatten()
+        .all(|it| there.iter().any(|range| range.contains(&it)))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "Requested {what} are not available - requested {asked}, available: {online}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sets_are_of_what_the_host_has() {
+        for asked in ["0", "1-3", "0,8-9"] {
+            assert_eq!(check_set("CPUs", asked, "0-3,8-9"), Ok(()));
+        }
+        for asked in ["4", "2-8", "0-4000000000", "3-1", "0,", "a", "-1"] {
+            assert!(check_set("CPUs", asked, "0-3,8-9").is_err(), "{asked}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! What a container has of other containers: namespaces and mounts.
+
+use crate::config::{ContainerConfig, IpcMode, MountKind, MountOrigin, NamespaceMode};
+use crate::engine::Engine;
+use crate::error::{CreateError, StartError};
+use crate::record::{ContainerRecord, EXIT_NOT_STARTED, Phase};
+use sandbox::spec::{Namespace, Namespaces};
+use std::sync::Arc;
+
+impl Engine {
+    /// Looks up the containers that a new one names. From then on it knows them by their ids, since names may change.
+    pub(crate) fn resolve_shared(&self, config: &mut ContainerConfig) -> Result<(), CreateError> {
+        if let NamespaceMode::Container(name) = &mut config.pid {
+            let other = self.named_by("--pid", name)?;
+            name.clone_from(&other.id);
+        }
+        if let IpcMode::Container(name) = &mut config.ipc {
+            let other = self.named_by("--ipc", name)?;
+            if matches!(other.config.ipc, IpcMode::Private | IpcMode::None) {
+                return Err(CreateError::Invalid(format!(
+                    "container {name} has a non-shareable IPC namespace: create it with --ipc shareable"
+                )));
+            }
+            name.clone_from(&other.id);
+        }
+        self.resolve_hostname(config)?;
+        for text in config.volumes_from.clone() {
+            self.inherit_mounts(&text, config)?;
+        }
+        Ok(())
+    }
+
+    /// Its absence is a fault of the request: clients would take "not found" for a missing image.
+    fn named_by(&self, option: &str, reference: &str) -> Result<Arc<ContainerRecord>, CreateError> {
+        let found = self.0.find(reference).map(|other| other.record());
+        found.map_err(|error| CreateError::Invalid(format!("invalid {option}: {error}")))
+    }
+
+    fn resolve_hostname(&self, config: &mut ContainerConfig) -> Result<(), CreateError> {
+        let hostname = match &mut config.uts {
+            NamespaceMode::Private => return Ok(()),
+            NamespaceMode::Host => crate::host::hostname(),
+            NamespaceMode::Container(name) => {
+                let other = self.named_by("--uts", name)?;
+                name.clone_from(&other.id);
+                other.process.hostname.clone()
+            }
+        };
+        if !["", &hostname].contains(&config.hostname.as_str()) || !config.domain_name.is_empty() {
+            return Err(CreateError::Invalid(
+                "conflicting options: hostname and the UTS mode".into(),
+            ));
+        }
+        config.hostname = hostname;
+        Ok(())
+    }
+
+    /// They give way to mounts with a source of their own, and take the place of others.
+    fn inherit_mounts(&self, text: &str, config: &mut ContainerConfig) -> Result<(), CreateError> {
+        let (name, mode) = text.split_once(':').unwrap_or((text, "rw"));
+        if !mode
+            .split(',')
+            .all(|word| ["ro", "rw", "z", "Z"].contains(&word))
+        {
+            return Err(CreateError::Invalid(format!("invalid mode: {mode}")));
+        }
+        for mut mount in self.named_by("--volumes-from", name)?.config.mounts.clone() {
+            match &mut mount.kind {
+                MountKind::Tmpfs { .. } => continue,
+                MountKind::Volume(volume) => (volume.anonymous, volume.no_copy) = (false, true),
+                MountKind::Bind { .. } | MountKind::Image(_) => {}
+            }
+            mount.read_only |= mode.contains("ro");
+            mount.origin = MountOrigin::Inherited;
+            match config
+                .mounts
+                .iter_mut()
+                .find(|own| own.target == mount.target)
+            {
+                Some(own) if matches!(own.origin, MountOrigin::Long | MountOrigin::Short(_)) => {}
+                Some(own) => *own = mount,
+                None => config.mounts.push(mount),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills in the first processes of the containers whose namespaces are to be joined.
+    pub(crate) fn locate_shared(&self, namespaces: &mut Namespaces) -> Result<(), StartError> {
+        for (kind, namespace) in [
+            ("PID", &mut namespaces.pid),
+            ("IPC", &mut namespaces.ipc),
+            ("UTS", &mut namespaces.uts),
+        ] {
+            let Namespace::Of { id, pid } = namespace else {
+                continue;
+            };
+            let other = self.0.get(id).map(|other| other.view().state);
+            let other = other
+                .filter(|state| state.phase == Phase::Running)
+                .ok_or_else(|| StartError::Failed {
+                    message: format!(
+                        "failed to join {kind} namespace: container {id} is not running"
+                    ),
+                    exit_code: EXIT_NOT_STARTED,
+                })?;
+            *pid = other.pid;
+        }
+        Ok(())
+    }
+}
+
+/// In the sandbox's terms; [`Engine::locate_shared`] follows before a start.
+pub(crate) fn namespaces(config: &ContainerConfig) -> Namespaces {
+    let of = |id: &str| Namespace::Of {
+        id: id.into(),
+        pid: 0,
+    };
+    let namespace = |mode: &NamespaceMode| match mode {
+        NamespaceMode::Private => Namespace::Own,
+        NamespaceMode::Host => Namespace::Host,
+        NamespaceMode::Container(id) => of(id),
+    };
+    Namespaces {
+        pid: namespace(&config.pid),
+        uts: namespace(&config.uts),
+        ipc: match &config.ipc {
+            IpcMode::Private | IpcMode::Shareable | IpcMode::None => Namespace::Own,
+            IpcMode::Host => Namespace::Host,
+            IpcMode::Container(id) => of(id),
+        },
+        host_cgroup: config.host_cgroupns,
+    }
+}

@@ -1,0 +1,126 @@
+//! The namespaces of processes, IPC and host name: a container's own, the host's, or another container's.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+
+use rustix::fs::{CWD, Mode, OFlags};
+use rustix::mount::OpenTreeFlags;
+
+use super::error::{Context, SetupError};
+use crate::spec::{ContainerSpec, Namespace, Network};
+use crate::sys::{self, Cloned, check};
+
+/// The kernel's limit of a host name and of a domain name, in bytes.
+const MAX_NAME: usize = 64;
+
+/// In words, what is wrong with what the spec says of them.
+pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
+    for name in [&spec.hostname, &spec.domain_name] {
+        if name.len() > MAX_NAME || name.contains(char::is_control) {
+            return Err(format!(
+                "invalid hostname or domain name {name:?}: it may have {MAX_NAME} bytes, and no control characters"
+            ));
+        }
+    }
+    if spec.remap.is_some() && spec.namespaces.pid == Namespace::Host {
+        return Err("cannot share the host PID namespace when user namespaces are enabled: add --userns host".into());
+    }
+    Ok(())
+}
+
+/// Clones the container's first process, with the namespaces that are its own. The cgroup one is made later, after
+/// entering the groups.
+///
+/// # Safety As of [`sys::clone3`].
+pub(crate) unsafe fn clone(
+    spec: &ContainerSpec,
+    cgroup: Option<BorrowedFd<'_>>,
+) -> io::Result<Cloned> {
+    let asked = &spec.namespaces;
+    let kinds = [
+        (asked.pid == Namespace::Own, libc::CLONE_NEWPID),
+        (asked.ipc == Namespace::Own, libc::CLONE_NEWIPC),
+        (asked.uts == Namespace::Own, libc::CLONE_NEWUTS),
+        (spec.network == Network::Loopback, libc::CLONE_NEWNET),
+    ];
+    let own = kinds.iter().filter(|(own, _)| *own);
+    let flags = own.fold(libc::CLONE_NEWNS, |flags, (_, flag)| flags | flag);
+    // A PID namespace is entered by birth only: for a moment it is the one of this process's children.
+    let mut home = None;
+    if let Namespace::Of { id, pid } = &asked.pid {
+        home = Some(File::open("/proc/self/ns/pid")?);
+        enter(open(id, *pid, "pid")?, libc::CLONE_NEWPID)?;
+    }
+    // SAFETY: as the caller says.
+    let cloned = unsafe { sys::clone3(flags as u64, cgroup) };
+    if let Some(home) = home
+        && !matches!(cloned, Ok(Cloned::Child))
+        && let Err(error) = enter(home, libc::CLONE_NEWPID)
+    {
+        // Going on would put the processes of all later containers into that one.
+        eprintln!("cannot return to the host's PID namespace: {error}");
+        std::process::abort();
+    }
+    cloned
+}
+
+/// In the first process: enters those of other containers, and names its own host.
+pub(super) fn settle(spec: &ContainerSpec) -> Result<(), SetupError> {
+    for (name, namespace, kind) in [
+        ("IPC", &spec.namespaces.ipc, libc::CLONE_NEWIPC),
+        ("UTS", &spec.namespaces.uts, libc::CLONE_NEWUTS),
+    ] {
+        if let Namespace::Of { id, pid } = namespace {
+            let entered = open(id, *pid, &name.to_lowercase()).and_then(|file| enter(file, kind));
+            entered.context(|| format!("cannot join the {name} namespace of container {id}"))?;
+        }
+    }
+    if spec.namespaces.uts != Namespace::Own {
+        return Ok(());
+    }
+    let (host, domain) = (&spec.hostname, &spec.domain_name);
+    // SAFETY: the pointer is valid for so many bytes.
+    check(unsafe { libc::sethostname(host.as_ptr().cast(), host.len()) })
+        .context(|| format!("cannot set the hostname \"{host}\""))?;
+    if !domain.is_empty() {
+        // SAFETY: as above.
+        check(unsafe { libc::setdomainname(domain.as_ptr().cast(), domain.len()) })
+            .context(|| format!("cannot set the domain name \"{domain}\""))?;
+    }
+    Ok(())
+}
+
+/// A detached copy of the `/dev/shm` that goes with an IPC namespace of somebody else.
+pub(super) fn shared_memory(spec: &ContainerSpec) -> io::Result<Option<OwnedFd>> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    let copy = |flags| rustix::mount::open_tree(CWD, "/dev/shm", flags);
+    match &spec.namespaces.ipc {
+        Namespace::Own => Ok(None),
+        Namespace::Host => Ok(Some(copy(flags)?)),
+        Namespace::Of { id, pid } => {
+            // The kernel copies only mounts of the caller's namespace.
+            let home = File::open("/proc/self/ns/mnt")?;
+            enter(open(id, *pid, "mnt")?, libc::CLONE_NEWNS)?;
+            let mount = copy(flags | OpenTreeFlags::AT_SYMLINK_NOFOLLOW);
+            enter(home, libc::CLONE_NEWNS)?;
+            Ok(Some(mount?))
+        }
+    }
+}
+
+/// A namespace of another container. Its first process may have ended, and its number be somebody else's: so the
+/// directory is opened first, and asked then whose it is.
+fn open(id: &str, pid: i32, kind: &str) -> io::Result<OwnedFd> {
+    let process = File::open(format!("/proc/{pid}"))?;
+    let open = |name: &str| rustix::fs::openat(&process, name, OFlags::CLOEXEC, Mode::empty());
+    if !io::read_to_string(File::from(open("cgroup")?))?.contains(id) {
+        return Err(io::Error::other("it does not run any more"));
+    }
+    Ok(open(&format!("ns/{kind}"))?)
+}
+
+fn enter(namespace: impl AsFd, kind: libc::c_int) -> io::Result<()> {
+    // SAFETY: takes no pointers.
+    check(unsafe { libc::setns(namespace.as_fd().as_raw_fd(), kind) }).map(drop)
+}
