@@ -6,6 +6,8 @@ mod inspect;
 mod mounts;
 pub(crate) mod network;
 mod process;
+#[cfg(test)]
+mod random;
 pub(crate) mod resources;
 mod security;
 mod short_mounts;

@@ -422,15 +422,6 @@ async fn typing_errors_are_told_from_what_is_not_built() {
         assert!(said.contains(text), "{args:?}: {said}");
     };
     refused(&["inspect", "TYPO"], "No such object: TYPO").await;
-    for verb in ["logs", "stop", "rm", "attach", "top"] {
-        refused(&[verb, "TYPO"], "No such container: TYPO").await;
-        refused(&[verb, "c1"], "not built yet").await;
-    }
-    refused(&["exec", "TYPO", "ls"], "No such container: TYPO").await;
-    refused(&["exec", "c1", "ls"], "not built yet").await;
-    refused(&["attach", "c1"], "docker attach is not built yet").await;
-    refused(&["stats", "--no-stream", "c1"], "not built yet").await;
-    succeeds(&server, &["ps"]).await;
     refused(&["network", "rm", "TYPO"], "network TYPO not found").await;
     refused(
         &["network", "create", "--config-only", "mine"],
@@ -438,7 +429,10 @@ async fn typing_errors_are_told_from_what_is_not_built() {
     )
     .await;
     refused(&["plugin", "inspect", "a/b"], "plugin \"a/b\" not found").await;
-    refused(&["container", "prune", "-f"], "not built yet").await;
+    server
+        .post("/build/prune", serde_json::Value::Null)
+        .await
+        .expect(501);
     let plugins = succeeds(&server, &["plugin", "ls", "-q"]).await;
     assert_eq!(plugins, "");
 }
@@ -448,16 +442,6 @@ async fn names_are_filtered_by_regular_expressions() {
     let Some((server, _)) = with_docker().await else {
         return;
     };
-    for (filter, expected) in [
-        ("name=^c", "c1\nc2\n"),
-        ("name=^/c1$", "c1\n"),
-        ("name=2", "c2\n"),
-        ("name=^1", ""),
-        ("id=c1", "c1\n"),
-    ] {
-        let found = succeeds(&server, &["ps", "--format", "{{.Names}}", "-f", filter]).await;
-        assert_eq!(found, expected, "{filter}");
-    }
     let networks = [
         "network",
         "ls",
@@ -467,6 +451,6 @@ async fn names_are_filtered_by_regular_expressions() {
         "name=^ho.t$",
     ];
     assert_eq!(succeeds(&server, &networks).await, "host\n");
-    let wrong = fails(&server, &["ps", "-f", "name=*c"]).await;
+    let wrong = fails(&server, &["network", "ls", "-f", "name=*c"]).await;
     assert!(wrong.contains("it is no regular expression"), "{wrong}");
 }

@@ -2,12 +2,10 @@
 //! asked for.
 
 use api::backend::{
-    Containers, Host, Init, Join, Listed, ListedVolume, Local, LocalState, Swarm, Volumes,
-    WantedVolume,
+    Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedVolume,
 };
 use api::events::EventHub;
 use api::{Api, ApiError};
-use api_types::container::{Container, Health, State};
 use api_types::swarm::TlsInfo;
 use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
@@ -63,7 +61,6 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     let images = images::Images::open(directory, images::Config::default()).expect("images");
     let api = Api {
         swarm: Arc::new(fake.clone()),
-        containers: Arc::new(fake.clone()),
         volumes: Arc::new(fake.clone()),
         host: Arc::new(fake.clone()),
         engine: None,
@@ -519,47 +516,6 @@ impl Swarm for Fake {
             trust_root: cluster.ca.cert_pem.clone(),
             ..Default::default()
         }
-    }
-}
-
-#[async_trait]
-impl Containers for Fake {
-    async fn list(&self) -> Vec<Listed> {
-        let listed = |id: &str, health| Listed {
-            summary: api_types::container::Summary {
-                id: id.into(),
-                names: vec![format!("/{id}")],
-                state: "running".into(),
-                ..Default::default()
-            },
-            exit_code: None,
-            health,
-        };
-        vec![listed("c1", "healthy"), listed("c2", "none")]
-    }
-    async fn inspect(&self, reference: &str) -> Result<Container, ApiError> {
-        if !["c1", "c2"].contains(&reference) {
-            let text = format!("No such container: {reference}");
-            return Err(ApiError::not_found(text));
-        }
-        Ok(Container {
-            id: reference.into(),
-            config: Some(Default::default()),
-            state: Some(State {
-                status: "running".into(),
-                running: true,
-                health: Some(Health {
-                    status: "healthy".into(),
-                    failing_streak: 0,
-                    log: Some(Vec::new()),
-                }),
-                ..Default::default()
-            }),
-            ..Default::default()
-        })
-    }
-    fn users_of_image(&self, _: &images::ImageId) -> Vec<images::ContainerUse> {
-        Vec::new()
     }
 }
 

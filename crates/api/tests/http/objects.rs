@@ -1,4 +1,4 @@
-//! Nodes, the cluster and its tokens, secrets and configs, volumes, containers.
+//! Nodes, the cluster and its tokens, secrets and configs, volumes.
 
 use crate::start;
 use model::control::Write;
@@ -425,24 +425,4 @@ async fn this_host_tells_its_generic_resources() {
     let gpus = json!([{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 2}}]);
     assert_eq!(info["GenericResources"], gpus);
     assert_eq!(info["Swarm"]["Nodes"], 2);
-}
-
-#[tokio::test]
-async fn containers_have_their_health() {
-    let (server, _fake) = start();
-    let container = server.get("/containers/c1/json").await.expect(200).json();
-    assert_eq!(container["State"]["Health"]["Status"], "healthy");
-    let listed = server
-        .get(r#"/containers/json?filters={"health":["healthy"]}"#)
-        .await
-        .expect(200)
-        .json();
-    assert_eq!(listed.as_array().expect("a list").len(), 1);
-    for slip in [r#"{"health":["fine"]}"#, r#"{"status":["runing"]}"#] {
-        let refused = server
-            .get(&format!("/containers/json?filters={slip}"))
-            .await
-            .expect(400);
-        assert!(refused.message().contains("running") || refused.message().contains("healthy"));
-    }
 }
