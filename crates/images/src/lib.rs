@@ -23,6 +23,8 @@ mod compression;
 mod config;
 mod document;
 mod error;
+#[cfg(test)]
+mod fuzz;
 mod holds;
 mod import;
 mod layers;

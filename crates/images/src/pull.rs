@@ -43,7 +43,7 @@ impl Puller {
     pub(crate) fn new(config: &Config) -> Result<Self, OpenError> {
         let settings = Settings {
             insecure: config.insecure_registries.clone(),
-            certificates: None,
+            ..Settings::default()
         };
         Ok(Self {
             registries: Registries::new(settings)?,

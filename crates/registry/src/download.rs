@@ -7,7 +7,7 @@ use futures_util::{Stream, stream};
 use reqwest::{Response, Url};
 
 use crate::error::{RegistryError, causes};
-use crate::registries::{READ_TIMEOUT, Registries, shown};
+use crate::registries::{Registries, shown};
 
 /// A file that is on its way.
 pub struct Download {
@@ -57,7 +57,7 @@ impl Registries {
         let client = self.client(
             public.authority(),
             url.scheme() == "http",
-            Some(READ_TIMEOUT),
+            Some(self.silence),
         )?;
         let answer = client
             .get(url)

@@ -9,7 +9,7 @@ use reqwest::Url;
 use crate::authorization::Authorization;
 use crate::error::{RegistryError, SettingsError};
 use crate::reference::{DEFAULT_DOMAIN, Reference};
-use crate::registries::{Connection, READ_TIMEOUT, Registries};
+use crate::registries::{Connection, Registries};
 use crate::repository::Repository;
 use crate::retry::OnWait;
 
@@ -87,7 +87,7 @@ impl Registries {
         let host = base.authority();
         let insecure = base.scheme() == "http" || self.is_insecure(host).await;
         Ok(Connection {
-            client: self.client(host, insecure, Some(READ_TIMEOUT))?,
+            client: self.client(host, insecure, Some(self.silence))?,
             base: base.as_str().trim_end_matches('/').to_owned(),
             registry: host.to_owned(),
             authorization,

@@ -1,6 +1,7 @@
 //! A repository that is written to: what it has, what it can take from another, and manifests.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use reqwest::{Client, Method, Response, StatusCode, Url};
@@ -18,6 +19,8 @@ pub struct Destination {
     pub(crate) connection: Connection,
     /// Has no time limit of its own.
     pub(crate) uploads: Client,
+    /// How long the registry may send nothing.
+    pub(crate) silence: Duration,
     path: String,
 }
 
@@ -58,6 +61,7 @@ impl Registries {
         Ok(Destination {
             connection,
             uploads: self.client(host_of(domain), self.is_insecure(domain).await, None)?,
+            silence: self.silence,
             path: reference.path().to_owned(),
         })
     }

@@ -24,7 +24,7 @@ use crate::retry::{Attempts, OnWait, Wait};
 /// A registry that does not accept a connection within this time is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A registry that sends nothing for so long has gone.
-pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How this daemon introduces itself.
 const USER_AGENT: &str = concat!("starling/", env!("CARGO_PKG_VERSION"));
 /// Where Docker Hub answers.
@@ -46,6 +46,8 @@ pub struct Settings {
     pub insecure: Vec<String>,
     /// Directories with certificates, one for each registry; none: Docker's, `/etc/docker/certs.d`.
     pub certificates: Option<PathBuf>,
+    /// How long a registry may send nothing; none: a minute.
+    pub silence: Option<Duration>,
 }
 
 /// All registries, as this host may reach them.
@@ -54,6 +56,7 @@ pub struct Registries {
     insecure: RwLock<Insecure>,
     pub(crate) mirrors: RwLock<Vec<Mirror>>,
     certificates: PathBuf,
+    pub(crate) silence: Duration,
 }
 
 impl Registries {
@@ -67,6 +70,7 @@ impl Registries {
         Ok(Self {
             insecure: RwLock::new(Insecure::parse(&settings.insecure)?),
             mirrors: RwLock::default(),
+            silence: settings.silence.unwrap_or(READ_TIMEOUT),
             certificates: certificates.unwrap_or_else(|| certificates::DIRECTORY.into()),
         })
     }
@@ -92,6 +96,7 @@ impl Registries {
         Self::new(Settings {
             insecure: vec![domain.to_owned()],
             certificates: Some(self.certificates.clone()),
+            silence: Some(self.silence),
         })
     }
 
@@ -132,7 +137,7 @@ impl Registries {
         let insecure = self.is_insecure(domain).await;
         let host = host_of(domain);
         let mut connection = Connection {
-            client: self.client(host, insecure, Some(READ_TIMEOUT))?,
+            client: self.client(host, insecure, Some(self.silence))?,
             is_mirror: false,
             base: format!("https://{host}"),
             registry: domain.to_owned(),

@@ -6,7 +6,6 @@ use std::io::{self, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use http_body::Frame;
@@ -30,8 +29,8 @@ const SMALLEST_CHUNK: u64 = 256 << 10;
 const SHRINK: u64 = 4;
 /// Bytes read from the file at once.
 const READ_BYTES: usize = 256 << 10;
-/// A registry that takes no byte and gives no answer for so long has gone. Some copy a blob before they answer.
-const SILENCE: Duration = Duration::from_secs(5 * 60);
+/// An upload may stand still so many times as long as a download: some registries copy a blob before they answer.
+const PATIENCE: u32 = 5;
 
 /// Hears how many bytes of a blob are on their way; it must not block.
 pub type OnSent = Arc<dyn Fn(u64) + Send + Sync>;
@@ -186,8 +185,9 @@ impl Destination {
                 .header(CONTENT_TYPE, "application/octet-stream")
                 .header(CONTENT_LENGTH, part.end - part.start))
         };
+        let silence = self.silence * PATIENCE;
         let stalled = async {
-            while tokio::time::timeout(SILENCE, moved.notified())
+            while tokio::time::timeout(silence, moved.notified())
                 .await
                 .is_ok()
             {}

@@ -241,7 +241,7 @@ mod tests {
                 "HEALTHCHECK FOO",
                 "Unknown type \"FOO\" in HEALTHCHECK (try CMD)",
             ),
-            ("LABEL a=\"b", "expecting closing quote"),
+            ("LABEL a=\"b", "EOF found when expecting closing quote"),
         ] {
             let error = apply(ImageConfig::default(), &[change.to_owned()])
                 .unwrap_err()

@@ -71,7 +71,7 @@ impl Records {
             .collect();
         let nanos: u32 = digits.parse().map_err(|_| malformed())?;
         if whole.starts_with('-') && nanos > 0 {
-            return Ok(Some((seconds - 1, 1_000_000_000 - nanos)));
+            return Ok(Some((seconds.saturating_sub(1), 1_000_000_000 - nanos)));
         }
         Ok(Some((seconds, nanos)))
     }

@@ -463,3 +463,27 @@ async fn a_reader_that_fails_or_goes_changes_nothing() {
     drop(store.images.save(&["x:1".to_owned()]).await.unwrap());
     store.images.remove("x:1", false, &|_| Vec::new()).unwrap();
 }
+
+#[tokio::test]
+async fn no_name_or_link_of_an_archive_leads_to_a_file_of_the_host() {
+    let (store, host) = (TestStore::new(), tempfile::tempdir().unwrap());
+    let layer = simple_layer("the host's");
+    let file = host.path().join("layer.tar").display().to_string();
+    std::fs::write(&file, &layer).unwrap();
+    let upwards = format!("../../../../../..{file}");
+    for path in ["soft", "hard", "up", "dir/layer.tar", &file, &upwards] {
+        let manifest = serde_json::json!([{ "Config": "config", "Layers": [path] }]);
+        let members = [
+            Member::symlink("soft", &file),
+            Member::hard_link("hard", &file),
+            Member::symlink("up", &upwards),
+            Member::symlink("dir", host.path().to_str().unwrap()),
+            Member::file("dir/planted", b"x"),
+            Member::file("config", &config(&[&layer], "sh")),
+            Member::file("manifest.json", manifest.to_string().as_bytes()),
+        ];
+        let error = store.load(tar(&members)).await.unwrap_err().to_string();
+        assert!(error.contains("does not contain it"), "{path}: {error}");
+    }
+    assert!(!host.path().join("planted").exists());
+}

@@ -11,7 +11,9 @@ mod metadata;
 #[path = "../../../registry/tests/client/mock.rs"]
 mod mock;
 mod names;
+mod pruning;
 mod pulling;
+mod pushing;
 mod registries;
 mod registry;
 mod support;

@@ -11,7 +11,7 @@ use crate::support::{
 };
 
 impl TestStore {
-    async fn pull(&self, name: &str) -> Result<Pulled, images::PullError> {
+    pub(crate) async fn pull(&self, name: &str) -> Result<Pulled, images::PullError> {
         self.images.pull(name, None, None, Progress::none()).await
     }
 

@@ -1,6 +1,7 @@
 //! The client against registries on loopback that break off, refuse and ask to wait.
 
 mod mock;
+mod pushing;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -289,6 +290,7 @@ async fn certificates_of_a_registry_are_used() {
         let settings = Settings {
             insecure: Vec::new(),
             certificates: Some(directory.path().to_owned()),
+            silence: None,
         };
         let registries = Registries::new(settings).unwrap();
         registries.login(&address, user()).await.map(drop)
@@ -312,4 +314,68 @@ async fn nobody_is_not_waited_for() {
     let start = format!("Get \"https://{}/v2/\": ", nobody.address);
     assert!(error.starts_with(&start), "{error}");
     assert!(waits.lock().unwrap().is_empty());
+}
+
+/// Answers with `reply`, but never to the first request of which `stalls` is true; and settings that do not wait long for it.
+fn stalling(stalls: fn(&Head) -> bool, reply: fn() -> Reply) -> (Mock, Settings) {
+    let seen = AtomicUsize::new(0);
+    let mock = Mock::start(move |head| {
+        if stalls(head) && seen.fetch_add(1, Ordering::Relaxed) == 0 {
+            loop {
+                std::thread::park();
+            }
+        }
+        reply()
+    });
+    (
+        mock,
+        Settings {
+            silence: Some(Duration::from_secs(2)),
+            ..Settings::default()
+        },
+    )
+}
+
+#[tokio::test]
+async fn a_registry_that_stalls_is_asked_again() {
+    let (mock, settings) = stalling(
+        |head| head.path.contains("/blobs/"),
+        || Reply::new(200, "abc"),
+    );
+    let registries = Registries::new(settings).unwrap();
+    let name = Reference::parse_normalized(&format!("{}/app", mock.address)).unwrap();
+    let repository = registries
+        .repository(&name, None, Arc::new(|_| {}))
+        .await
+        .unwrap();
+    assert_eq!(receive(&repository, b"abc").await.unwrap(), b"abc");
+    assert!(mock.count("/blobs/") >= 2);
+}
+
+#[tokio::test]
+async fn a_search_asks_the_index_or_reads_the_catalogue() {
+    let mock = Mock::start(|head| match head.path.as_str() {
+        "/v1/search?q=a+b&n=2" => Reply::new(
+            200,
+            r#"{"results":[{"name":"indexed","description":null}]}"#,
+        ),
+        "/v2/_catalog" => Reply::new(200, r#"{"repositories":["app","db"]}"#)
+            .with("Link: </v2/_catalog?last=db>; rel=next"),
+        "/v2/_catalog?last=db" => Reply::new(200, r#"{"repositories":["team/app","web/app"]}"#),
+        _ => Reply::new(404, ""),
+    });
+    let registries = Registries::new(Settings::default()).unwrap();
+    let there = |name: &str| format!("{}/{name}", mock.address);
+    for (words, want) in [
+        ("a b", &["indexed"][..]),
+        ("App", &["app", "team/app"]),
+        ("none", &[]),
+    ] {
+        let found = registries.search(&there(words), 2, None).await.unwrap();
+        let names: Vec<_> = found.into_iter().map(|one| one.name).collect();
+        assert_eq!(
+            names,
+            want.iter().map(|name| there(name)).collect::<Vec<_>>()
+        );
+    }
 }
