@@ -18,8 +18,9 @@ pub(crate) fn one_host() -> Result<Cluster> {
         cluster.host("m1"),
         "mkdir /run/etc /run/work
          mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work /etc
-         rm -f /etc/hosts
-         echo 127.0.0.1 localhost registry-1.docker.io index.docker.io >/etc/hosts",
+         rm -f /etc/hosts /etc/resolv.conf
+         echo nameserver 127.0.0.1 >/etc/resolv.conf
+         echo 127.0.0.1 localhost docker.io registry-1.docker.io index.docker.io >/etc/hosts",
     )?;
     Ok(cluster)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 mod instruction;
+mod variables;
 
 use futures_util::TryStreamExt;
 use tokio::io::AsyncRead;

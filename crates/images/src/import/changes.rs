@@ -1,10 +1,9 @@
 //! `--change`: Dockerfile instructions that change an image's configuration.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
 
 use super::instruction::{self, json_words, pairs, words};
+use super::variables::{Then, expand};
 use crate::config::ImageConfig;
 use crate::error::ImportError;
 
@@ -13,12 +12,23 @@ pub(crate) fn apply(
     mut config: ImageConfig,
     changes: &[String],
 ) -> Result<ImageConfig, ImportError> {
+    let (cmd, entrypoint) = (config.cmd.take(), config.entrypoint.take());
     for change in changes {
-        let result = apply_one(&mut config, change.trim());
+        // Clients send several instructions as the lines of one change.
+        let text = change.replace("\r\n", "\n").replace("\\\n", "");
+        let mut lines = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let result = lines.try_for_each(|line| apply_one(&mut config, line));
         result.map_err(|why| ImportError::Change {
             change: change.clone(),
             why,
         })?;
+    }
+    // The old command is the arguments of the old entrypoint.
+    if config.entrypoint.is_none() {
+        (config.cmd, config.entrypoint) = (config.cmd.or(cmd), entrypoint);
     }
     Ok(config)
 }
@@ -35,29 +45,37 @@ fn apply_one(config: &mut ImageConfig, change: &str) -> Result<(), String> {
         "CMD" => config.cmd = Some(command(rest)),
         "ENTRYPOINT" => config.entrypoint = Some(command(rest)),
         "ENV" => {
-            for (key, value) in pairs(rest)? {
+            for (key, value) in pairs(rest, &config.env)? {
                 config
                     .env
                     .retain(|entry| entry.split('=').next() != Some(&key));
                 config.env.push(format!("{key}={value}"));
             }
         }
-        "LABEL" => config.labels.extend(pairs(rest)?),
+        "LABEL" => config.labels.extend(pairs(rest, &config.env)?),
         "EXPOSE" => {
-            for port in words(rest)? {
+            for port in words(rest, &config.env)? {
                 config.exposed_ports.0.extend(expose(&port)?);
             }
         }
         "VOLUME" => {
-            let paths = json_words(rest).map_or_else(|| words(rest), Ok)?;
-            config
-                .volumes
-                .0
-                .extend(paths.into_iter().collect::<BTreeSet<_>>());
+            let paths = match json_words(rest) {
+                Some(paths) => paths
+                    .iter()
+                    .map(|path| expand(path, &config.env, Then::Whole))
+                    .collect(),
+                None => words(rest, &config.env),
+            };
+            config.volumes.0.extend(paths?);
         }
-        "WORKDIR" => config.working_dir = join(&config.working_dir, rest),
-        "USER" => config.user = one_word(rest)?,
-        "STOPSIGNAL" => config.stop_signal = Some(one_word(rest)?),
+        "WORKDIR" => {
+            config.working_dir = join(
+                &config.working_dir,
+                &expand(rest, &config.env, Then::Whole)?,
+            )
+        }
+        "USER" => config.user = one_word(rest, &config.env)?,
+        "STOPSIGNAL" => config.stop_signal = Some(one_word(rest, &config.env)?),
         "ONBUILD" => config.on_build.push(rest.to_owned()),
         "HEALTHCHECK" => config.healthcheck = Some(health_check(rest)?),
         other => return Err(format!("{other} is not a valid change command")),
@@ -70,8 +88,8 @@ fn command(text: &str) -> Vec<String> {
     json_words(text).unwrap_or_else(|| vec!["/bin/sh".to_owned(), "-c".to_owned(), text.to_owned()])
 }
 
-fn one_word(text: &str) -> Result<String, String> {
-    match words(text)?.as_slice() {
+fn one_word(text: &str, env: &[String]) -> Result<String, String> {
+    match words(text, env)?.as_slice() {
         [word] => Ok(word.clone()),
         _ => Err("exactly one argument is expected".to_owned()),
     }
@@ -200,6 +218,29 @@ mod tests {
     }
 
     #[test]
+    fn variables_and_several_lines() {
+        check(
+            &[
+                "ENV A='1 \"2'\r\n\n# why\nENV B=$A:x \\\n C='$A' D=\\$A E=${N:-d}${A:+e}$N$",
+                "WORKDIR /$E",
+            ],
+            r#"{"Env":["A=1 \"2","B=1 \"2:x","C=$A","D=$A","E=de$"],"WorkingDir":"/de$"}"#,
+        );
+    }
+
+    #[test]
+    fn a_new_entrypoint_drops_only_an_inherited_command() {
+        let inherited = ImageConfig {
+            cmd: Some(vec!["old".into()]),
+            ..ImageConfig::default()
+        };
+        let cmd = |change: &str| apply(inherited.clone(), &[change.to_owned()]).unwrap().cmd;
+        assert_eq!(cmd("USER a"), inherited.cmd);
+        assert_eq!(cmd("ENTRYPOINT x"), None);
+        assert_eq!(cmd("CMD [\"new\"]\nENTRYPOINT x").unwrap(), ["new"]);
+    }
+
+    #[test]
     fn more_instructions() {
         let changes = [
             "USER 1:2",
@@ -229,7 +270,6 @@ mod tests {
         for (change, want) in [
             ("RUN x", "RUN is not a valid change command"),
             ("CMD", "CMD requires at least one argument"),
-            ("", " requires at least one argument"),
             ("EXPOSE 0", "invalid containerPort: 0"),
             (
                 "EXPOSE 80/icmp",

@@ -1,6 +1,11 @@
 //! The arguments of Dockerfile instructions: words with quotes, pairs, JSON arrays, durations.
 
-pub(super) use notation::words::split_arguments as words;
+use super::variables::{Then, expand};
+
+/// Words with their variables.
+pub(super) fn words(text: &str, env: &[String]) -> Result<Vec<String>, String> {
+    notation::words::split_arguments(&expand(text, env, Then::Words)?)
+}
 
 /// The words of a JSON array of strings; none if it is no such array.
 pub(super) fn json_words(text: &str) -> Option<Vec<String>> {
@@ -8,13 +13,16 @@ pub(super) fn json_words(text: &str) -> Option<Vec<String>> {
 }
 
 /// `a=b c="d e"`, or the old form `a b c` that sets `a` to `b c`.
-pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+pub(super) fn pairs(text: &str, env: &[String]) -> Result<Vec<(String, String)>, String> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') {
         let (name, value) = text
             .split_once(char::is_whitespace)
             .ok_or("a name must have a value")?;
-        return Ok(vec![(words(name)?.concat(), value.trim().to_owned())]);
+        return Ok(vec![(
+            words(name, env)?.concat(),
+            expand(value.trim(), env, Then::Whole)?,
+        )]);
     }
     let pair = |word: String| match word.split_once('=') {
         Some(("", _)) => Err(format!("a name is empty in {word:?}")),
@@ -23,7 +31,7 @@ pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
             "Syntax error - can't find = in {word:?}. Must be of the form: name=value"
         )),
     };
-    words(text)?.into_iter().map(pair).collect()
+    words(text, env)?.into_iter().map(pair).collect()
 }
 
 /// Go's durations: `1m30s`, `1.5h`, `300ms`.
