@@ -149,8 +149,8 @@ impl Inner {
     pub(crate) fn find(&self, reference: &str) -> Result<Arc<Container>, FindError> {
         let index = self.index();
         let name = reference.strip_prefix('/').unwrap_or(reference);
-        let id = index.by_name.get(name).map_or(reference, String::as_str);
-        if let Some(container) = index.by_id.get(id) {
+        let named = || index.by_id.get(index.by_name.get(name)?);
+        if let Some(container) = index.by_id.get(reference).or_else(named) {
             return Ok(Arc::clone(container));
         }
         if reference.is_empty() {

@@ -107,6 +107,12 @@ async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&Containe
     };
     let _busy = container.busy.lock().await;
     match held {
+        Some(held) if held.status == Status::Starting => {
+            tokio::spawn(adopt_late(
+                Arc::downgrade(&engine.0),
+                Arc::clone(&container),
+            ));
+        }
         Some(held) => take(engine, &container, held).await,
         None if known.state.phase == Phase::Running => {
             let exit = Exit {
@@ -119,6 +125,24 @@ async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&Containe
             engine.exited(&container, exit).await;
         }
         None => {}
+    }
+}
+
+/// Takes up a start that outlasts [`STARTING_PATIENCE`]: its answer goes to a daemon that is gone.
+async fn adopt_late(engine: Weak<Inner>, container: Arc<Container>) -> Option<()> {
+    loop {
+        let supervisor = engine.upgrade()?.supervisor();
+        let list = settled_list(&supervisor).await.ok()?;
+        let held = list.into_iter().find(|held| held.id == container.id)?;
+        if held.status == Status::Starting {
+            continue;
+        }
+        let _busy = container.busy.lock().await;
+        if container.phase() == Phase::Removed {
+            return supervisor.kill_all(&held.id).await.ok();
+        }
+        take(&Engine(engine.upgrade()?), &container, &held).await;
+        return Some(());
     }
 }
 

@@ -174,3 +174,12 @@ async fn many_containers_start_and_go_beside_one_another() {
     assert!(host.names_in("rootfs").is_empty());
     crate::support::eventually("an empty trash", || host.names_in("trash").is_empty()).await;
 }
+
+#[tokio::test]
+async fn a_name_never_hides_an_id() {
+    let host = Host::new().await;
+    let engine = host.engine();
+    let id = engine.create(host.shell("one", "true")).await.unwrap();
+    engine.create(host.shell(&id, "true")).await.unwrap();
+    assert_eq!(engine.inspect(&id).unwrap().record.id, id);
+}
