@@ -265,8 +265,8 @@ pub(crate) fn settings_that_cannot_be(host: &Host) -> Result<()> {
         (r#"{"labels": ["#, "EOF while parsing"),
         (r#"{"labels": 7}"#, "labels must be a list"),
         (
-            r#"{"userns-remap": "default"}"#,
-            "not built yet: userns-remap",
+            r#"{"selinux-enabled": true}"#,
+            "not built yet: selinux-enabled",
         ),
         (r#"{"hosts": ["tcp://0.0.0.0:2375"]}"#, "--tls=false"),
         (

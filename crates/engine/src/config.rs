@@ -39,6 +39,8 @@ pub struct EngineConfig {
 /// What containers get where nobody says otherwise: the daemon's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerDefaults {
+    /// Who their users are on the host, if not the host's own.
+    pub remap: Option<sandbox::IdRange>,
     /// Rotation of logs.
     pub log: LogConfig,
     /// Limits for containers that have none of that name.

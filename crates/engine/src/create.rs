@@ -82,7 +82,7 @@ impl Engine {
             layers: rootfs.hold.chain_id.clone(),
             process,
         };
-        check_start(&record, &inner.paths)?;
+        check_start(&record, &inner.paths, self.remap(&record.config))?;
         make_files(&inner.paths, &record).await?;
         let mut container =
             Container::new(record, State::default(), Some(rootfs.hold), &inner.paths);
@@ -200,7 +200,11 @@ fn clean_targets(config: &mut ContainerConfig) {
 }
 
 /// What the supervisor would refuse at the start is refused now: the task is rejected, as in Docker.
-fn check_start(record: &ContainerRecord, paths: &Paths) -> Result<(), CreateError> {
+fn check_start(
+    record: &ContainerRecord,
+    paths: &Paths,
+    remap: Option<sandbox::Remap>,
+) -> Result<(), CreateError> {
     // Where a volume is on the host is found out at the start, and does not matter here.
     let somewhere = record
         .config
@@ -209,7 +213,9 @@ fn check_start(record: &ContainerRecord, paths: &Paths) -> Result<(), CreateErro
         .map(|mount| (mount.target.clone(), PathBuf::from("/")));
     let injected = Injected::default();
     let spec = spec::build(record, paths, Vec::new(), &somewhere.collect(), injected)?;
-    spec.check().map_err(CreateError::Invalid)
+    sandbox::ContainerSpec { remap, ..spec }
+        .check()
+        .map_err(CreateError::Invalid)
 }
 
 /// What can be said without touching anything.

@@ -206,6 +206,7 @@ impl Engine {
                 source,
             })?;
         }
+        paths.spread();
         let loaded = load(&paths, &config.data_root).map_err(OpenError::Containers)?;
         let index = index(&loaded, &images, &paths);
         let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded);

@@ -42,6 +42,7 @@ pub mod networks;
 mod paths;
 mod places;
 mod record;
+mod remap;
 mod remove;
 mod rename;
 mod resources;

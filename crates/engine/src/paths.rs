@@ -70,6 +70,21 @@ impl Paths {
         ]
     }
 
+    /// Tells ext4 that containers are unrelated, so that it spreads them over its groups of inodes. Within one group it may look
+    /// at each file that was deleted lately before it makes a new one.
+    pub(crate) fn spread(&self) {
+        use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+        for directory in [&self.containers, &self.rootfs]
+            .map(std::fs::File::open)
+            .into_iter()
+            .flatten()
+        {
+            // Other file systems neither know the hint nor need it.
+            let _ = ioctl_getflags(&directory)
+                .and_then(|flags| ioctl_setflags(&directory, flags | IFlags::TOPDIR));
+        }
+    }
+
     /// Of the volumes.
     pub(crate) fn volumes(&self) -> PathBuf {
         self.volumes.clone()

@@ -131,6 +131,8 @@ impl Engine {
         spec.stop = crate::supervise::stop_rule(record);
         let joined = self.join_networks(record, &mut spec).await;
         joined.map_err(StartError::Network)?;
+        spec.volatile = record.config.auto_remove;
+        self.remap_run(&record.config, &sources, &mut spec)?;
         Ok(spec)
     }
 

@@ -478,6 +478,7 @@ pub(crate) mod tests {
             ..Default::default()
         };
         let defaults = ContainerDefaults {
+            remap: None,
             log: log.clone(),
             ulimits: vec![limit("nofile", 1), limit("nproc", 2)],
             no_new_privileges: true,

@@ -74,6 +74,10 @@ pub struct ContainerSpec {
     /// Whether the root (not the mounts on it) is read-only.
     #[serde(default)]
     pub readonly_root: bool,
+    /// What it writes to its root need not outlive a loss of power. Otherwise its end waits until the kernel has written
+    /// all that anybody has changed on that file system.
+    #[serde(default)]
+    pub volatile: bool,
     /// A small init as process 1, which starts the program, passes signals on to it and reaps
     /// what it leaves (Docker's `--init`). It comes with the supervisor, not from the image.
     #[serde(default)]
@@ -519,6 +523,7 @@ impl ContainerSpec {
             readonly_paths: None,
             mounts: Vec::new(),
             readonly_root: false,
+            volatile: false,
             init: false,
             tty: false,
             terminal_size: TerminalSize::default(),

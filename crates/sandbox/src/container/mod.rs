@@ -209,7 +209,7 @@ fn build_root(
     let shm = namespaces::shared_memory(spec).context(|| "cannot share /dev/shm")?;
     users.map_layers(&spec.rootfs)?;
     users.create_as_root()?;
-    let root = Root::mount(&spec.rootfs).map_err(|error| users.explain(error))?;
+    let root = Root::mount(&spec.rootfs, spec.volatile).map_err(|error| users.explain(error))?;
     let mounted = filesystems::mount_all(&root, spec, &host.layout, users, shm)?;
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;

@@ -42,7 +42,7 @@ pub(super) struct Root {
 
 impl Root {
     /// Mounts it on `merged`, in this (private) mount namespace only.
-    pub(super) fn mount(rootfs: &Rootfs) -> Result<Root, SetupError> {
+    pub(super) fn mount(rootfs: &Rootfs, volatile: bool) -> Result<Root, SetupError> {
         let Rootfs::Overlay {
             lower,
             upper,
@@ -53,7 +53,7 @@ impl Root {
             rustix::mount::open_tree(CWD, upper.as_path(), clone_flags())
                 .context(|| format!("cannot use {} as root", upper.display()))?
         } else {
-            overlay(lower, upper, work)?
+            overlay(lower, upper, work, volatile)?
         };
         let target = rustix::fs::open(merged.as_path(), path_flags(), Mode::empty())
             .context(|| format!("cannot open the root's mount point {}", merged.display()))?;
@@ -202,7 +202,12 @@ fn short_name(path: &Path) -> io::Result<(PathBuf, Option<OwnedFd>)> {
     Ok((format!("/proc/self/fd/{}", fd.as_raw_fd()).into(), Some(fd)))
 }
 
-fn overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> Result<OwnedFd, SetupError> {
+fn overlay(
+    lower: &[PathBuf],
+    upper: &Path,
+    work: &Path,
+    volatile: bool,
+) -> Result<OwnedFd, SetupError> {
     for path in lower.iter().map(PathBuf::as_path).chain([upper, work]) {
         if !path.is_dir() {
             let path = path.display();
@@ -211,9 +216,13 @@ fn overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> Result<OwnedFd, Setu
             )));
         }
     }
+    if volatile {
+        // An earlier run's mark, with which the kernel refuses the mount; if it stays, that refusal is told.
+        let _ = std::fs::remove_dir_all(work.join("work/incompat"));
+    }
     let detached = match kernel::takes_single_layers() {
-        true => overlay_by_context(lower, upper, work),
-        false => overlay_by_mount(lower, upper, work),
+        true => overlay_by_context(lower, upper, work, volatile),
+        false => overlay_by_mount(lower, upper, work, volatile),
     };
     detached.context(|| {
         crate::overlay_obstacle(upper)
@@ -223,11 +232,19 @@ fn overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> Result<OwnedFd, Setu
 
 /// The new mount API: one parameter for each layer, so there may be as many as the kernel stacks
 /// (500).
-fn overlay_by_context(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<OwnedFd> {
+fn overlay_by_context(
+    lower: &[PathBuf],
+    upper: &Path,
+    work: &Path,
+    volatile: bool,
+) -> io::Result<OwnedFd> {
     let context = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     rustix::mount::fsconfig_set_string(context.as_fd(), "source", "overlay")?;
     for feature in TURNED_OFF {
         rustix::mount::fsconfig_set_string(context.as_fd(), feature, "off")?;
+    }
+    if volatile {
+        rustix::mount::fsconfig_set_flag(context.as_fd(), "volatile")?;
     }
     let mut kept = Vec::new();
     let layers = lower.iter().map(|path| ("lowerdir+", path.as_path()));
@@ -246,7 +263,12 @@ fn overlay_by_context(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Resul
 }
 
 /// mount(2): all layers in one page of options, so each goes by its descriptor's short name.
-fn overlay_by_mount(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<OwnedFd> {
+fn overlay_by_mount(
+    lower: &[PathBuf],
+    upper: &Path,
+    work: &Path,
+    volatile: bool,
+) -> io::Result<OwnedFd> {
     let mut kept = Vec::new();
     let mut name = |path: &Path| -> io::Result<String> {
         let fd = rustix::fs::open(path, path_flags(), Mode::empty())?;
@@ -259,8 +281,9 @@ fn overlay_by_mount(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<
         .map(|path| name(path))
         .collect::<io::Result<_>>()?;
     let off = TURNED_OFF.map(|feature| format!("{feature}=off")).join(",");
+    let volatile = if volatile { ",volatile" } else { "" };
     let options = format!(
-        "{off},lowerdir={},upperdir={},workdir={}",
+        "{off}{volatile},lowerdir={},upperdir={},workdir={}",
         layers.join(":"),
         name(upper)?,
         name(work)?
@@ -306,9 +329,9 @@ mod tests {
     /// This kernel takes one of the ways at least; the second is for those before 6.7, and all have it.
     #[test]
     fn both_ways_to_mount_many_layers() {
-        type Way = fn(&[PathBuf], &Path, &Path) -> io::Result<OwnedFd>;
-        let ways: [Way; 2] = [overlay_by_mount, |lower, upper, work| {
-            overlay(lower, upper, work).map_err(|e| io::Error::other(e.message))
+        type Way = fn(&[PathBuf], &Path, &Path, bool) -> io::Result<OwnedFd>;
+        let ways: [Way; 2] = [overlay_by_mount, |lower, upper, work, volatile| {
+            overlay(lower, upper, work, volatile).map_err(|e| io::Error::other(e.message))
         }];
         for way in ways {
             let directory = tempfile::tempdir().unwrap();
@@ -330,7 +353,7 @@ mod tests {
                 let place = rustix::fs::open(name("memory"), path_flags(), Mode::empty()).unwrap();
                 attach(memory.as_fd(), place.as_fd()).unwrap();
                 let (upper, work) = (name("memory/upper"), name("memory/work"));
-                let mount = way(&lower, &upper, &work).unwrap();
+                let mount = way(&lower, &upper, &work, true).unwrap();
                 for number in 0..60 {
                     let file = format!("file{number}");
                     rustix::fs::statat(&mount, &file, AtFlags::empty()).unwrap();

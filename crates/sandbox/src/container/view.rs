@@ -166,7 +166,7 @@ fn build(spec: &ContainerSpec, bare: bool) -> Result<(), SetupError> {
         true => Vec::new(),
         false => mounts::prepare(spec)?,
     };
-    let root = Root::mount(&spec.rootfs)?;
+    let root = Root::mount(&spec.rootfs, spec.volatile)?;
     for mount in prepared {
         mount.attach(&root)?;
     }

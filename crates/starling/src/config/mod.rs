@@ -5,6 +5,7 @@ mod given;
 mod networks;
 mod options;
 mod reload;
+mod remap;
 mod tcp;
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,7 @@ struct Raw {
     absence_limit: Option<String>,
     no_new_privileges: bool,
     init: bool,
+    userns_remap: String,
     dns: Vec<String>,
     dns_opts: Vec<String>,
     dns_search: Vec<String>,
@@ -273,6 +275,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             ulimits: values::ulimits(raw.default_ulimits)?,
             no_new_privileges: raw.no_new_privileges,
             init: raw.init,
+            remap: remap::ids(&raw.userns_remap)?,
             stop_timeout,
             dns: DnsConfig {
                 nameservers: values::addresses(raw.dns)?,

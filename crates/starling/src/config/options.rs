@@ -98,6 +98,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Time between the stop signal and the end of containers that name none").or("10"),
         setting("absence-limit", "absence-limit", Text, "DURATION", "How long tasks of services run on here while the daemon is away, before they are stopped and run elsewhere").or("60s"),
         setting("no-new-privileges", "no-new-privileges", Switch, "BOOL", "No program of a container gains privileges"),
+        setting("userns-remap", "userns-remap", Text, "default|USER[:GROUP]", "Users of containers are nobody on the host: they get the ids that /etc/subuid and /etc/subgid have for this user"),
         setting("init", "init", Switch, "BOOL", "Run an init in containers that forwards signals and reaps processes"),
         setting("bip", "bip", Text, "ADDRESS/LENGTH", "Address of the default bridge [default: the first free subnet of the address pools]"),
         setting("bip6", "bip6", Text, "ADDRESS/LENGTH", "IPv6 address of the default bridge, with --ipv6"),
@@ -183,7 +184,6 @@ pub(super) const FOREIGN: &[Foreign] = {
     use Lack::{Exposed, Told};
     &[
         // What they ask for keeps somebody out.
-        guard("userns-remap", Text),
         guard("selinux-enabled", Switch),
         guard("seccomp-profile", Text).idle(&["", "builtin", "default"]),
         guard("rootless", Switch),

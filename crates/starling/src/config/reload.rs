@@ -58,6 +58,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
     for (name, same) in [
         ("data-root", now.data_root == next.data_root),
         ("exec-root", now.exec_root == next.exec_root),
+        ("userns-remap", old.remap == new.remap),
         ("pidfile", now.pidfile == next.pidfile),
         (
             "hosts",
@@ -95,6 +96,10 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         cgroup_parent: now.cgroup_parent.clone(),
         generic_resources: now.generic_resources.clone(),
         allow_privileged_services: now.allow_privileged_services,
+        defaults: engine::ContainerDefaults {
+            remap: old.remap,
+            ..next.defaults
+        },
         ..next
     };
     Reloaded {

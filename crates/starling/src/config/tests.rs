@@ -43,7 +43,7 @@ fn help_tells_defaults_and_only_what_is_built() {
         assert!(help.contains(&format!("[default: {default}]")), "{help}");
     }
     assert!(
-        help.contains("--log-opt <NAME=VALUE>") && !help.contains("--userns-remap"),
+        help.contains("--log-opt <NAME=VALUE>") && !help.contains("--selinux-enabled"),
         "{help}"
     );
 }
@@ -193,7 +193,7 @@ fn an_ordinary_daemon_json_of_docker_works() {
 #[test]
 fn what_protects_and_is_not_built_refuses_the_start() {
     for (args, file, name) in [
-        (&[][..], r#"{"userns-remap": "default"}"#, "userns-remap"),
+        (&[][..], r#"{"selinux-enabled": true}"#, "selinux-enabled"),
         (
             &[],
             r#"{"seccomp-profile": "/etc/p.json"}"#,

@@ -164,7 +164,10 @@ impl api::backend::Host for Host {
             .iter()
             .map(|(k, v)| format!("{k}={v}"))
             .collect();
-        let confinement = sandbox::Confinement::of_host();
+        let mut confinement = sandbox::Confinement::of_host();
+        confinement
+            .options
+            .extend(config.defaults.remap.map(|_| "name=userns".into()));
         let open_files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
         Info {
             id: self.id.clone(),
