@@ -180,6 +180,7 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["containers", id, "archive"]) => container_files::copy_out(call, id).await,
         ("PUT", ["containers", id, "archive"]) => container_files::copy_in(call, id).await,
         ("POST", ["containers", id, "attach"]) => Ok(attach::attach(call, id).await),
+        ("GET", ["containers", id, "attach", "ws"]) => attach::websocket(call, id).await,
         ("POST", ["containers", id, "resize"]) => attach::resize(call, id).await,
         ("POST", ["containers", id, "exec"]) => exec::create(call, id).await,
         ("POST", ["exec", id, "start"]) => exec::start(call, id).await,

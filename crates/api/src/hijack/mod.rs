@@ -1,8 +1,10 @@
 //! Connections that stop being HTTP, and carry the streams of a process from then on.
 
 mod connection;
+mod websocket;
 
 pub(crate) use connection::Connection;
+pub(crate) use websocket::Websocket;
 
 use crate::ApiError;
 use crate::body::{self, Body};

@@ -2,9 +2,10 @@
 
 use crate::ApiError;
 use crate::body::{self, Body};
-use crate::hijack::Hijack;
+use crate::hijack::{Hijack, Websocket};
 use crate::query::Query;
 use crate::router::Call;
+use crate::version::Version;
 use api_types::MEDIA_TYPE_RAW_STREAM;
 use engine::streams::{AttachOptions, StreamError, TerminalSize, Wanted};
 use http::{HeaderValue, Response, StatusCode, header};
@@ -26,6 +27,19 @@ async fn try_attach(mut call: Call, id: &str) -> Result<Response<Body>, ApiError
     let record = engine.inspect(id)?.record;
     let relay = engine.attach(&record.id, &options(&call.query)).await?;
     Ok(hijack.answer(relay, record.config.tty))
+}
+
+pub(crate) async fn websocket(mut call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+    let websocket = Websocket::of(&mut call)?;
+    let mut options = options(&call.query);
+    if call.version < Version(1, 42) {
+        options.wanted = Wanted {
+            stdin: true,
+            stdout: true,
+            stderr: true,
+        };
+    }
+    Ok(websocket.answer(call.engine()?.attach(id, &options).await?))
 }
 
 fn options(query: &Query) -> AttachOptions {
