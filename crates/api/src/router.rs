@@ -6,9 +6,9 @@ use crate::peer::Peer;
 use crate::query::Query;
 use crate::routes::node_engine;
 use crate::routes::{
-    attach, container_files, container_logs, container_usage, containers, doctor, events, exec,
-    images, life, login, logs, missing, network_endpoints, networks, nodes, payloads,
-    service_actions, service_update, services, swarm, system, tasks, volumes,
+    attach, commit, container_files, container_logs, container_usage, containers, disk_usage,
+    doctor, events, exec, images, life, login, logs, missing, network_endpoints, networks, nodes,
+    payloads, service_actions, service_update, services, swarm, system, tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, query};
@@ -186,6 +186,9 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("POST", ["exec", id, "start"]) => exec::start(call, id).await,
         ("POST", ["exec", id, "resize"]) => exec::resize(call, id).await,
         ("GET", ["exec", id, "json"]) => exec::inspect(&call, id),
+        ("POST", ["commit"]) => commit::commit(call).await,
+        ("GET", ["system", "df"]) => disk_usage::measure(call).await,
+        ("POST", ["build", "prune"]) => Ok(disk_usage::prune_build_cache()),
         ("GET", ["events"]) => events::stream(call),
         ("POST", ["containers", "create"]) => containers::create(call).await,
         ("POST", ["containers", id, "update"]) => containers::update(call, id).await,

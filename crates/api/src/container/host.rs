@@ -31,6 +31,9 @@ pub(super) fn read(
         options: asked.log_config.config.clone(),
         ..defaults.log.clone()
     };
+    if let Some(what) = model::validate::unbuilt_log(&config.log.asked()) {
+        return Err(ApiError::not_built(&format!("the log driver {what}")));
+    }
     let [rows, columns] = asked
         .console_size
         .map(|n| u16::try_from(n).unwrap_or(u16::MAX));

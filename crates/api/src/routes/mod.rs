@@ -1,10 +1,12 @@
 //! Handlers, one file per area of the API.
 
 pub(crate) mod attach;
+pub(crate) mod commit;
 pub(crate) mod container_files;
 pub(crate) mod container_logs;
 pub(crate) mod container_usage;
 pub(crate) mod containers;
+pub(crate) mod disk_usage;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;

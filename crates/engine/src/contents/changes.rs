@@ -13,14 +13,13 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// What the engine puts into each container, or mounts something on.
-const OF_THE_ENGINE: [&str; 8] = [
+const OF_THE_ENGINE: [&str; 7] = [
     ".dockerenv",
     "dev",
     "proc",
     "sys",
     "etc/hostname",
     "etc/hosts",
-    "etc/mtab",
     "etc/resolv.conf",
 ];
 /// The beginning of the name by which a layer says that a file is gone.

@@ -38,6 +38,12 @@ impl Engine {
             ))
         })?;
         commit.parent = Some(parent.id.clone());
+        // Also those in whose place the container has a mount of its own.
+        commit
+            .config
+            .volumes
+            .0
+            .extend(parent.config.volumes.0.clone());
         commit.created_by = record.process.command.join(" ");
         let (comment, image_ref) = (
             commit.comment.clone(),
