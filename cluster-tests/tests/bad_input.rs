@@ -346,12 +346,9 @@ fn not_built_yet(api: &Api) -> Result<()> {
     let driven = json!({"Name": "s", "Driver": {"Name": "vault"}});
     let reply = api.send_json(Method::POST, "/secrets/create", &driven)?;
     refused(&reply, 501, "driver")?;
-    ensure!(
-        api.send_json(Method::POST, "/containers/create", &json!({"Image": "x"}))?
-            .status
-            == 501
-    );
-    Ok(())
+    let logged = json!({"Image": "x", "HostConfig": {"LogConfig": {"Type": "gelf"}}});
+    let reply = api.send_json(Method::POST, "/containers/create", &logged)?;
+    refused(&reply, 501, "gelf")
 }
 
 fn versions(api: &Api) -> Result<()> {

@@ -164,6 +164,7 @@ fn an_ordinary_daemon_json_of_docker_works() {
             "max-size=10m",
             "--log-opt",
             "max-file=3",
+            "--log-opt=labels=team",
             "--live-restore",
             "--exec-opt",
             "native.cgroupdriver=cgroupfs",

@@ -1,0 +1,263 @@
+//! `cp`, both ways.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Reply};
+use hyper::Method;
+use tar::{Builder, EntryType, Header};
+
+use super::{exec, refused, run, shell};
+
+const TREE: &str = "mkdir -p tree/sub; cd tree; echo one >file; ln file twin; ln -s /file link; mkfifo pipe
+    head -c 3000000 /dev/urandom >sub/$(printf %0150d 0); chown -h 5:6 file link; chmod 4751 file; chmod 1770 sub
+    touch -h -d @1000000000 file link sub";
+const DESCRIBE: &str =
+    "stat -c '%n %f %Y' file link sub; stat -c %h twin; readlink link; test -p pipe; md5sum sub/*";
+
+fn put(host: &Host, place: &str, tar: Vec<u8>) -> Result<Reply> {
+    let path = format!("/containers/c/archive?path={place}");
+    host.api()
+        .send(Method::PUT, &path, Some(("application/x-tar", tar.into())))
+}
+
+/// Members without content: kind, name, and the target of a link.
+fn tar(members: &[(EntryType, &str, &str)]) -> Result<Vec<u8>> {
+    let mut tar = Builder::new(Vec::new());
+    for (kind, name, target) in members {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(*kind);
+        header.set_mode(0o777);
+        header.set_size(0);
+        header.set_cksum();
+        tar.append_pax_extensions([("path", name.as_bytes()), ("linkpath", target.as_bytes())])?;
+        tar.append(&header, &[][..])?;
+    }
+    Ok(tar.into_inner()?)
+}
+
+#[test]
+fn files_go_in_and_come_out_whether_it_runs_or_not() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let original = shell(host, &format!("mkdir bound; {TREE}; {DESCRIBE}"))?;
+    shell(
+        host,
+        &format!(
+            "docker create --name c -u 7:8 -w /work -v data:/data -v $PWD/bound:/bound {IMAGE} sleep 1000"
+        ),
+    )?;
+    let round = |state: &str| {
+        for place in ["work", "data", "bound"] {
+            let (there, back) = (format!("c:/{place}/{state}"), format!("{place}-{state}"));
+            let script =
+                format!("docker cp tree {there}; docker cp {there} {back}; cd {back}; {DESCRIBE}");
+            assert_eq!(shell(host, &script)?, original, "{back}");
+        }
+        anyhow::Ok(())
+    };
+    round("created")?;
+    host.kill_daemon()?;
+    host.start()?;
+    assert_eq!(
+        host.docker_words("inspect -f {{.State.Status}} c", &[])?,
+        "created"
+    );
+    host.docker_words("start c", &[])?;
+    round("running")?;
+    host.docker_words("kill c", &[])?;
+    round("exited")?;
+    host.docker_words("start c", &[])?;
+    for state in ["created", "running", "exited"] {
+        let inside = exec(
+            host,
+            "-u 0 c",
+            &format!("cd /work/{state}; {DESCRIBE}; stat -c %u:%g link"),
+        )?;
+        assert_eq!(inside, format!("{original}\n5:6"));
+        assert_eq!(
+            shell(
+                host,
+                &format!("cat bound/{state}/file data/volumes/data/_data/{state}/file")
+            )?,
+            "one\none"
+        );
+    }
+
+    shell(
+        host,
+        "docker cp -a tree/file c:/file; tar -cz -C tree twin | docker cp - c:/tmp; docker cp tree/file c:/etc/hosts",
+    )?;
+    let seen = exec(
+        host,
+        "-u 0 c",
+        "stat -c %u:%g /file; cat /tmp/twin /etc/hosts; grep -c /etc/hosts /proc/mounts",
+    )?;
+    assert_eq!(seen, "7:8\none\none\n1");
+    let out = "docker cp -L c:/work/created/link followed; mkdir flat; docker cp c:/tmp/. flat; docker cp c:/ all
+        cat followed flat/twin all/data/created/file; ls all/proc; docker cp c:/tmp - | tar -t";
+    assert_eq!(shell(host, out)?, "one\none\none\ntmp/\ntmp/twin");
+    let missing = host
+        .api()
+        .send(Method::GET, "/containers/c/archive?path=/nothing", None)?;
+    assert_eq!(
+        missing.message(),
+        "Could not find the file /nothing in container c"
+    );
+    assert_eq!(
+        put(host, "/file", Vec::new())?.message(),
+        "extraction point is not a directory"
+    );
+    let said = put(host, "/", vec![b'x'; 2000])?.message();
+    ensure!(said.contains("cannot be read as a tar"), "{said}");
+    let said = put(
+        host,
+        "/&noOverwriteDirNonDir=1",
+        tar(&[(EntryType::Regular, "tmp", "")])?,
+    )?
+    .message();
+    ensure!(said.contains("cannot overwrite directory"), "{said}");
+    Ok(())
+}
+
+#[test]
+fn what_is_read_only_or_mounted_stays_so() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let dir = host.dir().display();
+    shell(host, "mkdir kept; echo old >kept/file; echo new >file")?;
+    let flags = format!(
+        "-d --name c --read-only -v data:/data -v {dir}/kept:/data/kept:ro -v {dir}/kept/file:/data/file:ro"
+    );
+    run(host, &flags, "sleep 1000")?;
+    refused(host, "cp c:/proc/1/status -", "the kernel's")?;
+    for _running_then_stopped in 0..2 {
+        refused(
+            host,
+            &format!("cp {dir}/file c:/tmp"),
+            "container rootfs is marked read-only",
+        )?;
+        for (from, to) in [("file", "/data/kept"), ("file", "/data"), ("kept", "/data")] {
+            refused(
+                host,
+                &format!("cp {dir}/{from} c:{to}"),
+                "mounted volume is marked read-only",
+            )?;
+        }
+        for name in ["kept", "file"] {
+            let said = put(host, "/data", tar(&[(EntryType::Fifo, name, "")])?)?.message();
+            ensure!(said.contains("busy"), "{name}: {said}");
+        }
+        assert_eq!(
+            shell(
+                host,
+                "docker cp file c:/data/other; docker cp c:/data/file - | tar -xO"
+            )?,
+            "old"
+        );
+        host.docker_words("stop -t 0 c", &[])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn no_link_leads_to_the_host() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let outside = format!("{}/outside", host.dir().display());
+    let look = "stat -c '%n %a %h %y' outside outside/*; cat outside/*";
+    let before = shell(
+        host,
+        &format!("mkdir outside; echo of-the-host >outside/file; {look}"),
+    )?;
+    let swap = format!(
+        "set +e; cd /tmp; while :; do mkdir d; ln -s {outside}/file d/file; rm -rf d; ln -s {outside} d; rm -rf d; done 2>&-"
+    );
+    run(host, "-d --name c", &swap)?;
+
+    let up = format!("{}{outside}", "../".repeat(20));
+    for (name, target) in [("absolute", &outside), ("relative", &up)] {
+        let through = format!("{name}/{name}");
+        let reply = put(
+            host,
+            "/var",
+            tar(&[
+                (EntryType::Symlink, name, target),
+                (EntryType::Regular, &through, ""),
+            ])?,
+        )?;
+        assert_eq!(reply.text(), "");
+        host.docker_refuses(&format!("cp c:/var/{name}/file -"), &[])?;
+        let said = put(
+            host,
+            "/var",
+            tar(&[(EntryType::Link, "hard", &format!("{name}/file"))])?,
+        )?
+        .message();
+        ensure!(said.contains("No such file"), "{said}");
+    }
+    assert_eq!(
+        exec(host, "c", &format!("ls {outside}"))?,
+        "absolute\nrelative"
+    );
+    let said = put(
+        host,
+        "/var",
+        tar(&[(EntryType::Regular, &format!("{up}/file"), "")])?,
+    )?
+    .message();
+    ensure!(said.contains("is outside of"), "{said}");
+
+    // Any of these may fail; none may reach the host.
+    let members = tar(&[
+        (EntryType::Directory, "d", ""),
+        (EntryType::Regular, "d/file", ""),
+    ])?;
+    for _ in 0..100 {
+        put(host, "/tmp", members.clone())?;
+        for path in ["/tmp", "/tmp/d/file"] {
+            let got = host.api().send(
+                Method::GET,
+                &format!("/containers/c/archive?path={path}"),
+                None,
+            );
+            ensure!(!got.is_ok_and(|got| got.text().contains("of-the-host")));
+        }
+    }
+    assert_eq!(
+        (shell(host, look)?, fs::read_dir(outside)?.count()),
+        (before, 1)
+    );
+    Ok(())
+}
+
+#[test]
+fn owners_are_the_containers_under_userns_remap() -> Result<()> {
+    let cluster = Cluster::builder()
+        .without_swarm()
+        .daemon_args(&["--userns-remap", "default"])
+        .start()?;
+    let host = cluster.host("m1");
+    shell(
+        host,
+        &format!("docker create --name c -v data:/data {IMAGE} sleep 1000; {TREE}"),
+    )?;
+    shell(
+        host,
+        "docker cp tree c:/early; docker start c; docker cp tree c:/late; docker cp tree c:/data",
+    )?;
+    let inside = exec(
+        host,
+        "c",
+        "echo $(stat -c %u:%g /early /early/file /late /late/file /data/tree/file)",
+    )?;
+    assert_eq!(inside, "0:0 5:6 0:0 5:6 5:6");
+    for out in ["cp c:/late -", "export c"] {
+        let listed = shell(
+            host,
+            &format!("docker {out} | tar -tv --numeric-owner late/file"),
+        )?;
+        ensure!(listed.contains(" 5/6 "), "{listed}");
+    }
+    Ok(())
+}
