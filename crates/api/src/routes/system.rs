@@ -61,6 +61,13 @@ pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
     info.images = call.api.images.list().len() as i64;
     let generic = call.api.host.generic_resources();
     info.generic_resources = (!generic.is_empty()).then(|| convert::generic_resources(&generic));
+    if let Some(engine) = &call.api.engine {
+        for warning in engine.networks().warnings().await {
+            info.warnings
+                .get_or_insert_default()
+                .push(format!("WARNING: {warning}"));
+        }
+    }
     info.swarm = swarm_info(&call).await;
     Ok(json(&info))
 }

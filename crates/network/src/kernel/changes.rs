@@ -5,7 +5,8 @@ use super::{KernelError, Namespace, Tried};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
 use nix::errno::Errno;
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
+    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, setsockopt,
+    socket, sockopt,
 };
 use std::ffi::CStr;
 use std::io;
@@ -37,6 +38,8 @@ const TABLE: u16 = 1;
 const FILTER_HEADER: usize = 4;
 /// Bytes of the longest datagram that the kernel sends.
 const LONGEST: usize = 32 << 10;
+/// Bytes of news of the packet filter that may wait. More would be lost, and our own changes be taken for somebody else's.
+const UNREAD: usize = 16 << 20;
 
 /// What has changed.
 pub(crate) enum Changed {
@@ -63,7 +66,10 @@ impl Changes {
     ) -> Result<Changes, KernelError> {
         let open = || {
             let routes = listen(SockProtocol::NetlinkRoute, OF_ROUTES)?;
-            Ok::<_, Errno>((routes, listen(SockProtocol::NetlinkNetFilter, OF_FILTERS)?))
+            let filters = listen(SockProtocol::NetlinkNetFilter, OF_FILTERS)?;
+            // Without the right to it there is the usual room.
+            let _ = setsockopt(&filters, sockopt::RcvBufForce, &UNREAD);
+            Ok::<_, Errno>((routes, filters))
         };
         let tried = || "listen to changes of the network".to_owned();
         let (routes, filters) = namespace.run(open).await?.tried(tried)?;

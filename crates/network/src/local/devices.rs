@@ -184,6 +184,29 @@ impl LocalNetworks {
         Ok(())
     }
 
+    /// What keeps packets of containers from their way though everything is as it should be, in words for the user.
+    pub async fn warnings(&self) -> Vec<String> {
+        let rules = self.0.state.lock().await.rules.clone().unwrap_or_default();
+        let devices: Vec<String> = rules
+            .bridges
+            .into_iter()
+            .map(|bridge| bridge.device)
+            .collect();
+        if devices.is_empty() {
+            return Vec::new();
+        }
+        let Ok(Ok(chains)) = self.0.host.run(crate::nft::foreign_drops).await else {
+            return Vec::new();
+        };
+        let devices = devices.join(", ");
+        let warning = |chain: &String| {
+            format!(
+                "the chain \"{chain}\" of this host's packet filter drops what it does not know: let it accept what comes in or goes out by {devices}, or containers there are cut off"
+            )
+        };
+        chains.iter().map(warning).collect()
+    }
+
     async fn repair(&self, is_filter_changed: bool) {
         let mut state = self.0.state.lock().await;
         if is_filter_changed {

@@ -103,13 +103,7 @@ impl LocalNetworks {
     async fn find_subnets(&self, state: &State, id: &str) -> Result<()> {
         let mut network = Network::clone(&*self.get(id)?);
         let Some((_, endpoint)) = state.endpoints_on(id).next() else {
-            if self.was_used() {
-                self.delete_device(Options::of(&network)?.device).await?;
-            }
-            if network.is_default() {
-                self.renumber(&network).await?;
-            }
-            return Ok(());
+            return self.renew_unused(state, network).await;
         };
         let pools = endpoint.addresses.iter().map(|address| {
             let gateway = endpoint.gateway(address.addr().is_ipv4());
@@ -129,6 +123,43 @@ impl LocalNetworks {
         }
         (network.pools, network.ipv6) = (pools, ipv6);
         self.put(network);
+        Ok(())
+    }
+
+    /// Containers of other networks may know the default bridge's address as the host's: it stays while any runs, unless the
+    /// settings name another one.
+    async fn renew_unused(&self, state: &State, mut network: Network) -> Result<()> {
+        let name = Options::of(&network)?.device;
+        if self.was_used()
+            && let Some(device) = self.device(&name).await?
+        {
+            let mut owned = self.0.links.addresses().await?;
+            owned.retain(|owned| owned.device == device.index);
+            let there = |v4: bool| {
+                let mut addresses = owned.iter().map(|owned| owned.address);
+                match network.pools_of(v4).next() {
+                    Some(given) => addresses
+                        .any(|a| a == given.with_length(given.gateway()).0)
+                        .then(|| given.clone()),
+                    None => addresses
+                        .find(|a| a.addr().is_ipv4() == v4)
+                        .map(Pool::around),
+                }
+            };
+            let pools: Option<Vec<Pool>> = network.families().map(there).collect();
+            if let Some(pools) = pools
+                && network.is_default()
+                && !state.sandboxes.is_empty()
+            {
+                network.pools = pools;
+                self.put(network);
+                return Ok(());
+            }
+            self.delete_device(name).await?;
+        }
+        if network.is_default() {
+            self.renumber(&network).await?;
+        }
         Ok(())
     }
 

@@ -174,7 +174,9 @@ impl api::backend::Host for Host {
             driver: "overlay2".into(),
             plugins: PluginsInfo {
                 volume: vec![engine::LOCAL_DRIVER.into()],
-                network: vec!["host".into(), "null".into(), "overlay".into()],
+                network: ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]
+                    .map(Into::into)
+                    .into(),
                 authorization: None,
                 log: model::validate::LOG_DRIVERS.map(Into::into).into(),
             },
