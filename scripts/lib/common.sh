@@ -50,6 +50,7 @@ have() {
     busybox) command -v busybox >/dev/null && is_static "$(command -v busybox)" ;;
     # Debian's is in no directory of programs.
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
+    python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
     esac
 }
@@ -58,6 +59,7 @@ package_of() {
     case $1 in
     busybox) echo busybox-static ;;
     cc) echo build-essential ;;
+    dockerd) echo docker.io ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
     postgres) echo postgresql ;;
