@@ -3,9 +3,9 @@
 use crate::{IMAGE, docker, exec, has, idle, on_a_host, refuses};
 use anyhow::{Context, Result};
 
-/// Memory, reservation, CPU quota and period, and processes, in either version.
-const LIMITS: &str = "cd /sys/fs/cgroup; if [ -f memory.max ]; then cat memory.max memory.low cpu.max pids.max; \
-    else cat memory/memory.limit_in_bytes memory/memory.soft_limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us pids/pids.max; fi";
+/// Memory, CPU quota and period, and processes, in either version.
+const LIMITS: &str = "cd /sys/fs/cgroup; if [ -f memory.max ]; then cat memory.max cpu.max pids.max; \
+    else cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us pids/pids.max; fi";
 const WEIGHT: &str = "cd /sys/fs/cgroup; cat cpu.weight cpu/cpu.shares 2>/dev/null";
 const CPUS: &str = "grep Cpus_allowed_list /proc/1/status | cut -f2";
 
@@ -15,12 +15,9 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
         idle(
             host,
             "one",
-            "-m 64m --memory-reservation 32m --cpus 0.5 --cpu-shares 512 --pids-limit 50",
+            "-m 64m --cpus 0.5 --cpu-shares 512 --pids-limit 50",
         )?;
-        assert_eq!(
-            exec(host, "one", LIMITS)?,
-            "67108864 33554432 50000 100000 50"
-        );
+        assert_eq!(exec(host, "one", LIMITS)?, "67108864 50000 100000 50");
         let weight = exec(host, "one", WEIGHT)?;
         assert!(weight == "512" || weight == "58", "{weight}");
         let cpus = exec(host, "one", CPUS)?;
@@ -34,7 +31,7 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
         refuses(host, "update -m 1m one", "Minimum memory limit")?;
         let (script, raised) = (
             format!("{LIMITS}; {CPUS}"),
-            format!("268435456 33554432 100000 100000 max {cpu}"),
+            format!("268435456 100000 100000 max {cpu}"),
         );
         assert_eq!(exec(host, "one", &script)?, raised);
 
@@ -47,7 +44,7 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
             "on-failure"
         );
         docker(host, "update -m 32m --memory-swap 32m one")?;
-        has(&exec(host, "one", LIMITS)?, "33554432 33554432");
+        has(&exec(host, "one", LIMITS)?, "33554432 100000");
 
         let parent = format!("{}/mine", host.cgroup());
         let id = idle(

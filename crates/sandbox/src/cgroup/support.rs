@@ -56,7 +56,14 @@ impl Support {
         }
         let warning =
             |flag| format!("Your kernel's control groups do not support {flag}: it is discarded.");
-        lacks.into_iter().map(warning).collect()
+        let mut warnings: Vec<String> = lacks.into_iter().map(warning).collect();
+        // They still have the file, and take any value.
+        if self.memory_switches && tuning.memory_reservation > 0 {
+            warnings.push(
+                "This host has cgroup v1, where recent kernels ignore --memory-reservation.".into(),
+            );
+        }
+        warnings
     }
 }
 

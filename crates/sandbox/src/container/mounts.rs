@@ -373,6 +373,10 @@ impl Tmpfs {
             self.attributes.set(flag, set);
             return Ok(());
         }
+        // It is so anyway.
+        if matches!(option, "defaults" | "relatime" | "private" | "rprivate") {
+            return Ok(());
+        }
         let invalid = || format!("invalid tmpfs option \"{option}\"");
         match option.split_once('=').ok_or_else(invalid)? {
             ("mode", value) => {
