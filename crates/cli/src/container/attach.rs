@@ -1,6 +1,6 @@
 //! `attach`.
 
-use super::detach::DetachKeys;
+use super::detach::DetachFlag;
 use super::life::Waiting;
 use super::relay::Relay;
 use super::{given, look, on, path, terminal};
@@ -31,7 +31,7 @@ pub struct AttachFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub sig_proxy: Option<bool>,
     #[command(flatten)]
-    pub(crate) keys: DetachKeys,
+    pub(crate) keys: DetachFlag,
 }
 
 pub(super) async fn run(session: &mut Session, args: &AttachArgs) -> Result<i32> {
@@ -55,7 +55,7 @@ pub async fn attach(
     container: &str,
     flags: &AttachFlags,
 ) -> Result<i32> {
-    let keys = flags.keys.watch()?;
+    let keys = flags.keys.parse()?;
     // First, so that no end is missed.
     let waiting = Waiting::begin(client, container, "next-exit").await?;
     let found = look(client, container).await?;
@@ -98,7 +98,7 @@ pub async fn attach(
 pub(super) async fn connect(
     relay: &Relay<'_>,
     [stdout, stderr]: [bool; 2],
-    keys: &DetachKeys,
+    keys: &DetachFlag,
 ) -> Result<Hijacked> {
     let query = given([
         ("stream", on(true)),

@@ -1,6 +1,6 @@
 //! `exec`.
 
-use super::detach::DetachKeys;
+use super::detach::DetachFlag;
 use super::flags::EnvFlags;
 use super::relay::Relay;
 use super::{first_and_rest, path, terminal};
@@ -53,7 +53,7 @@ pub struct ExecFlags {
     #[command(flatten)]
     env: EnvFlags,
     #[command(flatten)]
-    pub(crate) keys: DetachKeys,
+    pub(crate) keys: DetachFlag,
 }
 
 pub(super) async fn run(session: &mut Session, args: &ExecArgs) -> Result<i32> {
@@ -87,7 +87,7 @@ pub async fn exec(
     }
     let (tty, stdin) = (flags.tty, flags.interactive && !flags.detach);
     terminal::check(stdin, tty)?;
-    let keys = flags.keys.watch()?;
+    let keys = flags.keys.parse()?;
     let console_size = terminal::size().filter(|_| tty).map(Vec::from);
     let config = ExecCreateRequest {
         user: flags.user.clone().unwrap_or_default(),

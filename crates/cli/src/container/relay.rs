@@ -1,6 +1,5 @@
 //! Between this process and one in a container: input, output, signals, and the size of the terminal.
 
-use super::detach::Watch;
 use super::terminal::{self, Raw};
 use crate::client::{Client, FrameDecoder, Hijacked, Stream};
 use crate::console::Console;
@@ -9,6 +8,7 @@ use futures_util::future::select_all;
 use nix::sys::signal::Signal::{
     self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH,
 };
+use notation::keys::DetachKeys;
 use std::future::pending;
 use std::io::ErrorKind;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -40,7 +40,7 @@ impl Relay<'_> {
         &self,
         console: &mut Console,
         connection: Hijacked,
-        keys: Watch,
+        keys: DetachKeys,
         begin: impl Future<Output = Result<()>>,
         end: impl Future<Output = Result<i32>>,
     ) -> Result<i32> {
@@ -115,7 +115,7 @@ impl Relay<'_> {
     }
 
     /// Returns only when the user is done with the process.
-    async fn feed(&self, mut to: impl AsyncWrite + Unpin, mut keys: Watch) -> Result<()> {
+    async fn feed(&self, mut to: impl AsyncWrite + Unpin, mut keys: DetachKeys) -> Result<()> {
         if !self.stdin {
             return pending().await;
         }
@@ -126,7 +126,11 @@ impl Relay<'_> {
                 .read(&mut buffer)
                 .await
                 .map_err(Error::file("cannot read standard input"))?;
-            let detached = self.tty.then(|| keys.find(&buffer[..read])).flatten();
+            // Keeping the keys from the container is the daemon's part.
+            let detached = self
+                .tty
+                .then(|| keys.find(&buffer[..read], &mut Vec::new()))
+                .flatten();
             let typed = &buffer[..detached.unwrap_or(read)];
             // A process need not read all of its input; what became of it, the output tells.
             let sent = to.write_all(typed).await.is_ok() && to.flush().await.is_ok();

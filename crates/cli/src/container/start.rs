@@ -1,7 +1,7 @@
 //! `run` and `start`.
 
 use super::create::{CreateArgs, create};
-use super::detach::DetachKeys;
+use super::detach::DetachFlag;
 use super::life::Waiting;
 use super::relay::Relay;
 use super::{attach, exit, look, path, terminal};
@@ -34,7 +34,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     sig_proxy: Option<bool>,
     #[command(flatten)]
-    keys: DetachKeys,
+    keys: DetachFlag,
     #[command(flatten)]
     create: CreateArgs,
 }
@@ -52,7 +52,7 @@ pub struct StartArgs {
     #[arg(short, long)]
     interactive: bool,
     #[command(flatten)]
-    keys: DetachKeys,
+    keys: DetachFlag,
 }
 
 /// The code to exit with.
@@ -80,7 +80,7 @@ async fn create_and_start(session: &mut Session, args: &RunArgs) -> Result<i32> 
     let request = args.create.request(session, args.detach)?;
     let config = &request.config;
     let keys = args.keys.or_configured(session);
-    if let Err(err) = terminal::check(config.attach_stdin, config.tty).and(keys.watch()) {
+    if let Err(err) = terminal::check(config.attach_stdin, config.tty).and(keys.parse()) {
         session.console.complain(err.to_string());
         return Ok(FAILURE);
     }
@@ -134,7 +134,7 @@ pub(super) async fn start(session: &mut Session, args: &StartArgs) -> Result<()>
 /// A start that stays with the container.
 struct Attached<'a> {
     config: &'a Config,
-    keys: DetachKeys,
+    keys: DetachFlag,
     /// The daemon removes it at its end.
     removed: bool,
     proxy: bool,
@@ -143,7 +143,7 @@ struct Attached<'a> {
 impl Attached<'_> {
     async fn start(&self, session: &mut Session, id: &str) -> Result<i32> {
         let (client, config) = (&session.client, self.config);
-        let keys = self.keys.watch()?;
+        let keys = self.keys.parse()?;
         let outputs = [config.attach_stdout, config.attach_stderr];
         let relay = Relay {
             client,
