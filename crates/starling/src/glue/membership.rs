@@ -4,6 +4,7 @@ use crate::causes::told;
 use crate::glue::events;
 use crate::glue::executor::{EngineExecutor, TableJournal};
 use crate::glue::garbage::Collector;
+use crate::glue::guests::{Guests, Link};
 use crate::glue::host::{Host, unix_nanos};
 use crate::glue::networks::{self, Networks};
 use crate::glue::presence;
@@ -48,6 +49,7 @@ pub(crate) struct Parts {
     pub(crate) busy: watch::Sender<bool>,
     /// When this daemon stops: whether its host does, too.
     pub(crate) host_ends: Arc<AtomicBool>,
+    pub(crate) guests: Arc<Guests>,
     /// Where the API takes connections of managers.
     pub(crate) tunnels: mpsc::Sender<DuplexStream>,
 }
@@ -150,6 +152,7 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
         if let Some(running) = running.take() {
             let removed = now.is_none() && running.agent.status().borrow().refused;
             if now.is_none() {
+                parts.guests.send_away(&parts.engine).await;
                 hand_over(&parts, &running.agent).await;
             }
             running.stop().await;
@@ -210,6 +213,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
 }
 
 async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running> {
+    parts.guests.offer_to(&parts.engine);
     let dir = parts.host.config().exec_root.join("networks");
     let networks = Networks::open(
         &dir,
@@ -221,6 +225,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         &parts.events,
     )
     .await?;
+    let roster = networks.roster();
     let presence_port = presence::open(&parts.engine, &membership.managers).await;
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
@@ -231,7 +236,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     );
     let managers = membership.connector.clone();
     let agent = agent::run(AgentConfig {
-        node: membership.node,
+        node: membership.node.clone(),
         managers: membership.managers,
         connector: Arc::new(ManagerConnector {
             connector: membership.connector.clone(),
@@ -248,6 +253,13 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     watchers.push(tokio::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
     ));
+    let link = Link {
+        node: membership.node,
+        connector: membership.connector,
+        status: agent.status(),
+        roster,
+    };
+    watchers.push(tokio::spawn(Arc::clone(&parts.guests).serve(link)));
     if let Some(manager) = parts.swarm.manager() {
         watchers.push(tokio::spawn(watch_leader(
             manager.clone(),

@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod executor;
 mod facts;
 pub(crate) mod garbage;
+pub(crate) mod guests;
 pub(crate) mod host;
 pub(crate) mod membership;
 pub(crate) mod networks;

@@ -1,6 +1,9 @@
 //! What managers say of networks, brought to this host's data plane in its order; and tasks onto their networks.
 
 mod examining;
+mod roster;
+
+pub(crate) use roster::Roster;
 
 use super::events;
 use super::facts::{self, Known};

@@ -1,0 +1,70 @@
+//! What the managers say of this host's containers that are no tasks.
+
+use super::{Done, Known, Networks, lock};
+use model::network::{Fact, FactKey, Guest};
+use model::{NetworkId, NodeId};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// It ends with its [`Networks`].
+#[derive(Clone)]
+pub(crate) struct Roster {
+    known: Arc<Mutex<Known>>,
+    done: watch::Receiver<Done>,
+}
+
+impl Networks {
+    pub(crate) fn roster(&self) -> Roster {
+        Roster {
+            known: Arc::clone(&self.known),
+            done: self.done.clone(),
+        }
+    }
+}
+
+impl Roster {
+    /// Containers of `node`, each with a network on which it has addresses.
+    pub(crate) fn guests_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
+        let known = lock(&self.known);
+        let guests = known.facts.values().filter_map(|fact| match fact {
+            Fact::Member(m) if m.node == *node && m.is_guest() => {
+                Some((m.task.to_string(), m.network.clone()))
+            }
+            _ => None,
+        });
+        guests.collect()
+    }
+
+    /// Returns when news were brought to the kernel; none when there will be no more.
+    pub(crate) async fn changed(&mut self) -> Option<()> {
+        self.done.changed().await.ok()
+    }
+
+    /// Returns when the kernel has the network with this guest.
+    pub(crate) async fn carries(mut self, network: &NetworkId, guest: &Guest) -> Option<()> {
+        let key = FactKey::Member(network.clone(), guest.container.as_str().into());
+        loop {
+            let came = {
+                let known = lock(&self.known);
+                known.facts.contains_key(&key).then_some(known.came)
+            };
+            match came {
+                Some(came) => {
+                    return self
+                        .done
+                        .wait_for(|done| *done >= came)
+                        .await
+                        .ok()
+                        .map(drop);
+                }
+                None => self.changed().await?,
+            }
+        }
+    }
+
+    /// Returns when this host has heard that a container is not on a network.
+    pub(crate) async fn lacks(mut self, network: &NetworkId, container: &str) {
+        let key = FactKey::Member(network.clone(), container.into());
+        while lock(&self.known).facts.contains_key(&key) && self.changed().await.is_some() {}
+    }
+}
