@@ -25,6 +25,8 @@ const FORMAT: u32 = 1;
 const META: &str = "volume.json";
 /// Its copy, for when it is damaged.
 const COPY: &str = "volume.json.copy";
+/// Either of them while it is written.
+const UNFINISHED: &str = "volume.json.new";
 /// Mark of a volume that an image's content is being copied to.
 const FILLING: &str = "filling";
 /// Mode of a volume's directory: programs of any user may go through it, only root sees what is in it.
@@ -101,13 +103,15 @@ impl Store {
                 Ok(volume) => volume,
                 Err(error) => {
                     let path = directory.display();
+                    let name = directory.file_name().unwrap_or_default().to_string_lossy();
                     // Without any record, whoever wants the volume next says what it is.
                     if !directory.join(META).exists() && !directory.join(COPY).exists() {
-                        tracing::warn!(%path, "this volume has no record: it gets one when it is used");
+                        if index.users.contains_key(&*name) || !remove_unfinished(&directory) {
+                            tracing::warn!(%path, "this volume has no record: it gets one when it is used");
+                        }
                         continue;
                     }
-                    let name = directory.file_name().unwrap_or_default();
-                    index.unreadable.insert(name.to_string_lossy().into_owned());
+                    index.unreadable.insert(name.into_owned());
                     tracing::error!(%path, %error, "this volume cannot be read: it is left alone");
                     continue;
                 }
@@ -227,9 +231,7 @@ impl Store {
         match write(directory, &volume) {
             Ok(()) => Ok(volume),
             Err(error) => {
-                // Only what is empty: the content of a volume whose record was lost is still there.
-                let _ = std::fs::remove_dir(&volume.mountpoint);
-                let _ = std::fs::remove_dir(directory);
+                remove_unfinished(directory);
                 Err(io_error(directory)(error))
             }
         }
@@ -567,7 +569,7 @@ fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
         volume: RawValue::from_string(text)?,
     };
     let text = serde_json::to_vec(&row)?;
-    let new = directory.join("volume.json.new");
+    let new = directory.join(UNFINISHED);
     for name in [COPY, META] {
         let mut options = std::fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
@@ -579,6 +581,14 @@ fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
     std::fs::File::open(directory)?.sync_all()?;
     let parent = directory.parent().unwrap_or(directory);
     std::fs::File::open(parent)?.sync_all()
+}
+
+/// Removes what [`write`] has left when it was cut short, and says whether that was all. Only what is empty goes: the content of
+/// a volume whose record was lost is still there.
+fn remove_unfinished(directory: &Path) -> bool {
+    let _ = std::fs::remove_file(directory.join(UNFINISHED));
+    let _ = std::fs::remove_dir(directory.join("_data"));
+    std::fs::remove_dir(directory).is_ok()
 }
 
 /// Takes the mark of a half copied volume away, durably: if it came back, what containers have written would go.

@@ -155,3 +155,15 @@ async fn a_removal_that_was_cut_short_takes_volumes_only_if_it_was_to() {
         assert_eq!(host.engine().volumes().len(), left);
     }
 }
+
+#[tokio::test]
+async fn a_volume_without_a_record_goes_only_if_nothing_is_in_it() {
+    let mut host = Host::new().await;
+    host.close();
+    for made in ["begun", "empty/_data", "full/_data/kept"] {
+        std::fs::create_dir_all(host.path("data/volumes").join(made)).unwrap();
+    }
+    std::fs::write(host.path("data/volumes/empty/volume.json.new"), "{").unwrap();
+    host.open().await;
+    assert_eq!(host.names_in("volumes"), ["full".to_owned()].into());
+}
