@@ -61,6 +61,35 @@ fn a_container_runs_again_and_again() -> Result<()> {
 }
 
 #[test]
+fn events_of_all_kinds_come_in_their_order() -> Result<()> {
+    let cluster = one_host()?;
+    let host = cluster.host("m1");
+    let words = "docker events --since 1 --format {{.Type}}:{{.Action}}";
+    let listener = host.follow("events", &words.split(' ').collect::<Vec<_>>())?;
+    let hears = |expected: &str| {
+        eventually(expected, LIMIT, || {
+            match listener.output().replace('\n', " ") {
+                heard if heard.contains(expected) => Ok(()),
+                heard => Err(heard),
+            }
+        })
+    };
+    hears("image:import")?;
+    run(host, "--rm -v /data", "true")?;
+    hears(
+        "volume:create container:create volume:mount network:connect container:start \
+         network:disconnect volume:unmount container:die volume:destroy container:destroy",
+    )?;
+    events(
+        host,
+        "-f label=destination=/data -f label=read/write=true",
+        "mount",
+    )?;
+    docker(host, "volume prune -f")?;
+    hears("volume:prune")
+}
+
+#[test]
 fn a_paused_container_stands_still_also_under_the_next_daemon() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");

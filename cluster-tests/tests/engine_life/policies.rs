@@ -62,7 +62,12 @@ fn policies_hold_over_the_end_of_daemon_and_host() -> Result<()> {
     docker(host, &format!("start {all}"))?;
     host.crash()?;
     host.start()?;
-    states(host, all, "exited running running running")
+    states(host, all, "exited running running running")?;
+    prints(
+        host,
+        "events --since 1 --until 1ms --format {{.Action}} -f container=always",
+        "die start",
+    )
 }
 
 #[test]

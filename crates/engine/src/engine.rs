@@ -40,6 +40,8 @@ pub(crate) struct Inner {
     pub(crate) presence: Mutex<Option<Arc<TcpListener>>>,
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
+    /// Has listened from the beginning, for whoever asks first.
+    first_listener: Mutex<Option<broadcast::Receiver<ContainerEvent>>>,
     pub(crate) volumes: volumes::Store,
     pub(crate) networks: Networks,
     /// This daemon ends: restart policies are left to the next one.
@@ -220,6 +222,7 @@ impl Engine {
         let mut at = SupervisorConfig::new(&config.exec_root, &config.supervisor_binary);
         at.absence_limit = config.absence_limit;
         let (supervisor, reports) = Supervisor::connect_or_start(&at).await?;
+        let (events, first_listener) = broadcast::channel(events::QUEUE);
         let engine = Engine(Arc::new(Inner {
             defaults: RwLock::new(config.defaults.clone()),
             config,
@@ -230,7 +233,8 @@ impl Engine {
             supervisor: RwLock::new(supervisor),
             presence: Mutex::default(),
             index: Mutex::new(index),
-            events: broadcast::Sender::new(events::QUEUE),
+            events,
+            first_listener: Mutex::new(Some(first_listener)),
             volumes,
             networks,
             closing: AtomicBool::new(false),
@@ -366,6 +370,17 @@ impl Engine {
             running: container.state.borrow().is_up(),
         })
         .collect()
+    }
+
+    /// [`Engine::events`], for the first caller with those since the engine was opened: ends that no daemon has seen, and the
+    /// starts that follow them.
+    pub fn events_since_open(&self) -> broadcast::Receiver<ContainerEvent> {
+        let mut first = self
+            .0
+            .first_listener
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        first.take().unwrap_or_else(|| self.events())
     }
 
     /// What happens to containers from now on.

@@ -150,7 +150,9 @@ impl Engine {
             let store = &engine.0.volumes;
             let volumes = volumes::of(&record.config).enumerate();
             let mounted = volumes.map(|(number, (target, volume))| {
-                let source = store.mount(volume, &record.id, number)?;
+                let mut all = record.config.mounts.iter();
+                let writes = all.any(|mount| mount.target == target && !mount.read_only);
+                let source = store.mount(volume, &record.id, number, (target.into(), writes))?;
                 Ok((target.to_owned(), source))
             });
             let images = engine.mount_images(&record)?.into_iter().map(Ok);

@@ -80,6 +80,8 @@ pub struct VolumeEvent {
     pub action: &'static str,
     /// Container that it was mounted for.
     pub container: Option<String>,
+    /// Of a mount: where in the container, and whether it may write there.
+    pub place: Option<(PathBuf, bool)>,
     /// When, nanoseconds since 1970.
     pub time: u64,
 }
@@ -198,6 +200,7 @@ fn event(name: &str, action: &'static str, container: Option<&str>) -> VolumeEve
     VolumeEvent {
         name: name.into(),
         action,
+        place: None,
         container: container.map(str::to_owned),
         time: clock::now(),
     }

@@ -74,6 +74,8 @@ pub struct NetworkEvent {
     pub name: String,
     /// Its driver.
     pub driver: Driver,
+    /// When.
+    pub time: std::time::SystemTime,
     /// Who came or went.
     pub container: Option<String>,
 }

@@ -142,9 +142,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         }
     });
     let hub = EventHub::default();
-    tokio::spawn(events::containers(engine.clone(), hub.clone()));
-    tokio::spawn(events::networks(engine.networks().events(), hub.clone()));
-    tokio::spawn(events::volumes(engine.clone(), hub.clone()));
+    tokio::spawn(events::of_engine(&engine, hub.clone()));
     let swarm = Swarm::open(SwarmConfig::new(config.data_root.join("swarm"))).await;
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));

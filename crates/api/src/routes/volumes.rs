@@ -93,5 +93,9 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         let is_anonymous = labels.is_some_and(|labels| labels.contains_key(ANONYMOUS));
         (all || is_anonymous) && has_labels(&filters, volume)
     };
-    Ok(json(&call.api.volumes.prune(Box::new(wanted)).await?))
+    let pruned = call.api.volumes.prune(Box::new(wanted)).await?;
+    let told = [("reclaimed".into(), pruned.space_reclaimed.to_string())].into();
+    let event = crate::events::event("volume", "prune", "", told, "local", call.api.host.now());
+    call.api.events.publish(event);
+    Ok(json(&pruned))
 }

@@ -379,6 +379,7 @@ impl Store {
         mount: &VolumeMount,
         container: &str,
         number: usize,
+        place: (PathBuf, bool),
     ) -> Result<PathBuf, VolumeError> {
         let entry = lock(&self.index).entries.get(&mount.name).cloned();
         let entry = match entry {
@@ -396,7 +397,10 @@ impl Store {
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
         uses.mounted_for.insert(container.into());
-        self.emit(event(&mount.name, "mount", Some(container)));
+        self.emit(VolumeEvent {
+            place: Some(place),
+            ..event(&mount.name, "mount", Some(container))
+        });
         if mount.subpath.is_empty() {
             return Ok(entry.volume.mountpoint.clone());
         }

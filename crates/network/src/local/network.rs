@@ -159,6 +159,7 @@ impl Network {
     pub(super) fn event(&self, action: &'static str) -> NetworkEvent {
         NetworkEvent {
             action,
+            time: std::time::SystemTime::now(),
             id: self.id.clone(),
             name: self.name.clone(),
             driver: self.driver,

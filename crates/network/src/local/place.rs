@@ -145,6 +145,7 @@ impl Endpoint {
     pub(super) fn event(&self, action: &'static str, container: &str) -> NetworkEvent {
         NetworkEvent {
             action,
+            time: std::time::SystemTime::now(),
             id: self.network_id.clone(),
             name: self.network.clone(),
             driver: self.driver,

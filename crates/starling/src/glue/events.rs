@@ -7,17 +7,34 @@ use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
-/// Publishes what happens to containers, until the engine is gone.
-pub(crate) async fn containers(engine: Engine, hub: EventHub) {
-    let mut events = engine.events();
-    drop(engine);
-    loop {
-        match events.recv().await {
-            Ok(happened) => hub.publish(container(&happened)),
-            Err(RecvError::Lagged(missed)) => {
-                tracing::warn!(missed, "events of containers were missed")
+/// Events that are put in order together at most: a host that is never quiet tells them, too.
+const MAX_GATHERED: usize = 1024;
+
+/// Publishes what happens to containers, volumes and this host's own networks in the order in which it happened, until the
+/// engine is gone.
+pub(crate) fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = ()> + use<> {
+    let mut containers = engine.events_since_open();
+    let mut volumes = engine.volume_events();
+    let mut networks = engine.networks().events();
+    async move {
+        let mut gathered = Vec::new();
+        loop {
+            let next = tokio::select! {
+                next = containers.recv() => next.map(|happened| container(&happened)),
+                next = volumes.recv() => next.map(|happened| volume(&happened)),
+                next = networks.recv() => next.map(network),
+            };
+            match next {
+                Ok(event) => gathered.push(event),
+                Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "events were missed"),
+                Err(RecvError::Closed) => return,
             }
-            Err(RecvError::Closed) => return,
+            // Else something earlier may still wait in another channel.
+            let is_all = containers.is_empty() && volumes.is_empty() && networks.is_empty();
+            if is_all || gathered.len() >= MAX_GATHERED {
+                gathered.sort_by_key(|event| event.time_nano);
+                gathered.drain(..).for_each(|event| hub.publish(event));
+            }
         }
     }
 }
@@ -62,25 +79,15 @@ pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_type
     }
 }
 
-/// Publishes what happens to volumes, until the engine is gone.
-pub(crate) async fn volumes(engine: Engine, hub: EventHub) {
-    let mut events = engine.volume_events();
-    drop(engine);
-    loop {
-        match events.recv().await {
-            Ok(happened) => hub.publish(volume(&happened)),
-            Err(RecvError::Lagged(missed)) => {
-                tracing::warn!(missed, "events of volumes were missed")
-            }
-            Err(RecvError::Closed) => return,
-        }
-    }
-}
-
 fn volume(happened: &VolumeEvent) -> api_types::events::Event {
     let mut attributes = api_types::StringMap::from([("driver".into(), LOCAL_DRIVER.into())]);
     if let Some(container) = &happened.container {
         attributes.insert("container".into(), container.clone());
+    }
+    if let Some((target, writes)) = &happened.place {
+        attributes.insert("destination".into(), target.display().to_string());
+        attributes.insert("read/write".into(), writes.to_string());
+        attributes.insert("propagation".into(), String::new());
     }
     let at = i64::try_from(happened.time).unwrap_or(i64::MAX);
     event(
@@ -93,34 +100,22 @@ fn volume(happened: &VolumeEvent) -> api_types::events::Event {
     )
 }
 
-/// Publishes what happens to this host's own networks, until the engine is gone.
-pub(crate) async fn networks(
-    mut events: tokio::sync::broadcast::Receiver<engine::networks::NetworkEvent>,
-    hub: EventHub,
-) {
-    loop {
-        match events.recv().await {
-            Ok(happened) => {
-                let mut attributes = api_types::StringMap::from([
-                    ("name".into(), happened.name),
-                    ("type".into(), happened.driver.name().into()),
-                ]);
-                attributes.extend(happened.container.map(|id| ("container".into(), id)));
-                hub.publish(event(
-                    "network",
-                    happened.action,
-                    &happened.id,
-                    attributes,
-                    "local",
-                    unix_nanos(),
-                ));
-            }
-            Err(RecvError::Lagged(missed)) => {
-                tracing::warn!(missed, "events of networks were missed")
-            }
-            Err(RecvError::Closed) => return,
-        }
-    }
+fn network(happened: engine::networks::NetworkEvent) -> api_types::events::Event {
+    let mut attributes = api_types::StringMap::from([
+        ("name".into(), happened.name),
+        ("type".into(), happened.driver.name().into()),
+    ]);
+    attributes.extend(happened.container.map(|id| ("container".into(), id)));
+    let at = happened.time.duration_since(std::time::UNIX_EPOCH);
+    let at = i64::try_from(at.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX);
+    event(
+        "network",
+        happened.action,
+        &happened.id,
+        attributes,
+        "local",
+        at,
+    )
 }
 
 /// Publishes that this host's networks were repaired, as long as they are there.
