@@ -69,6 +69,10 @@ impl Server {
             let refusal = Refusal::new(RefusalKind::SetupFailed, text);
             return self.reply(queued.asker, Err(refusal));
         }
+        // Sessions take no turns: nothing limits their time, and some that hang on a dead mount would hold up every health check.
+        if queued.session.is_some() {
+            return self.begin_exec(queued);
+        }
         self.exec_queue.push_back(queued);
     }
 
@@ -77,10 +81,14 @@ impl Server {
             let Some(queued) = self.exec_queue.pop_front() else {
                 return;
             };
-            match self.start_exec(&queued) {
-                Ok(joined) => self.insert_exec(queued, joined),
-                Err(refusal) => self.reply(queued.asker, Err(refusal)),
-            }
+            self.begin_exec(queued);
+        }
+    }
+
+    fn begin_exec(&mut self, queued: QueuedExec) {
+        match self.start_exec(&queued) {
+            Ok(joined) => self.insert_exec(queued, joined),
+            Err(refusal) => self.reply(queued.asker, Err(refusal)),
         }
     }
 
@@ -132,7 +140,7 @@ impl Server {
             process: Process::Session(id),
         });
         self.open_streams(number, target, joined.ends, sink);
-        self.starting_execs += 1;
+        self.starting_execs += usize::from(exec.session.is_none());
         self.by_pid.insert(exec.helper, number);
         self.execs.insert(number, exec);
     }
@@ -173,7 +181,7 @@ impl Server {
         // When there is no program, the child ends by itself, which is awaited.
         if let (Outcome::Executed(_), Some(pid)) = (start.outcome(), exec.pid) {
             exec.start = None;
-            self.starting_execs -= 1;
+            self.starting_execs -= usize::from(exec.session.is_none());
             let asker = exec.asker;
             self.reply(asker, Ok(Reply::ExecStarted { pid }));
         }
@@ -214,7 +222,7 @@ impl Server {
         };
         let asker = exec.asker;
         if let Some(start) = exec.start {
-            self.starting_execs -= 1;
+            self.starting_execs -= usize::from(exec.session.is_none());
             if let Some(fd) = start.report_fd() {
                 self.poller.remove(fd);
             }
