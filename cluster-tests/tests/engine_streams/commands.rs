@@ -22,7 +22,7 @@ fn bytes_and_exit_codes_pass_unchanged() -> Result<()> {
             );
         }
         assert_eq!(
-            script(host, "run --rm", "cat; echo no input")?.trim(),
+            script(host, "run --rm --log-driver none", "cat; echo no input")?.trim(),
             "no input"
         );
         script(host, "create -i --name stages", "tr a-z A-Z")?;

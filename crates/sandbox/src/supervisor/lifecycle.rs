@@ -93,12 +93,12 @@ impl Server {
             container: state.id.clone(),
             process: Process::Run(state.run),
         };
-        self.open_streams(
-            number,
-            Some(target),
-            launched.ends,
-            Sink::Log(log, Default::default()),
-        );
+        // Entries that nobody keeps are not worth making.
+        let sink = match state.log_path.as_os_str() == "/dev/null" {
+            true => Sink::Nothing,
+            false => Sink::Log(log, Default::default()),
+        };
+        self.open_streams(number, Some(target), launched.ends, sink);
         self.insert(number, state, Box::new(live));
         Ok(())
     }
