@@ -287,6 +287,9 @@ fn wrong_values_and_typing_errors_are_told() {
         "{said}"
     );
     assert_eq!(config.defaults.log.name(), "json-file");
+    let (config, said) = warned(&[], r#"{"log-opts":{"mode":"fast","max-file":"7"}}"#);
+    assert!(said.contains("not supported: fast"), "{said}");
+    assert_eq!(config.defaults.log.max_files, 7);
 }
 
 #[test]

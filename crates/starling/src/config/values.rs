@@ -11,6 +11,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "error", "fatal"];
+/// Options of logs whose wrong values are a warning.
+const FORGIVEN_LOG_OPTS: [&str; 7] = [
+    "cache-disabled",
+    "compress",
+    "env-regex",
+    "labels-regex",
+    "max-buffer-size",
+    "mode",
+    "tag",
+];
 const OTHER_STORAGE_DRIVERS: [&str; 8] = [
     "aufs",
     "btrfs",
@@ -114,15 +124,20 @@ pub(super) fn log(
         ));
         driver = Driver::default();
     }
-    // Version 0.1.0 starts with these, whatever their options are.
-    let is_forgiven = matches!(driver.name.as_str(), "syslog" | "journald");
-    match LogConfig::default().with(driver) {
-        Err(why) if is_forgiven => {
-            told.push(format!("log-opts: {why}: logs are files as with json-file"));
-            Ok(LogConfig::default())
+    LogConfig::default().with(driver.clone()).or_else(|why| {
+        // Version 0.1.0 starts whatever these say, so its successors do.
+        if matches!(driver.name.as_str(), "syslog" | "journald") {
+            driver = Driver::default();
         }
-        log => log.map_err(|why| anyhow!("log-driver and log-opts: {why}")),
-    }
+        driver
+            .options
+            .retain(|name, _| !FORGIVEN_LOG_OPTS.contains(&name.as_str()));
+        told.push(format!(
+            "log-opts: {why}: logs are plain files until that is mended"
+        ));
+        let plain = LogConfig::default().with(driver);
+        plain.map_err(|why| anyhow!("log-driver and log-opts: {why}"))
+    })
 }
 
 /// `nofile=1024:2048` of a flag is `"1024:2048"` here; the file has `{"Name": …, "Soft": 1024, "Hard": 2048}`.
