@@ -65,7 +65,7 @@ fn secrets_are_in_no_image() -> Result<()> {
     shell(host, "printf hunter2hunter2 | docker secret create word -")?;
     host.cli_words(
         &format!(
-            "service create -d --name s --secret word --secret-env WORD=word {IMAGE} sleep 1000"
+            "service create -d --name s --secret word --secret-env word=WORD {IMAGE} sleep 1000"
         ),
         &[],
     )?;

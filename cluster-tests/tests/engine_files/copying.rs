@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Reply};
 use hyper::Method;
 use tar::{Builder, EntryType, Header};
@@ -259,5 +259,39 @@ fn owners_are_the_containers_under_userns_remap() -> Result<()> {
         )?;
         ensure!(listed.contains(" 5/6 "), "{listed}");
     }
+    Ok(())
+}
+
+#[test]
+fn large_files_are_streamed_and_a_slow_reader_holds_nothing_up() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    run(host, "--name c", "truncate -s 256M /large")?;
+    shell(
+        host,
+        &format!("docker create --name copy {IMAGE} stat -c %s /large"),
+    )?;
+    let peak_kib = || {
+        let status = fs::read_to_string(format!(
+            "/proc/{}/status",
+            host.daemon().context("no daemon")?.pid
+        ))?;
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:");
+        anyhow::Ok(words.nth(1).context("no peak")?.parse::<u64>()?)
+    };
+    let (before, begun) = (peak_kib()?, std::time::Instant::now());
+    shell(host, "docker cp c:/large - | docker cp - copy:/")?;
+    let grown = peak_kib()?.saturating_sub(before);
+    println!(
+        "256 MiB out and in: {:?}, {grown} KiB more",
+        begun.elapsed()
+    );
+    ensure!(grown < 128 << 10, "the daemon has grown by {grown} KiB");
+    assert_eq!(shell(host, "docker start -a copy")?, "268435456");
+    // The export that loses its container does not pass for a whole one.
+    let slow = "(docker export c || touch broken) | (head -c 1; timeout 60 docker rm c; cat) >/dev/null; ls broken";
+    assert_eq!(shell(host, slow)?, "broken");
     Ok(())
 }

@@ -72,6 +72,8 @@ impl Engine {
         let view = blocking(move || {
             let mut spec = spec::build(&record, &paths, lower, &sources, Injected::default())
                 .map_err(FilesError::host)?;
+            // Otherwise its unmounting would wait until all that anybody has written to this disk is there.
+            spec.volatile = true;
             let Rootfs::Overlay { work, .. } = &mut spec.rootfs;
             *work = paths.rootfs(&record.id).join(WORK);
             match std::fs::remove_dir_all(&work) {
