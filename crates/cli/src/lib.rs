@@ -308,9 +308,9 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     // Help names the program later, as it was called.
     let args = std::iter::once(OsString::from(program::STARLING)).chain(args.into_iter().skip(1));
     match read(&args.collect::<Vec<_>>()) {
-        Ok(matches) => match matches.subcommand_matches(manual::NAME) {
-            Some(args) => manual::write(args, command_with(daemon)),
-            None => dispatch(&matches),
+        Ok(matches) => match matches.subcommand() {
+            Some((manual::NAME, args)) => manual::write(args, command_with(daemon)),
+            _ => dispatch(&matches),
         },
         Err(err) => usage_error(&err),
     }
