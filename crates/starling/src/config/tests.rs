@@ -152,7 +152,7 @@ fn an_ordinary_daemon_json_of_docker_works() {
     for missing in ["native.cgroupdriver=systemd", "features"] {
         assert!(said.contains(missing), "no word of {missing}: {said}");
     }
-    assert_eq!(said.lines().count(), 2, "{said}");
+    assert_eq!(said.lines().count(), 3, "{said}");
 
     // The same as flags.
     let (same, _) = warned(
