@@ -430,7 +430,7 @@ async fn typing_errors_are_told_from_what_is_not_built() {
     .await;
     refused(&["plugin", "inspect", "a/b"], "plugin \"a/b\" not found").await;
     server
-        .post("/build/prune", serde_json::Value::Null)
+        .post("/build", serde_json::Value::Null)
         .await
         .expect(501);
     let plugins = succeeds(&server, &["plugin", "ls", "-q"]).await;
