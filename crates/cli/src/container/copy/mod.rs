@@ -4,7 +4,7 @@ mod pack;
 mod unpack;
 
 use super::{given, on, path};
-use crate::client::{Client, Download};
+use crate::client::{Client, Download, Query};
 use crate::console::Console;
 use crate::error::{Error, Result};
 use crate::session::Session;
@@ -15,7 +15,7 @@ use clap::Args;
 use http::{HeaderMap, Method};
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncWriteExt, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream};
 use tokio_util::io::SyncIoBridge;
 
 /// Bytes between the thread with the files and the one with the connection: enough that they seldom wake each other.
@@ -182,10 +182,7 @@ pub async fn copy_in(
         ])
     };
     if local == STANDARD {
-        return client
-            .send_archive(Method::PUT, &archive, &query(&real), tokio::io::stdin())
-            .await
-            .map(drop);
+        return put(client, &archive, &query(&real), tokio::io::stdin()).await;
     }
     let unreadable = || Error::file(format!("cannot copy {local}"));
     let source = match flags.follow_link {
@@ -203,9 +200,7 @@ pub async fn copy_in(
     let (to, from) = tokio::io::duplex(BUFFER_BYTES);
     let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
     let packing = aside(move || pack::pack(&source, &name, to));
-    client
-        .send_archive(Method::PUT, &archive, &query(&directory), from)
-        .await?;
+    put(client, &archive, &query(&directory), from).await?;
     tell(
         console,
         flags,
@@ -213,6 +208,24 @@ pub async fn copy_in(
         &format!("{container}:{inside}"),
     );
     Ok(())
+}
+
+async fn put(
+    client: &Client,
+    archive: &str,
+    query: Query<'_>,
+    content: impl AsyncRead + Send + 'static,
+) -> Result<()> {
+    let sent = client
+        .send_archive(Method::PUT, archive, query, content)
+        .await;
+    if let Err(Error::Transport(_)) = sent {
+        // A daemon that refuses the destination hangs up while we still write, and its words may be lost. An empty archive gets them.
+        client
+            .send_archive(Method::PUT, archive, query, tokio::io::empty())
+            .await?;
+    }
+    sent.map(drop)
 }
 
 /// The directory that the copy goes into, and its name there: empty when only the source's content goes. `into_directory` is none
