@@ -60,6 +60,8 @@ fn policies_hold_over_the_end_of_daemon_and_host() -> Result<()> {
     states(host, all, "exited running exited exited")?;
 
     docker(host, &format!("start {all}"))?;
+    // First, or it might see its containers end.
+    host.kill_daemon()?;
     host.crash()?;
     host.start()?;
     states(host, all, "exited running running running")?;
