@@ -46,9 +46,10 @@ fn containers_and_tasks_meet_on_an_overlay() -> Result<()> {
         ends(manager, worker)
     })?;
     story.step("it is back after a loss of power", || {
-        shell(
+        soon(
             worker,
             "docker start guest; docker update --restart always guest",
+            "guest",
         )?;
         worker.crash()?;
         worker.start()?;
@@ -92,7 +93,7 @@ fn names(manager: &Host, worker: &Host) -> Result<()> {
     )?;
     fetches(worker, "docker exec guest", "web", "the-task")?;
     fetches(manager, "starling service exec web", "guest", "the-guest")?;
-    says(
+    soon(
         manager,
         &format!("docker run --rm --network shop {IMAGE} wget -qO- http://friend"),
         "the-guest",

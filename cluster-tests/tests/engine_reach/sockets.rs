@@ -59,7 +59,9 @@ fn daemons_are_reached_from_elsewhere() -> Result<()> {
     story.step("ssh", || ssh(secure))?;
     story.step("contexts", || {
         contexts(secure, "starling", "docker")?;
-        contexts(secure, "docker", "starling")
+        contexts(secure, "docker", "starling")?;
+let both = "unset DOCKER_HOST; export DOCKER_CONTEXT=far; ln -s bin/starling docker; starling context show; ./docker context show";
+says(secure, both, "default\nfar")
     })?;
     cluster.take_down()
 }
@@ -112,11 +114,10 @@ fn tls(host: &Host, client: &str) -> Result<()> {
     for shown in [String::new(), shows("other")] {
         let refusals = "grep -c 'client of the API was refused' daemon.log || true";
         let before = shell(host, refusals)?;
-        let said = shell(
+        shell(
             host,
             &format!("! {there} --tlsverify --tlscacert ours/ca.pem {shown} ps"),
         )?;
-        println!("{said}");
         let logged = format!("[ $({refusals}) -gt {before} ]");
         cluster_tests::hosts::eventually("the daemon tells of it", crate::LIMIT, || {
             shell(host, &logged)
@@ -166,14 +167,15 @@ fn contexts(host: &Host, writer: &str, reader: &str) -> Result<()> {
         (format!("{reader} --context far {WHO}"), "it is m1"),
         (
             format!(
-                "{reader} context update far --description Away; DOCKER_CONTEXT=far {reader} {WHO}"
+                "{reader} context update far --description Away; DOCKER_CONTEXT=far STARLING_CONTEXT=far {reader} {WHO}"
             ),
             "it is m1",
         ),
         (
-            format!("{writer} context use far; {reader} {WHO}; starling context show"),
-            "it is m1\nfar",
+            format!("{reader} context use far; {reader} {WHO}"),
+            "it is m1",
         ),
+        (format!("{writer} context ls"), "default *"),
         (
             format!("{reader} context ls | tr -s ' '"),
             "far * Away tcp://127.0.0.1:2376",

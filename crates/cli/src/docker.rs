@@ -1,9 +1,8 @@
 //! What people write between `docker` and a command, and which daemon that means.
 
 use crate::client::{Environment, Host, Tls};
-use crate::context::{DEFAULT_CONTEXT, Store};
+use crate::context::{Chooser, DEFAULT_CONTEXT, Store};
 use crate::error::{Error, Result};
-use crate::registry::ConfigFile;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// Flags of Docker's client. It has a log of its own, which ours has not.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Flags {
-    /// The context that names the daemon (default: DOCKER_CONTEXT, then that of 'context use')
+    /// The context that names the daemon (default: STARLING_CONTEXT, then that of 'context use')
     #[arg(short, long, value_name = "NAME")]
     context: Option<String>,
     #[arg(short = 'D', long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
@@ -60,15 +59,16 @@ impl Choice<'_> {
 
     /// The context, in the order of Docker's client.
     pub(crate) fn context(&self) -> String {
-        let stored = || {
-            // What is wrong with the file is said by commands that need it.
-            let file = ConfigFile::read(self.config?).ok()?;
-            file.current_context().map(str::to_owned)
+        let chooser = Chooser::as_called();
+        let variable = match chooser {
+            Chooser::Starling => &self.environment.starling_context,
+            Chooser::Docker => &self.environment.docker_context,
         };
+        let stored = || Store::new(self.config).ok()?.chosen(chooser);
         let named = match (&self.flags.context, self.address()) {
             (Some(name), _) => Some(name.clone()),
             (None, Some(_)) => None,
-            (None, None) => self.environment.docker_context.clone().or_else(stored),
+            (None, None) => variable.clone().or_else(stored),
         };
         named
             .filter(|name| !name.is_empty())
@@ -116,7 +116,8 @@ mod tests {
         let mut environment = Environment {
             starling_host: Some("unix:///s".into()),
             docker_host: Some("tcp://d".into()),
-            docker_context: Some("far".into()),
+            starling_context: Some("far".into()),
+            docker_context: Some("dockers".into()),
             tls_verify: true,
             ..Environment::default()
         };

@@ -25,6 +25,8 @@ pub struct Environment {
     pub starling_host: Option<String>,
     /// `DOCKER_HOST`.
     pub docker_host: Option<String>,
+    /// `STARLING_CONTEXT`.
+    pub starling_context: Option<String>,
     /// `DOCKER_CONTEXT`.
     pub docker_context: Option<String>,
     /// `DOCKER_TLS` is set.
@@ -46,6 +48,7 @@ impl Environment {
         Environment {
             starling_host: variable("STARLING_HOST"),
             docker_host: variable("DOCKER_HOST"),
+            starling_context: variable("STARLING_CONTEXT"),
             docker_context: variable("DOCKER_CONTEXT"),
             tls: variable("DOCKER_TLS").is_some(),
             tls_verify: variable("DOCKER_TLS_VERIFY").is_some(),

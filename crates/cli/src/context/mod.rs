@@ -2,14 +2,13 @@
 
 mod store;
 
-pub(crate) use store::Store;
+pub(crate) use store::{Chooser, Store};
 
 use crate::client::{Host, Tls};
 use crate::docker::Choice;
 use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect};
 use crate::listing::{Format, Layout, natural_order, row};
-use crate::registry::ConfigFile;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use store::Context;
@@ -114,7 +113,7 @@ pub(crate) async fn run(
         ContextCommand::Use { name } => {
             contexts.switch_to(name)?;
             if choice.context() != *name {
-                session.console.complain("Warning: STARLING_HOST, DOCKER_HOST or DOCKER_CONTEXT overrides this context: unset it, or say --context");
+                session.console.complain("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or say --context");
             }
             (name, "Current context is now")
         }
@@ -216,24 +215,23 @@ impl Contexts<'_> {
     fn switch_to(&self, name: &str) -> Result<()> {
         let stored = Some(name).filter(|name| *name != DEFAULT_CONTEXT);
         stored.map(|name| self.store.read(name)).transpose()?;
-        let mut file = ConfigFile::read(self.store.config)?;
-        file.set_current_context(stored);
-        file.save()
+        self.store.choose(Chooser::as_called(), stored)
     }
 
     fn remove(&self, name: &str, force: bool) -> Result<()> {
         check_name(name)?;
-        let is_chosen = ConfigFile::read(self.store.config)?.current_context() == Some(name);
+        let mut users = vec![Chooser::Starling, Chooser::Docker];
+        users.retain(|by| self.store.chosen(*by).as_deref() == Some(name));
         if !force {
             self.store.must_have(name)?;
-            if is_chosen || self.choice.context() == name {
+            if !users.is_empty() || self.choice.context() == name {
                 return Err(Error::Failed(format!(
                     "context {name:?} is in use, set -f flag to force remove"
                 )));
             }
         }
-        if is_chosen {
-            self.switch_to(DEFAULT_CONTEXT)?;
+        for by in users {
+            self.store.choose(by, None)?;
         }
         self.store.remove(name)
     }

@@ -3,7 +3,8 @@
 
 use crate::client::{Host, Tls};
 use crate::error::{Error, Result};
-use crate::text;
+use crate::registry::ConfigFile;
+use crate::{program, text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -14,6 +15,25 @@ use std::path::{Path, PathBuf};
 const META: &str = "meta.json";
 /// The endpoint that is a daemon; other programs keep theirs beside it.
 const ENDPOINT: &str = "docker";
+
+/// The file, beside `config.json`, with the name that `starling context use` chose.
+const CHOSEN: &str = "starling-context";
+
+/// Each has a context in use of its own: what somebody chose for Docker beside us must not lead scripts that call `starling` there.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Chooser {
+    Starling,
+    Docker,
+}
+
+impl Chooser {
+    pub(crate) fn as_called() -> Chooser {
+        match program::name() == program::DOCKER {
+            true => Chooser::Docker,
+            false => Chooser::Starling,
+        }
+    }
+}
 
 /// A daemon with a name. What other programs have written into it stays.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -73,7 +93,7 @@ impl Context {
 
 /// The contexts of one user.
 pub(crate) struct Store<'a> {
-    pub(super) config: &'a Path,
+    config: &'a Path,
 }
 
 impl Store<'_> {
@@ -82,6 +102,32 @@ impl Store<'_> {
             Error::usage("there is no place for contexts: set HOME or DOCKER_CONFIG")
         })?;
         Ok(Store { config })
+    }
+
+    /// What `context use` said last.
+    pub(crate) fn chosen(&self, by: Chooser) -> Option<String> {
+        match by {
+            Chooser::Starling => Some(read_text(&self.config.join(CHOSEN)).ok()?.trim().to_owned()),
+            Chooser::Docker => {
+                // What is wrong with the file is said by commands that need it.
+                let file = ConfigFile::read(self.config).ok()?;
+                file.current_context().map(str::to_owned)
+            }
+        }
+    }
+
+    /// None is the default one.
+    pub(super) fn choose(&self, by: Chooser, name: Option<&str>) -> Result<()> {
+        let written = match (by, name) {
+            (Chooser::Starling, Some(name)) => write_private(self.config, CHOSEN, name),
+            (Chooser::Starling, None) => if_there(fs::remove_file(self.config.join(CHOSEN))),
+            (Chooser::Docker, _) => {
+                let mut file = ConfigFile::read(self.config)?;
+                file.set_current_context(name);
+                return file.save();
+            }
+        };
+        written.map_err(|source| self.unwritable(source))
     }
 
     fn directory(&self, kind: &str, name: &str) -> PathBuf {
