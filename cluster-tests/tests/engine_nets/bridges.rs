@@ -71,7 +71,11 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
     docker(host, "start db")?;
     reaches(host, "app", "store", "db")?;
 
-    run_refused(host, "--ip 10.70.0.5", "user defined networks only")?;
+    run_refused(
+        host,
+        "--network bridge --ip 10.70.0.5",
+        "user defined networks only",
+    )?;
     run_refused(host, "--network container:db -p 80", "conflicting options")?;
     run_refused(host, "--network hostnet", "network hostnet not found")?;
     refused(host, "network rm bridge", "pre-defined")
@@ -237,5 +241,9 @@ fn macvlan_and_ipvlan_put_containers_on_the_hosts_wire() -> Result<()> {
         docker(host, "network rm lan")?;
         on_host(neighbour, "ip neigh flush dev eth0")?;
     }
+    docker(host, "network create -d macvlan alone")?;
+    serve(host, "one", "--network alone")?;
+    serve(host, "two", "--network alone")?;
+    reaches(host, "two", "one", "one")?;
     has(on_host(host, "ip link")?, &["eth0"])
 }

@@ -1,8 +1,8 @@
 //! Devices that share the wire of another one.
 
 use super::{KernelError, Link, Links, Mac, Namespace};
-use netlink_packet_route::link::{IpVlanFlags, IpVlanMode, MacVlanMode};
-use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan};
+use netlink_packet_route::link::{InfoKind, IpVlanFlags, IpVlanMode, MacVlanMode};
+use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkMessageBuilder, LinkUnspec, LinkVlan};
 use std::os::fd::AsRawFd as _;
 
 /// How the wire is shared.
@@ -80,9 +80,25 @@ impl Links {
     }
 
     pub(crate) async fn rename(&self, link: &Link, name: &str) -> Result<(), KernelError> {
-        let change = rtnetlink::LinkUnspec::new_with_index(link.index).name(name);
+        let change = LinkUnspec::new_with_index(link.index).name(name);
         self.change(change, || format!("name a device {name}"))
             .await
+    }
+
+    /// Makes a parent whose wire leads nowhere, of either kind that a kernel may have for it.
+    pub(crate) async fn make_dead_end(&self, name: &str) -> Result<(), KernelError> {
+        let device = |kind: InfoKind| {
+            LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(kind)
+                .name(name)
+                .build()
+        };
+        let tried = || format!("make the device {name} (the kernel needs the module dummy)");
+        match self.make(device(InfoKind::Dummy), tried).await {
+            Err(error) if error.is(libc::EOPNOTSUPP) => {
+                self.make(device(InfoKind::Ifb), tried).await
+            }
+            made => made,
+        }
     }
 
     pub(crate) async fn make_vlan(

@@ -85,6 +85,8 @@ impl LocalNetworks {
         if there.is_none() {
             if let Some((wire, id)) = options.vlan() {
                 links.make_vlan(name, &links.named(wire).await?, id).await?;
+            } else if options.stacked.is_some() && !options.has_parent {
+                links.make_dead_end(name).await?;
             } else if !options.has_parent {
                 let gateways: Vec<IpAddr> = network.pools.iter().map(Pool::gateway).collect();
                 links

@@ -42,7 +42,7 @@ pub(super) struct Options {
     /// The bridge, or the parent of what is stacked.
     pub(super) device: String,
     pub(super) stacked: Option<Stacked>,
-    /// The device is a wire of the host, not a bridge.
+    /// The device is a wire of the host.
     pub(super) has_parent: bool,
     pub(super) mtu: u32,
     pub(super) icc: bool,
