@@ -281,13 +281,9 @@ fn large_files_are_streamed_and_a_slow_reader_holds_nothing_up() -> Result<()> {
             .skip_while(|word| *word != "VmHWM:");
         anyhow::Ok(words.nth(1).context("no peak")?.parse::<u64>()?)
     };
-    let (before, begun) = (peak_kib()?, std::time::Instant::now());
+    let before = peak_kib()?;
     shell(host, "docker cp c:/large - | docker cp - copy:/")?;
     let grown = peak_kib()?.saturating_sub(before);
-    println!(
-        "256 MiB out and in: {:?}, {grown} KiB more",
-        begun.elapsed()
-    );
     ensure!(grown < 128 << 10, "the daemon has grown by {grown} KiB");
     assert_eq!(shell(host, "docker start -a copy")?, "268435456");
     // The export that loses its container does not pass for a whole one.

@@ -38,7 +38,7 @@ struct Reader {
     batches: mpsc::Sender<Batch>,
     /// Files to read, the oldest first. The last one may still grow, and stays.
     parts: VecDeque<Part>,
-    /// What the first one has before the position up to which it was read, once that was its end.
+    /// What the first one has before the position up to which it was read; none before the first read.
     remembered: Option<Vec<u8>>,
     /// Beginning of a line whose end is not written yet.
     partial: Vec<u8>,
@@ -122,24 +122,27 @@ impl Reader {
             let log = Arc::clone(&self.log);
             part = tokio::task::spawn_blocking(move || log.inflate(part)).await??;
         }
-        if self.remembered.is_some() && before_position(&mut part.file)? != self.remembered {
-            part.file.rewind()?;
-            self.partial.clear();
-        }
-        let mut position = part.file.stream_position()?;
         self.parts.push_front(part);
         let mut chunk = vec![0; CHUNK];
-        // From the page cache mostly.
-        while let size @ 1.. = self.parts[0].file.read(&mut chunk)? {
+        loop {
+            let file = &mut self.parts[0].file;
+            if self.remembered.is_some() && before_position(file)? != self.remembered {
+                file.rewind()?;
+                self.partial.clear();
+            }
+            let position = file.stream_position()?;
+            // From the page cache mostly.
+            let size = file.read(&mut chunk)?;
+            // Nothing when it is being cut right now: the next look starts it again.
+            self.remembered = Some(before_position(file)?.unwrap_or_default());
+            if size == 0 {
+                return Ok(Flow::More);
+            }
             let (batch, flow) = self.split(&chunk[..size], position);
-            position += size as u64;
             if self.send(batch).await? == Flow::Enough || flow == Flow::Enough {
                 return Ok(Flow::Enough);
             }
         }
-        // Nothing when it is being cut right now: the next look starts it again.
-        self.remembered = Some(before_position(&mut self.parts[0].file)?.unwrap_or_default());
-        Ok(Flow::More)
     }
 
     /// The wanted lines of what was read at this position.

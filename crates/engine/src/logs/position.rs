@@ -20,7 +20,7 @@ enum Place {
     /// So many lines before the end, which was at this byte of the newest file.
     Tail {
         lines: u64,
-        end: u64,
+        end: Option<u64>,
     },
     /// At this byte of the oldest file.
     Offset(u64),
@@ -32,7 +32,7 @@ impl Start {
         let parts = log.back_to(None)?;
         let newest = parts.first().filter(|part| !part.is_compressed);
         let newest = newest.map(|part| part.file.metadata()).transpose()?;
-        let end = newest.map_or(u64::MAX, |newest| newest.len());
+        let end = newest.map(|newest| newest.len());
         let place = tail.map_or(Place::Beginning, |lines| Place::Tail { lines, end });
         Ok(Start { parts, place })
     }
@@ -53,7 +53,7 @@ impl Start {
         if let Place::Tail { mut lines, mut end } = self.place {
             for part in self.parts {
                 let mut part = log.inflate(part)?;
-                lines -= seek_back(&mut part.file, lines, std::mem::replace(&mut end, u64::MAX))?;
+                lines -= seek_back(&mut part.file, lines, end.take())?;
                 found.push_front(part);
                 if lines == 0 {
                     break;
@@ -77,8 +77,11 @@ impl Start {
 }
 
 /// Moves to the beginning of the last `wanted` lines before `end`; returns how many there are at most.
-fn seek_back(file: &mut File, wanted: u64, end: u64) -> io::Result<u64> {
-    let mut end = file.seek(SeekFrom::Start(end.min(file.metadata()?.len())))?;
+fn seek_back(file: &mut File, wanted: u64, end: Option<u64>) -> io::Result<u64> {
+    let length = file.metadata()?.len();
+    // All in a file that was cut short since then is new.
+    let mut end = end.map_or(length, |end| if end > length { 0 } else { end });
+    file.seek(SeekFrom::Start(end))?;
     if wanted == 0 {
         return Ok(0);
     }
