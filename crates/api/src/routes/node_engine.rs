@@ -81,10 +81,22 @@ pub(crate) async fn pass_on(
         .send_request(Request::from_parts(parts, content))
         .await
         .map_err(broken)?;
+    refuse_redirect(&target.node, response.status())?;
     if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
         tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
     }
     Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
+}
+
+/// A client that followed one would ask this manager, with all its rights, whatever the node likes.
+fn refuse_redirect(node: &str, status: StatusCode) -> Result<(), ApiError> {
+    if !status.is_redirection() {
+        return Ok(());
+    }
+    let text = format!(
+        "node {node} answers with {status}, which Starling never does here: look at what runs on it"
+    );
+    Err(ApiError::new(StatusCode::BAD_GATEWAY, text))
 }
 
 /// Joins two hijacked connections until the node has no more to say. The end of the client's input is passed on.
@@ -126,6 +138,13 @@ async fn pass_output(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_sends_no_client_elsewhere() {
+        let passes = |code| refuse_redirect("w1", StatusCode::from_u16(code).unwrap()).is_ok();
+        assert_eq!([301, 302, 303, 307, 308].map(passes), [false; 5]);
+        assert_eq!([101, 200, 201, 404, 500].map(passes), [true; 5]);
+    }
 
     #[test]
     fn version_and_query_go_along() {
