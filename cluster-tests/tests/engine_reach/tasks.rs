@@ -176,7 +176,13 @@ fn guards(manager: &Host, worker: &Host) -> Result<()> {
         &json!({"Cmd": ["true"]}),
     )?;
     let exec = exec["Id"].as_str().context("no id")?;
+    let privileged = worker.api().post(
+        &format!("/containers/{task}/exec"),
+        &json!({"Cmd": ["true"], "Privileged": true}),
+    )?;
+    let privileged = privileged["Id"].as_str().context("no id")?;
     for (method, path, status) in [
+        (Method::POST, format!("exec/{privileged}/start"), 403),
         (Method::GET, format!("containers/{task}/json"), 200),
         (Method::POST, format!("containers/{task}/kill"), 403),
         (Method::POST, "containers/create".into(), 403),

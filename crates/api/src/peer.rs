@@ -30,7 +30,12 @@ impl Peer {
                 (*id).to_owned()
             }
             ("GET", ["exec", id, "json"]) | ("POST", ["exec", id, "start" | "resize"]) => {
-                call.engine()?.inspect_exec(id)?.container
+                let exec = call.engine()?.inspect_exec(id)?;
+                // A client of this host may have made it, and the task's `ExecIDs` name it.
+                if exec.config.privileged {
+                    self.admit_privileges()?;
+                }
+                exec.container
             }
             _ => {
                 return Err(forbidden(
@@ -45,6 +50,18 @@ impl Peer {
             _ => Err(ApiError::not_found(format!(
                 "no task of this node has a container with the id {id}"
             ))),
+        }
+    }
+
+    /// Refuses a peer that may have no privileged exec.
+    pub(crate) fn admit_privileges(self) -> Result<(), ApiError> {
+        match self {
+            Peer::Manager {
+                allows_privileged: false,
+            } => Err(forbidden(
+                "this node gives a manager no privileges: its daemon needs --allow-privileged-services",
+            )),
+            _ => Ok(()),
         }
     }
 }

@@ -3,7 +3,6 @@
 use crate::ApiError;
 use crate::body::{self, Body};
 use crate::hijack::Hijack;
-use crate::peer::Peer;
 use crate::router::Call;
 use api_types::exec::{
     ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecProcess, ExecStartRequest,
@@ -16,17 +15,8 @@ use notation::keys::DetachKeys;
 pub(crate) async fn create(call: Call, container: &str) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
     let request: ExecCreateRequest = body::read_json(&call.headers, call.body).await?;
-    if request.privileged
-        && matches!(
-            call.peer,
-            Peer::Manager {
-                allows_privileged: false
-            }
-        )
-    {
-        let text =
-            "this node gives a manager no privileges: its daemon needs --allow-privileged-services";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+    if request.privileged {
+        call.peer.admit_privileges()?;
     }
     let config = ExecConfig {
         args: request.cmd,
