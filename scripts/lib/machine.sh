@@ -32,3 +32,14 @@ add_program() {
 
 # archive DIRECTORY: as the kernel takes its first file system.
 archive() { (cd "$1" && find . | cpio -o -H newc --quiet | gzip -1); }
+
+# try_machine DIRECTORY [OPTION OF QEMU]...: boots DIRECTORY/root, whose first program has to say ALL-IS-WELL.
+try_machine() {
+    machine=$1
+    shift
+    archive "$machine/root" >"$machine/initrd"
+    timeout 900 qemu-system-x86_64 -M q35 -accel tcg,thread=multi -cpu max -m 3000 -smp 2 -nodefaults -no-reboot -display none \
+        -serial stdio -monitor none -nic none "$@" -kernel "$kernel" -initrd "$machine/initrd" \
+        -append "console=ttyS0 quiet panic=-1 mitigations=off" </dev/null 2>&1 | tee "$machine/console"
+    grep -q '^ALL-IS-WELL' "$machine/console" || die "a test failed, or the machine did: see $machine/console"
+}
