@@ -184,7 +184,7 @@ pub struct InitArgs {
     /// Address on which this host listens
     #[arg(long, value_name = "ADDRESS", default_value = DEFAULT_LISTEN_ADDRESS, value_parser = listen_address)]
     pub listen_addr: String,
-    /// Address for the containers' traffic (not built yet)
+    /// Address for the containers' traffic
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -249,7 +249,7 @@ pub struct JoinArgs {
     /// Address on which this host listens
     #[arg(long, value_name = "ADDRESS", default_value = DEFAULT_LISTEN_ADDRESS, value_parser = listen_address)]
     pub listen_addr: String,
-    /// Address for the containers' traffic (not built yet)
+    /// Address for the containers' traffic
     #[arg(
         long,
         value_name = "ADDRESS",
