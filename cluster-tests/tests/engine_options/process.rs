@@ -60,6 +60,14 @@ fn namespaces_are_shared_with_the_host_or_a_container() -> Result<()> {
             same(&inside(host, joined, script)?, &of_first),
             [true, true, false, true, false]
         );
+        idle(
+            host,
+            "debugger",
+            "--pid container:first --cap-add sys_ptrace",
+        )?;
+        let said = host.docker_refuses(&format!("run --rm {joined} {IMAGE} true"), &[])?;
+        assert!(said.contains("debugger has SYS_PTRACE"), "{said}");
+        docker(host, "rm -f debugger")?;
         // Docker's command line has no words for this.
         let request = serde_json::json!({"Image": IMAGE, "Cmd": ["sh", "-c", script], "HostConfig": {"UTSMode": "container:first"}});
         host.api().post("/containers/create?name=twin", &request)?;

@@ -106,7 +106,36 @@ impl Engine {
                 })?;
             *pid = other.pid;
         }
-        Ok(())
+        match &namespaces.pid {
+            Namespace::Of { pid, .. } => self.refuse_tracers(*pid),
+            _ => Ok(()),
+        }
+    }
+
+    /// A container sets itself up in the PID namespace that it joins, with the host's rights. Whoever may trace processes there
+    /// could take these; one that is privileged, or among the host's processes, has them anyway.
+    fn refuse_tracers(&self, first: i32) -> Result<(), StartError> {
+        let namespace = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+        let traces = |name: &String| {
+            ["ALL", "SYS_PTRACE"].contains(&name.to_uppercase().trim_start_matches("CAP_"))
+        };
+        let tracer = self.list().into_iter().find(|other| {
+            let config = &other.record.config;
+            other.state.phase == Phase::Running
+                && config.cap_add.iter().any(traces)
+                && !config.privileged
+                && !matches!(config.pid, NamespaceMode::Host)
+                && namespace(other.state.pid) == namespace(first)
+        });
+        tracer.map_or(Ok(()), |tracer| {
+            Err(StartError::Failed {
+                message: format!(
+                    "failed to join PID namespace: container {} has SYS_PTRACE there, and could take over the start: start that one last, or use exec",
+                    tracer.record.config.name
+                ),
+                exit_code: EXIT_NOT_STARTED,
+            })
+        })
     }
 }
 
