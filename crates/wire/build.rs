@@ -37,6 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             // Parts of the store, with all of its secrets.
             ".starling.raft.Entry",
             ".starling.raft.SnapshotRequest",
+            // What is typed into a task, or copied from it.
+            ".starling.tunnel.Chunk",
         ])
         .compile_fds(descriptors)?;
     Ok(())

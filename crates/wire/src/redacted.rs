@@ -1,6 +1,6 @@
 //! `Debug` of generated messages with secrets: what names the object, and nothing else.
 
-use crate::pb::{ca, log, objects};
+use crate::pb::{ca, log, objects, tunnel};
 use crate::raft::{Entry, SnapshotRequest, entry, snapshot_request};
 use std::fmt::{Debug, Formatter, Result};
 
@@ -50,6 +50,12 @@ impl Debug for snapshot_request::Part {
             }
             snapshot_request::Part::Chunk(chunk) => write!(f, "Chunk({} bytes)", chunk.len()),
         }
+    }
+}
+
+impl Debug for tunnel::Chunk {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        write!(f, "Chunk({} bytes)", self.data.len())
     }
 }
 

@@ -1,13 +1,13 @@
 //! No message prints a secret that it carries.
 
 use std::fmt::Debug;
-use wire::pb::{ca, control, dispatcher, log, objects};
+use wire::pb::{ca, control, dispatcher, log, objects, tunnel};
 use wire::raft;
 
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is a secret itself: what holds them prints them by their own `Debug`.
-const CARRIERS: [(&str, &str); 10] = [
+const CARRIERS: [(&str, &str); 11] = [
     ("ca", "IssueRequest.token"),
     ("log", "UpdateCluster.worker_token"),
     ("log", "UpdateCluster.manager_token"),
@@ -18,6 +18,7 @@ const CARRIERS: [(&str, &str); 10] = [
     ("objects", "RootCa.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
+    ("tunnel", "Chunk.data"),
 ];
 /// Fields that have such a name or type and are no secret: public, or what anybody who may read logs sees.
 const OPEN: [(&str, &str); 7] = [
@@ -155,6 +156,14 @@ fn the_log_and_its_way_to_other_managers() {
     });
     keeps(&raft::SnapshotRequest {
         part: Some(raft::snapshot_request::Part::Chunk(text().into())),
+    });
+}
+
+#[test]
+fn the_way_to_a_task() {
+    keeps(&tunnel::Chunk {
+        data: text().into(),
+        ..Default::default()
     });
 }
 
