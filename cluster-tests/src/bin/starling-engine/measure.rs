@@ -28,11 +28,12 @@ pub(crate) struct Options {
 
 type Part = fn(&mut Turn<'_>) -> Result<()>;
 const PARTS: [(&str, Part); 6] = [
+    // First: a daemon keeps memory that it has used for pulls, and would not grow.
+    ("memory", containers::memory),
     ("runs", containers::runs),
     ("starts", containers::starts),
     ("images", transfers::images),
     ("streams", transfers::streams),
-    ("memory", containers::memory),
     ("tasks", containers::tasks),
 ];
 
