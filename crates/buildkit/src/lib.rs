@@ -1,0 +1,2 @@
+//! The protocol of Docker's build clients: its messages, and directories sent by it.
+#![forbid(unsafe_code)]

@@ -1,0 +1,2 @@
+//! Compose files: loaded, merged, checked, and planned as containers or services.
+#![forbid(unsafe_code)]
