@@ -202,6 +202,7 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("POST", ["containers", id, "unpause"]) => life::unpause(call, id).await,
         ("POST", ["containers", id, "wait"]) => life::wait(&call, id),
         ("POST", ["containers", id, "rename"]) => life::rename(call, id).await,
+        ("POST", ["containers", id, "take-over"]) => life::take_over(call, id).await,
         ("POST", ["containers", "prune"]) => life::prune(call).await,
         ("DELETE", ["containers", id]) => life::remove(call, id).await,
         ("GET", ["volumes"]) => volumes::list(call).await,

@@ -14,6 +14,7 @@ pub use network::local::{
 pub use seats::{ClusterNetworks, SeatRequest};
 
 use crate::config::EngineConfig;
+use crate::container::carried_through;
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::record::ContainerRecord;
@@ -22,6 +23,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+/// The annotation with the whole id of the container whose place this one is to take: see [`LocalNetworks::take_over`].
+const SUCCEEDS: &str = "starling.succeeds";
 
 /// What a container wants of networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +67,20 @@ impl Engine {
     pub fn networks(&self) -> &LocalNetworks {
         &self.0.networks.local
     }
+
+    /// Leads the clients of the container that this one succeeds to this one.
+    ///
+    /// # Errors
+    /// When it does not run, or cannot have its ports.
+    pub async fn take_over(&self, reference: &str) -> Result<(), NetworkError> {
+        let (engine, container) = (self.clone(), self.0.find(reference)?);
+        if !container.record().config.annotations.contains_key(SUCCEEDS) {
+            return invalid(format!(
+                "container {reference} succeeds no other: make it with the annotation {SUCCEEDS}=ID"
+            ));
+        }
+        carried_through(async move { engine.networks().take_over(&container.id).await }).await
+    }
 }
 
 impl ContainerRecord {
@@ -93,6 +111,12 @@ impl ContainerRecord {
                 .filter_map(|server| server.parse().ok())
                 .collect(),
             needs_resolver: false,
+            succeeds: self
+                .config
+                .annotations
+                .get(SUCCEEDS)
+                .cloned()
+                .unwrap_or_default(),
         }
     }
 }

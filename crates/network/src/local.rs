@@ -18,6 +18,7 @@ mod place;
 mod ports;
 mod recovery;
 mod store;
+mod succession;
 mod wish;
 
 pub use addresses::{AddressPool, Cidr, Pool};

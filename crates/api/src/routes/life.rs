@@ -151,6 +151,12 @@ pub(crate) async fn rename(call: Call, name: &str) -> Answer {
     Err(ApiError::new(status, error.to_string()))
 }
 
+/// Ours, for updates without a gap.
+pub(crate) async fn take_over(call: Call, name: &str) -> Answer {
+    call.engine()?.take_over(name).await?;
+    done()
+}
+
 pub(crate) async fn prune(call: Call) -> Answer {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     let until = crate::query::until(&filters)?;

@@ -4,6 +4,7 @@ use super::cables::Inside;
 use super::error::{NetworkError, Result, note};
 use super::network::WAY_OUT;
 use super::options::Options;
+use super::succession::Duty;
 use super::{
     Cidr, Driver, Endpoint, EndpointConfig, Joining, LocalNetworks, Network, Place, Request,
     Sandbox, Seat, State, addresses, store,
@@ -53,7 +54,7 @@ impl LocalNetworks {
         };
         let inside = Inside::make(&place.namespace).await;
         let inside = inside.inspect_err(|_| self.sweep_later(place.clone()))?;
-        let sandbox = Sandbox {
+        let mut sandbox = Sandbox {
             place,
             namespace: inside.namespace.clone(),
             resolver: None,
@@ -61,6 +62,9 @@ impl LocalNetworks {
         };
         networks.sort_by_key(|joining| Reverse(joining.config.priority));
         let mut state = self.0.state.lock().await;
+        if state.sandbox(&sandbox.place.request.succeeds).is_ok() {
+            sandbox.place.duty = Duty::Waiting;
+        }
         state.sandboxes.insert(container.clone(), sandbox);
         let joined = self.extend(&mut state, &container, networks, &inside).await;
         if joined.is_err() {

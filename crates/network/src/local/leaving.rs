@@ -18,7 +18,9 @@ impl LocalNetworks {
         self.place(container)?;
         let mut state = self.0.state.lock().await;
         let place = self.shown().places.remove(container)?;
+        self.bequeath(&mut state, container).await;
         self.vacate(&mut state, container).await;
+        self.reinstate(&mut state, &place.request.succeeds).await;
         for endpoint in place.endpoints() {
             self.emit(endpoint.event("disconnect", container));
         }

@@ -1,6 +1,7 @@
 //! The names that containers know one another by, and the services that they see on overlay networks.
 
 use super::error::{Result, note};
+use super::succession::Duty;
 use super::{Driver, Endpoint, LocalNetworks, Place, State};
 use crate::dns::{Names, Upstreams, Zone};
 use crate::nft::{Balanced, ContainerRules, Filter, Services};
@@ -53,7 +54,11 @@ impl State {
             ..Names::default()
         };
         for (place, endpoint) in self.endpoints_on(id) {
-            for name in place.request.names(&endpoint.config.aliases) {
+            let called = match place.duty {
+                Duty::Serving => place.request.names(&endpoint.config.aliases),
+                Duty::Waiting | Duty::Relieved => vec![place.request.name.clone()],
+            };
+            for name in called {
                 addresses
                     .entry(key(&name))
                     .or_default()

@@ -1,6 +1,7 @@
 //! What one run of a container has on networks.
 
 use super::network::{BUILT_IN, WAY_OUT};
+use super::succession::Duty;
 use super::{Cidr, ContainerPort, Driver, EndpointConfig, NetworkEvent, Request};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -20,6 +21,8 @@ pub struct Place {
     pub(super) endpoints: Vec<Endpoint>,
     /// The host's ports that it has.
     pub bindings: Vec<Binding>,
+    #[serde(default)]
+    pub(super) duty: Duty,
 }
 
 /// A container on a network.

@@ -4,6 +4,7 @@
 use super::addresses::any;
 use super::error::{NetworkError, Result, note};
 use super::options::Options;
+use super::succession::Duty;
 use super::{Binding, LocalNetworks, Place, PortConfig, Sandbox, State};
 use crate::kernel::{Reservation, reserve, sysctl};
 use crate::nft::{self, Forward};
@@ -45,6 +46,10 @@ impl Held {
 }
 
 impl Binding {
+    fn has_socket_of(&self, other: &Binding) -> bool {
+        (self.port.protocol, self.host) == (other.port.protocol, other.host)
+    }
+
     fn clashes(&self, other: &Binding) -> bool {
         let (one, two) = (self.host.ip(), other.host.ip());
         (self.port.protocol, self.host.port(), one.is_ipv4())
@@ -69,6 +74,26 @@ impl Sandbox {
         })
     }
 
+    /// Passes on the sockets that its successor wants, so that they are never closed.
+    fn hand_down(&mut self, wanted: &mut [Held]) {
+        let mut kept = Vec::new();
+        for own in self.held.drain(..) {
+            match wanted
+                .iter_mut()
+                .find(|new| new.binding.has_socket_of(&own.binding))
+            {
+                Some(new) => {
+                    *new = Held {
+                        binding: new.binding,
+                        ..own
+                    }
+                }
+                None => kept.push(own),
+            }
+        }
+        hold(self, kept);
+    }
+
     /// Returns when others can have its ports.
     pub(super) async fn release(&mut self) {
         self.place.bindings.clear();
@@ -83,6 +108,8 @@ impl Sandbox {
 struct Search {
     /// What containers have.
     taken: Vec<Binding>,
+    /// What its predecessor has. The sockets follow when all ports are found.
+    inherited: Vec<Binding>,
     /// For ports that name no address.
     addresses: Vec<IpAddr>,
     /// Free ones are given in turn, so that nobody gets the clients of one who has just left.
@@ -146,6 +173,14 @@ impl Search {
                 let text = format!("Bind for {host} failed: port is already allocated");
                 return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
             }
+            if self.inherited.iter().any(|old| old.has_socket_of(&binding)) {
+                return Ok(Held {
+                    binding,
+                    _reservation: None,
+                    door: None,
+                    relay: None,
+                });
+            }
             Held::take(binding).map_err(|error| {
                 let (protocol, why) = (wish.port.protocol.name(), error.to_string().to_lowercase());
                 io::Error::new(
@@ -167,7 +202,8 @@ impl LocalNetworks {
             sandbox.release().await;
             return Ok(());
         };
-        if place.request.ports.is_empty() || !sandbox.held.is_empty() {
+        if place.request.ports.is_empty() || !sandbox.held.is_empty() || place.duty != Duty::Serving
+        {
             return Ok(());
         }
         let addresses = match Options::of(&*self.get(&entrance.network_id)?)?.binding {
@@ -178,24 +214,33 @@ impl LocalNetworks {
         };
         let whose = format!("{} ({})", place.request.name, entrance.id);
         let wishes = place.request.ports.clone();
+        let predecessor = place.request.succeeds.clone();
+        let inherited = state
+            .sandbox(&predecessor)
+            .map(|old| old.place.bindings.clone());
         let taken = state
             .sandboxes
             .values()
+            .filter(|sandbox| sandbox.place.request.container != predecessor)
             .flat_map(|sandbox| &sandbox.place.bindings);
         let mut search = Search {
             taken: taken.copied().collect(),
+            inherited: inherited.unwrap_or_default(),
             addresses,
             last: state.last_port,
         };
         let (held, last) = self
             .on_host(move || (search.all(wishes), search.last))
             .await?;
-        let held = held.map_err(|why| {
+        let mut held = held.map_err(|why| {
             NetworkError::Failed(format!(
                 "driver failed programming external connectivity on endpoint {whose}: {why}"
             ))
         })?;
         state.last_port = last;
+        if let Ok(old) = state.sandbox(&predecessor) {
+            old.hand_down(&mut held);
+        }
         hold(state.sandbox(container)?, held);
         Ok(())
     }

@@ -215,6 +215,9 @@ pub struct Request {
     pub nameservers: Vec<IpAddr>,
     /// It needs a resolver also on the default bridge.
     pub needs_resolver: bool,
+    /// The id of a container. While that one runs, this one waits for its aliases and ports until it takes over.
+    #[serde(default)]
+    pub succeeds: String,
 }
 
 impl Request {
