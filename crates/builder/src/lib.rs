@@ -1,2 +1,21 @@
 //! Builds images: carries out a Dockerfile's plan, and keeps the cache.
 #![forbid(unsafe_code)]
+
+mod attributes;
+mod builder;
+mod cancel;
+mod error;
+mod progress;
+mod request;
+mod session;
+mod usage;
+
+pub use builder::{Builder, Checked, Solved};
+pub use error::{Error, ErrorKind, Location, Result, Source};
+pub use progress::{Event, Progress, VertexId, Warning};
+pub use request::{
+    CachePlace, CacheSource, CacheTarget, ContextSource, Export, Exported, NamedContext, NoCache,
+    Output, Request, RunOptions,
+};
+pub use session::{Reader, Session, Writer};
+pub use usage::{Prune, Record, RecordKind, Space};

@@ -1,0 +1,167 @@
+//! Outputs and caches as clients write them: a type with attributes.
+
+use std::collections::BTreeMap;
+
+use images::Reference;
+
+use crate::{CachePlace, CacheSource, CacheTarget, Error, Export, Output, Result};
+
+type Attributes = BTreeMap<String, String>;
+
+/// Attributes that clients add by themselves, or that ask for what is done anyway: with the values for which that is so, or with
+/// none when it is so for all.
+const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
+    ("dest", &[]),
+    ("context", &[]),
+    ("load", &[]),
+    ("unpack", &[]),
+    ("buildinfo-attrs", &[]),
+    ("image-manifest", &[]),
+    ("prefer-image-digest", &[]),
+    ("store", &["true"]),
+    ("tar", &["true"]),
+    ("platform-split", &["false"]),
+    ("push-by-digest", &["false"]),
+    ("rewrite-timestamp", &["false"]),
+    ("force-compression", &["false"]),
+    ("ignore-error", &["false"]),
+];
+
+fn refuse_others(what: &str, kind: &str, attributes: &Attributes, known: &[&str]) -> Result<()> {
+    for (key, value) in attributes {
+        let harmless = |(name, values): &(&str, &[&str])| {
+            name == key && (values.is_empty() || values.contains(&value.as_str()))
+        };
+        if !known.contains(&key.as_str()) && !WITHOUT_EFFECT.iter().any(harmless) {
+            return Err(Error::unsupported(format!(
+                "{key}={value} is not supported for {what} of type {kind}: leave it out"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn required<'a>(attributes: &'a Attributes, key: &str, otherwise: &str) -> Result<&'a String> {
+    attributes.get(key).ok_or_else(|| Error::invalid(otherwise))
+}
+
+const NO_REF: &str = "a cache of type registry needs ref=NAME";
+const ONLY_OURS: &str =
+    "a cache of type local needs `starling build`; other clients have type=inline";
+
+fn unknown_cache(kind: &str) -> Error {
+    Error::unsupported(format!(
+        "a cache of type {kind} is not supported: use inline, registry or local"
+    ))
+}
+
+impl Output {
+    /// Reads what BuildKit calls an exporter.
+    pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
+        let names = attributes
+            .get("name")
+            .into_iter()
+            .flat_map(|names| names.split(','));
+        let names = names
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect();
+        let push = match attributes.get("push").map(String::as_str) {
+            None => kind == "registry",
+            Some("" | "true" | "1") => true,
+            Some("false" | "0") => false,
+            Some(other) => {
+                return Err(Error::invalid(format!("push={other}: write true or false")));
+            }
+        };
+        let (output, known): (_, &[&str]) = match kind {
+            // For this type the client pushes by itself.
+            "moby" => (Self::Image { names, push: false }, &["name", "push"]),
+            "image" | "registry" => (Self::Image { names, push }, &["name", "push"]),
+            "oci" | "docker" => (Self::Archive { names }, &["name"]),
+            "local" => (Self::Local, &["name"]),
+            "tar" => (Self::Tar, &["name"]),
+            "cacheonly" => (Self::CacheOnly, &["name"]),
+            _ => {
+                return Err(Error::unsupported(format!(
+                    "an output of type {kind} is not supported: use image, registry, local, tar, oci, docker or cacheonly"
+                )));
+            }
+        };
+        refuse_others("an output", kind, attributes, known)?;
+        Ok(output)
+    }
+}
+
+impl CacheSource {
+    /// Reads an entry of `--cache-from`. Our client adds `upload=NAME` to one of type `local`.
+    pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
+        let source = match kind {
+            "registry" => Self::Image(required(attributes, "ref", NO_REF)?.clone()),
+            "local" => Self::Upload(required(attributes, "upload", ONLY_OURS)?.clone()),
+            _ => return Err(unknown_cache(kind)),
+        };
+        refuse_others(
+            "a cache",
+            kind,
+            attributes,
+            &["ref", "src", "upload", "mode"],
+        )?;
+        Ok(source)
+    }
+}
+
+impl CacheTarget {
+    /// Reads an entry of `--cache-to`. Our client adds `output=NUMBER` to one of type `local`.
+    pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
+        let place = match kind {
+            "inline" => CachePlace::Inline,
+            "registry" => CachePlace::Registry(required(attributes, "ref", NO_REF)?.clone()),
+            "local" => {
+                let number = required(attributes, "output", ONLY_OURS)?.parse();
+                CachePlace::File(number.map_err(|_| Error::invalid(ONLY_OURS))?)
+            }
+            _ => return Err(unknown_cache(kind)),
+        };
+        refuse_others("a cache", kind, attributes, &["ref", "output", "mode"])?;
+        let all_stages = match attributes.get("mode").map(String::as_str) {
+            None | Some("min") => false,
+            Some("max") => true,
+            Some(other) => return Err(Error::invalid(format!("mode={other}: write min or max"))),
+        };
+        Ok(Self { place, all_stages })
+    }
+}
+
+impl Export {
+    /// Refuses wrong names: for before the build, so that it is not in vain.
+    pub fn check(&self) -> Result<()> {
+        for output in &self.outputs {
+            match output {
+                Output::Image { names, push: true } if names.is_empty() => {
+                    return Err(Error::invalid("tag is needed when pushing to registry"));
+                }
+                Output::Image { names, .. } | Output::Archive { names } => {
+                    names.iter().try_for_each(|name| tag(name).map(drop))?;
+                }
+                Output::Local | Output::Tar | Output::CacheOnly => {}
+            }
+        }
+        for cache in &self.caches {
+            if let CachePlace::Registry(name) = &cache.place {
+                tag(name)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A name that a build may give.
+pub(crate) fn tag(name: &str) -> Result<Reference> {
+    let parsed = Reference::parse_normalized(name)
+        .map_err(|error| Error::invalid(format!("invalid tag {name:?}: {error}")))?;
+    if parsed.digest().is_some() {
+        return Err(Error::invalid("build tag cannot contain a digest"));
+    }
+    Ok(parsed.or_latest())
+}

@@ -1,0 +1,115 @@
+//! Why a build failed.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+/// What the kernel's error for a full disk reads like, in whichever error it is wrapped.
+const NO_SPACE: &str = "No space left on device";
+
+/// The result of anything in a build.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why a build failed, in words for its user.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    /// Whose fault it is.
+    pub kind: ErrorKind,
+    /// What was wrong, and what to do.
+    pub message: String,
+    /// The instruction that it is about.
+    pub location: Option<Location>,
+}
+
+/// What clients tell apart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The request or the Dockerfile is wrong.
+    Invalid,
+    /// A file or an image is not there.
+    NotFound,
+    /// Starling does not do that.
+    Unsupported,
+    /// The command of a `RUN` failed.
+    Exited {
+        /// Its words, joined by blanks.
+        command: String,
+        /// Its exit code.
+        code: i32,
+        /// The name of the container that `keep_failed` left.
+        kept: Option<String>,
+    },
+    /// Anything else: the disk, the network, the client.
+    Failed,
+}
+
+/// A Dockerfile.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Source {
+    /// What the client calls it.
+    pub filename: String,
+    /// What is in it.
+    pub data: Vec<u8>,
+}
+
+/// Lines of a Dockerfile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location {
+    /// The file.
+    pub source: Arc<Source>,
+    /// The first line, counted from 1.
+    pub first: u32,
+    /// The last line.
+    pub last: u32,
+}
+
+impl Error {
+    /// An error without a location.
+    pub fn new(kind: ErrorKind, message: impl Display) -> Self {
+        Self {
+            kind,
+            message: message.to_string(),
+            location: None,
+        }
+    }
+
+    /// See [`ErrorKind::Invalid`].
+    pub fn invalid(message: impl Display) -> Self {
+        Self::new(ErrorKind::Invalid, message)
+    }
+
+    /// See [`ErrorKind::NotFound`].
+    pub fn not_found(message: impl Display) -> Self {
+        Self::new(ErrorKind::NotFound, message)
+    }
+
+    /// See [`ErrorKind::Unsupported`].
+    pub fn unsupported(message: impl Display) -> Self {
+        Self::new(ErrorKind::Unsupported, message)
+    }
+
+    /// See [`ErrorKind::Failed`].
+    pub fn failed(message: impl Display) -> Self {
+        Self::new(ErrorKind::Failed, message)
+    }
+
+    /// For `map_err`: a failure that reads `WHAT: CAUSE`.
+    pub fn because<E: Display>(what: impl Display) -> impl FnOnce(E) -> Self {
+        move |cause| Self::failed(format!("{what}: {cause}"))
+    }
+
+    /// Adds what to do about a full disk, if that is the cause.
+    pub(crate) fn advised(mut self) -> Self {
+        if self.message.contains(NO_SPACE) {
+            self.message +=
+                "; free some with `starling builder prune --all` or `starling system prune`";
+        }
+        self
+    }
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::failed(error)
+    }
+}
