@@ -4,8 +4,8 @@ use std::io::Read;
 
 use serde_json::{Map, Value, json};
 
+use crate::ImageConfig;
 use crate::catalog::{Images, Inner, Naming, Origin};
-use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::document;
 use crate::error::{FormatError, ImportError, LookupError};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer};
 
-use crate::config::ImageConfig;
+use crate::ImageConfig;
 use crate::digest::Digest;
 use crate::error::FormatError;
 use crate::layers::MAX_LAYERS;

@@ -20,7 +20,6 @@
 mod catalog;
 mod commit;
 mod compression;
-mod config;
 mod document;
 mod error;
 #[cfg(test)]
@@ -45,7 +44,7 @@ mod unpack;
 
 pub use catalog::{Images, Pruned, Removal, Usage};
 pub use commit::Commit;
-pub use config::{ImageConfig, StringSet};
+pub use dockerfile::{ImageConfig, StringSet};
 pub use error::{
     ErrorKind, FormatError, ImportError, LayerError, LoadError, LookupError, OpenError, PullError,
     RemoveError, SaveError, StoreError, TagError,

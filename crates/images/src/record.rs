@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::config::ImageConfig;
+use crate::ImageConfig;
 use crate::digest::{Digest, DigestError};
 use crate::reference::Reference;
 use crate::timestamp;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::config::ImageConfig;
+use crate::ImageConfig;
 use crate::digest::Digest;
 use crate::holds::Hold;
 use crate::record::ImageId;

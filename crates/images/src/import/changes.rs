@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::instruction::{self, json_words, pairs, words};
 use super::variables::{Then, expand};
-use crate::config::ImageConfig;
+use crate::ImageConfig;
 use crate::error::ImportError;
 
 /// The configuration that the instructions make of `config`, one after another.

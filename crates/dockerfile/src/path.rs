@@ -1,0 +1,27 @@
+//! Paths as texts, with `/` between their parts.
+
+/// The shortest way to write a path, as Go's `path.Clean`: `.` for nothing, and no `..` above the root.
+pub fn clean(path: &str) -> String {
+    let absolute = path.starts_with('/');
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." if absolute || parts.last().is_some_and(|last| *last != "..") => {
+                parts.pop();
+            }
+            part => parts.push(part),
+        }
+    }
+    match parts.join("/") {
+        joined if absolute => format!("/{joined}"),
+        joined if joined.is_empty() => ".".into(),
+        joined => joined,
+    }
+}
+
+/// `path` as seen from `directory`: absolute and clean.
+pub fn absolute(directory: &str, path: &str) -> String {
+    let directory = if path.starts_with('/') { "" } else { directory };
+    clean(&format!("/{directory}/{path}"))
+}
