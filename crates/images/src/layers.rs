@@ -1,12 +1,12 @@
 //! Unpacked layers: made in a temporary directory, renamed to their place when they are on disk.
 
 mod complete;
-mod relay;
+pub(crate) mod relay;
 
 use std::fs;
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::digest::Digest;
 use crate::error::{LayerError, StoreError};
 use crate::store::{Store, Temporary};
 use crate::unpack;
-pub(crate) use complete::{Misfit, complete};
+pub(crate) use complete::{Misfit, complete, complete_above};
 
 /// The most layers of an image, as Docker's overlay2 driver has it.
 pub(crate) const MAX_LAYERS: usize = 127;
@@ -87,7 +87,7 @@ impl LayerPlan {
 #[derive(Debug)]
 pub(crate) struct StagedLayer {
     pub(crate) layer: Layer,
-    directory: Temporary,
+    pub(crate) directory: Temporary,
     /// Decided by [`complete`].
     open: unpack::Open,
 }
@@ -131,13 +131,18 @@ pub(crate) fn unpack_blob(
     };
     let directory = store.temporary_dir("layer")?;
     let diff = directory.path().join("diff");
-    let made = fs::DirBuilder::new().mode(0o755).create(&diff);
-    // The umask must not decide how the root of a container looks.
-    let made = made.and_then(|()| fs::set_permissions(&diff, fs::Permissions::from_mode(0o755)));
-    made.map_err(StoreError::at("create", &diff))?;
+    make_root(&diff)?;
     let unpacked = relay::relay(tar, |tar| unpack::unpack(tar, &diff));
     let unpacked = unpacked.map_err(|error| StoreError::new("start a thread", error))??;
     Ok((unpacked, directory))
+}
+
+/// Makes the directory of a layer's files.
+pub(crate) fn make_root(diff: &Path) -> Result<(), StoreError> {
+    let made = fs::DirBuilder::new().mode(0o755).create(diff);
+    // The umask must not decide how the root of a container looks.
+    let made = made.and_then(|()| fs::set_permissions(diff, fs::Permissions::from_mode(0o755)));
+    made.map_err(StoreError::at("create", diff))
 }
 
 fn finish_staging(
@@ -173,14 +178,25 @@ pub(crate) fn publish(store: &Store, staged: Vec<StagedLayer>) -> Result<(), Sto
         layer, directory, ..
     } in staged
     {
-        let place = store.layer_dir(&layer.chain_id);
-        match fs::rename(directory.path(), &place) {
-            Ok(()) => directory.forget(),
-            Err(error) if is_taken(&error) => mend(store, &layer, &directory)?,
-            Err(error) => return Err(StoreError::at("write", &place)(error)),
+        if put_in_place(store, &layer, &directory)? {
+            directory.forget();
         }
     }
     Ok(())
+}
+
+/// [`publish`] of one layer; whether its directory was moved.
+pub(crate) fn put_in_place(
+    store: &Store,
+    layer: &Layer,
+    directory: &Temporary,
+) -> Result<bool, StoreError> {
+    let place = store.layer_dir(&layer.chain_id);
+    match fs::rename(directory.path(), &place) {
+        Ok(()) => Ok(true),
+        Err(error) if is_taken(&error) => mend(store, layer, directory).map(|()| false),
+        Err(error) => Err(StoreError::at("write", &place)(error)),
+    }
 }
 
 /// Somebody else has brought the same layer meanwhile, or it was there and is damaged. Then only what it lacks is replaced:

@@ -10,7 +10,7 @@
 //! <dir>/layers/<chain id hex>/layer.json   what it is: chain id, diff id, parent, blob, sizes
 //! <dir>/layers/<chain id hex>/packed.json  digest and size that a push compressed it to; may be lost
 //! <dir>/records/<image id hex>.json what else is known of an image: its names, its manifests, when it was tagged
-//! <dir>/tmp/                        work in progress, emptied at open
+//! <dir>/tmp/                        work in progress and drafts of a [`Chain`], emptied at open
 //! ```
 //! A name appears under `blobs`, `layers` and `records` by rename only, after its content is on disk, so
 //! everything found there is complete. An image is acknowledged after its record is on disk; there is no other list of
@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod chain;
 mod commit;
 mod compression;
 mod document;
@@ -43,6 +44,7 @@ mod types;
 mod unpack;
 
 pub use catalog::{Images, Pruned, Removal, Usage};
+pub use chain::{Chain, ChainError, Lower};
 pub use commit::Commit;
 pub use dockerfile::{ImageConfig, StringSet};
 pub use error::{

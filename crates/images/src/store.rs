@@ -276,7 +276,7 @@ impl ReceivedBlob {
     }
 }
 
-fn create(path: &Path) -> Result<File, StoreError> {
+pub(crate) fn create(path: &Path) -> Result<File, StoreError> {
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)

@@ -72,28 +72,32 @@ pub(crate) fn unpack(tar: impl Read, target: &Path) -> Result<Unpacked, LayerErr
             links: Vec::new(),
         },
     };
-    let mut tar = TarReader::new(Measured {
-        inner: tar,
-        hasher: Hasher::default(),
-        size: 0,
-    });
+    let mut tar = Measured::tar(tar);
     while let Some(entry) = tar.next_entry().map_err(corrupt)? {
         unpacker.apply(&entry, &mut tar)?;
     }
     unpacker.finish()?;
-    // The digest is of the whole stream, with what fills the last record.
-    let mut measured = tar.into_inner();
-    io::copy(&mut measured, &mut io::sink()).map_err(corrupt)?;
     Ok(Unpacked {
-        diff_id: measured.hasher.finish(),
-        tar_size: measured.size,
-        size: unpacker.size,
         opaque_root: unpacker.opaque_root,
         open: unpacker.open,
+        ..tar.into_inner().finish(unpacker.size)?
     })
 }
 
-fn corrupt(error: io::Error) -> LayerError {
+/// What [`unpack`] would tell of the tar of an overlay's writable layer, which leaves nothing open.
+pub(crate) fn measure(tar: impl Read) -> Result<Unpacked, LayerError> {
+    let (mut tar, mut size) = (Measured::tar(tar), 0);
+    while let Some(entry) = tar.next_entry().map_err(corrupt)? {
+        size += match entry.kind {
+            EntryKind::File => entry.size,
+            EntryKind::Symlink => entry.link.len() as u64,
+            _ => 0,
+        };
+    }
+    tar.into_inner().finish(size)
+}
+
+pub(crate) fn corrupt(error: io::Error) -> LayerError {
     LayerError::Corrupt(error.to_string())
 }
 
@@ -102,6 +106,29 @@ struct Measured<R> {
     inner: R,
     hasher: Hasher,
     size: u64,
+}
+
+impl<R: Read> Measured<R> {
+    fn tar(inner: R) -> TarReader<Self> {
+        TarReader::new(Measured {
+            inner,
+            hasher: Hasher::default(),
+            size: 0,
+        })
+    }
+
+    /// `size` is that of its files.
+    fn finish(mut self, size: u64) -> Result<Unpacked, LayerError> {
+        // The digest is of the whole stream, with what fills the last record.
+        io::copy(&mut self, &mut io::sink()).map_err(corrupt)?;
+        Ok(Unpacked {
+            diff_id: self.hasher.finish(),
+            tar_size: self.size,
+            size,
+            opaque_root: false,
+            open: Open::default(),
+        })
+    }
 }
 
 impl<R: Read> Read for Measured<R> {

@@ -17,7 +17,7 @@ impl Inner {
         self.uses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn note_use(&self, id: &ImageId) {
+    pub(crate) fn note_use(&self, id: &ImageId) {
         self.uses().insert(id.clone(), Instant::now());
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fd::OwnedFd;
 use rustix::fs::{
@@ -58,7 +58,20 @@ fn complete_one(
     staged: &BTreeMap<&Digest, &StagedLayer>,
     layer: &StagedLayer,
 ) -> std::result::Result<(), LayerError> {
-    let below = open_below(store, staged, layer)?;
+    take_from(&open_below(store, staged, layer)?, layer)
+}
+
+/// Completes a layer on these lower directories, topmost first.
+pub(crate) fn complete_above(
+    layer: &StagedLayer,
+    lower: &[PathBuf],
+) -> std::result::Result<(), LayerError> {
+    let seen = lower.iter().filter(|_| !layer.layer.opaque_root);
+    let below: std::result::Result<Vec<_>, _> = seen.map(|path| open_root(path)).collect();
+    take_from(&below?, layer)
+}
+
+fn take_from(below: &[OwnedFd], layer: &StagedLayer) -> std::result::Result<(), LayerError> {
     let root = open_root(&layer.directory.path().join("diff"))?;
     let mut copied: BTreeMap<&[u8], &[u8]> = BTreeMap::new();
     for link in &layer.open.links {

@@ -1,10 +1,10 @@
 //! Two threads for one layer: one inflates while the other makes files.
 
 use std::io::{self, Read};
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 
 /// Bytes handed over at once: few wake-ups, and still within a core's cache.
-const BLOCK: usize = 256 << 10;
+pub(crate) const BLOCK: usize = 256 << 10;
 /// Blocks that the first thread may be ahead, to even out runs of small files.
 const AHEAD: usize = 8;
 
@@ -13,6 +13,27 @@ pub(super) fn relay<T: Send>(
     mut source: impl Read,
     consume: impl FnOnce(Relayed) -> T + Send,
 ) -> io::Result<T> {
+    let produce = |feeder: &mut Feeder| loop {
+        let used = feeder
+            .reuse
+            .try_recv()
+            .ok()
+            .filter(|block| block.len() == BLOCK);
+        let mut block = used.unwrap_or_else(|| vec![0; BLOCK]);
+        let filled = fill(&mut source, &mut block);
+        let is_last = filled.is_err() || block.len() < BLOCK;
+        if feeder.send.send(filled.map(|()| block)).is_err() || is_last {
+            break;
+        }
+    };
+    between(produce, consume).map(|((), consumed)| consumed)
+}
+
+/// Runs `produce` in this thread and lets `consume` read its bytes in another.
+pub(crate) fn between<P, T: Send>(
+    produce: impl FnOnce(&mut Feeder) -> P,
+    consume: impl FnOnce(Relayed) -> T + Send,
+) -> io::Result<(P, T)> {
     let (send, full) = mpsc::sync_channel(AHEAD);
     let (empty, reuse) = mpsc::channel();
     let relayed = Relayed {
@@ -23,27 +44,32 @@ pub(super) fn relay<T: Send>(
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("images-unpack".to_owned());
         let consumer = thread.spawn_scoped(scope, move || consume(relayed))?;
-        loop {
-            let mut block = reuse
-                .try_recv()
-                .ok()
-                .filter(|block| block.len() == BLOCK)
-                .unwrap_or_else(|| vec![0; BLOCK]);
-            let filled = fill(&mut source, &mut block);
-            let is_last = filled.is_err() || block.len() < BLOCK;
-            if send.send(filled.map(|()| block)).is_err() || is_last {
-                break;
-            }
-        }
-        drop(send);
-        Ok(consumer
+        let produced = produce(&mut Feeder { send, reuse });
+        let consumed = consumer
             .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok((produced, consumed))
     })
 }
 
+/// The first thread's end.
+pub(crate) struct Feeder {
+    send: SyncSender<io::Result<Vec<u8>>>,
+    reuse: Receiver<Vec<u8>>,
+}
+
+impl Feeder {
+    /// False when the second thread has given up.
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> bool {
+        let mut block = self.reuse.try_recv().unwrap_or_default();
+        bytes.clone_into(&mut block);
+        // An empty block would be taken for the end.
+        bytes.is_empty() || self.send.send(Ok(block)).is_ok()
+    }
+}
+
 /// Fills the block, or shortens it at the end of the stream.
-fn fill(source: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()> {
+pub(crate) fn fill(source: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()> {
     let mut filled = 0;
     while filled < block.len() {
         match source.read(&mut block[filled..]) {
@@ -57,7 +83,7 @@ fn fill(source: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// The second thread's end.
-pub(super) struct Relayed {
+pub(crate) struct Relayed {
     full: Receiver<io::Result<Vec<u8>>>,
     empty: Sender<Vec<u8>>,
     block: io::Cursor<Vec<u8>>,
