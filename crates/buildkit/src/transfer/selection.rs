@@ -1,0 +1,99 @@
+//! Which files are asked for, in the metadata of a call.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+/// Each key, with the one that says that its values are escaped as in a URL's query.
+type Key = (&'static str, &'static str);
+const NAME: Key = ("dir-name", "dir-name-encoded");
+const INCLUDE: Key = ("include-patterns", "include-patterns-encoded");
+const EXCLUDE: Key = ("exclude-patterns", "exclude-patterns-encoded");
+const FOLLOW: Key = ("followpaths", "followpaths-encoded");
+/// Values of one key. Hyper takes 24,576 headers and panics at more.
+const MAX_VALUES: usize = 8000;
+
+/// A part of a directory; without `include` and `follow`, all that is not excluded.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// What the client calls the directory.
+    pub name: String,
+    /// Patterns of what is wanted.
+    pub include: Vec<String>,
+    /// Patterns of what is not.
+    pub exclude: Vec<String>,
+    /// Paths that are wanted, with wildcards, and with what links among them lead to.
+    pub follow: Vec<String>,
+}
+
+impl Selection {
+    /// For the call. One with too many patterns asks for a directory whose name says so, and fails.
+    pub fn metadata(&self) -> HeaderMap {
+        let lists = [
+            (NAME, std::slice::from_ref(&self.name)),
+            (INCLUDE, &self.include[..]),
+            (EXCLUDE, &self.exclude[..]),
+            (FOLLOW, &self.follow[..]),
+        ];
+        if lists.iter().any(|(_, values)| values.len() > MAX_VALUES) {
+            let name = format!("{} with more than {MAX_VALUES} patterns", self.name);
+            return Selection {
+                name,
+                ..Selection::default()
+            }
+            .metadata();
+        }
+        let mut metadata = HeaderMap::new();
+        for ((key, mark), values) in lists {
+            // Old clients do not know the mark, so it is used only where it must be.
+            let is_plain = |text: &String| {
+                text.trim() == text && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+            };
+            let plain = values.iter().all(is_plain);
+            if !plain {
+                metadata.insert(mark, HeaderValue::from_static("1"));
+            }
+            let texts = values
+                .iter()
+                .map(|text| if plain { text.clone() } else { escape(text) });
+            for value in texts.flat_map(HeaderValue::try_from) {
+                metadata.append(HeaderName::from_static(key), value);
+            }
+        }
+        metadata
+    }
+
+    /// What a call asks for.
+    pub fn of(metadata: &HeaderMap) -> Selection {
+        let values = |(key, mark): Key| -> Vec<String> {
+            let text = |value: &HeaderValue| match metadata.contains_key(mark) {
+                true => String::from_utf8_lossy(&unescape(value.as_bytes())).into_owned(),
+                false => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+            };
+            metadata.get_all(key).iter().map(text).collect()
+        };
+        Selection {
+            name: values(NAME).pop().unwrap_or_default(),
+            include: values(INCLUDE),
+            exclude: values(EXCLUDE),
+            follow: values(FOLLOW),
+        }
+    }
+}
+
+fn escape(text: &str) -> String {
+    let one = |byte: u8| match byte {
+        b'%' | b'+' | ..=b' ' | 0x7f.. => format!("%{byte:02X}"),
+        _ => char::from(byte).to_string(),
+    };
+    text.bytes().map(one).collect()
+}
+
+fn unescape(text: &[u8]) -> Vec<u8> {
+    let mut rest = text.iter().copied();
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let next = || match rest.next()? {
+        b'+' => Some(b' '),
+        b'%' => Some((digit(rest.next()?)? * 16 + digit(rest.next()?)?) as u8),
+        byte => Some(byte),
+    };
+    std::iter::from_fn(next).collect()
+}

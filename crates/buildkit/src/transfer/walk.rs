@@ -1,0 +1,181 @@
+//! Lists the selected part of a directory.
+
+use std::collections::{BTreeMap, HashMap};
+use std::os::fd::OwnedFd;
+
+use bytes::Bytes;
+use dockerfile::Patterns;
+use rustix::fs::{self, AtFlags, Dir, FileType, OFlags};
+use rustix::io::Errno;
+use tonic::Status;
+
+use super::follow::Followed;
+use super::{Kind, Selection, unreadable};
+use crate::proto::Stat;
+
+/// The kernel's limit, in bytes, for an extended attribute and for the list of their names.
+const MAX_ATTRIBUTE: usize = 64 << 10;
+
+/// A directory that is being listed.
+struct Level {
+    fd: OwnedFd,
+    path: Bytes,
+    names: std::vec::IntoIter<Vec<u8>>,
+    /// All in it is wanted.
+    whole: bool,
+    /// Its entry, if that is listed only for the sake of something in it.
+    untold: Option<Stat>,
+}
+
+impl Level {
+    fn open(root: &OwnedFd, path: Bytes, whole: bool) -> Result<Level, Errno> {
+        let fd = rooted::open_real(root, &path, OFlags::DIRECTORY)?;
+        Ok(Level {
+            names: names(&fd)?.into_iter(),
+            fd,
+            path,
+            whole,
+            untold: None,
+        })
+    }
+}
+
+/// In the order of their bytes.
+pub(super) fn names(directory: &OwnedFd) -> Result<Vec<Vec<u8>>, Errno> {
+    let mut names = Vec::new();
+    for entry in Dir::read_from(directory)? {
+        match entry?.file_name().to_bytes() {
+            b"." | b".." => {}
+            name => names.push(name.to_vec()),
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
+pub(super) fn walk(
+    root: &OwnedFd,
+    selection: &Selection,
+    tell: &mut dyn FnMut(Stat) -> Result<(), Status>,
+) -> Result<(), Status> {
+    let include = Patterns::new(&selection.include).map_err(Status::invalid_argument)?;
+    let exclude = Patterns::new(&selection.exclude).map_err(Status::invalid_argument)?;
+    let mut followed = Followed::default();
+    for path in &selection.follow {
+        followed.add(root, path);
+    }
+    let whole =
+        (include.is_empty() && selection.follow.is_empty()) || followed.whole.contains(&b""[..]);
+    let mut levels =
+        vec![Level::open(root, Bytes::new(), whole).map_err(|error| unreadable(b"", error))?];
+    let mut first_names: HashMap<Inode, Bytes> = HashMap::new();
+    while let Some(level) = levels.last_mut() {
+        let Some(name) = level.names.next() else {
+            levels.pop();
+            continue;
+        };
+        let path = Bytes::from(rooted::join(&level.path, &name));
+        let text = String::from_utf8_lossy(&path);
+        let whole = level.whole || followed.whole.contains(&path[..]);
+        let wanted = whole || followed.ways.contains(&path[..]) || include.matches(&text);
+        if !wanted && !include.may_match_below(&text) {
+            continue;
+        }
+        let excluded = exclude.matches(&text);
+        if excluded && exclude.may_skip(&text) {
+            continue;
+        }
+        let (mut stat, inode) = match describe(&level.fd, &name, path.clone()) {
+            Ok(Some(found)) => found,
+            // An editor's file may be gone by now.
+            Ok(None) | Err(Errno::NOENT) => continue,
+            Err(Errno::ACCESS) if excluded => continue,
+            Err(error) => return Err(unreadable(&path, error)),
+        };
+        let is_directory = stat.kind() == Kind::Directory;
+        let untold = if wanted && !excluded {
+            if let Some(inode) = inode {
+                let first = first_names.entry(inode).or_insert_with(|| path.clone());
+                if *first != path {
+                    (stat.linkname, stat.size) = (first.clone(), 0);
+                }
+            }
+            let above = levels.iter_mut().filter_map(|level| level.untold.take());
+            above.chain([stat]).try_for_each(&mut *tell)?;
+            None
+        } else {
+            Some(stat)
+        };
+        if is_directory {
+            match Level::open(root, path.clone(), whole) {
+                Ok(level) => levels.push(Level { untold, ..level }),
+                Err(Errno::NOENT) => {}
+                Err(Errno::ACCESS) if excluded => {}
+                Err(error) => return Err(unreadable(&path, error)),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A device, and a number on it.
+type Inode = (u64, u64);
+
+/// An entry, with its inode if it is a file of several names. None for a socket, which no layer can hold. Owners mean nothing
+/// on the other side, and are left at 0.
+fn describe(
+    directory: &OwnedFd,
+    name: &[u8],
+    path: Bytes,
+) -> Result<Option<(Stat, Option<Inode>)>, Errno> {
+    let found = fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    let mut stat = Stat {
+        path,
+        mode: Stat::mode_of(found.st_mode),
+        mod_time: found
+            .st_mtime
+            .saturating_mul(1_000_000_000)
+            .saturating_add(found.st_mtime_nsec as i64),
+        devmajor: fs::major(found.st_rdev).into(),
+        devminor: fs::minor(found.st_rdev).into(),
+        xattrs: attributes(directory, name),
+        ..Stat::default()
+    };
+    let mut inode = None;
+    match FileType::from_raw_mode(found.st_mode) {
+        FileType::Socket => return Ok(None),
+        FileType::Symlink => {
+            stat.size = found.st_size;
+            stat.linkname = fs::readlinkat(directory, name, Vec::new())?
+                .into_bytes()
+                .into();
+        }
+        FileType::RegularFile => {
+            stat.size = found.st_size;
+            inode = (found.st_nlink > 1).then_some((found.st_dev, found.st_ino));
+        }
+        _ => {}
+    }
+    Ok(Some((stat, inode)))
+}
+
+/// Those that mean something on another host: not its labels and access lists.
+fn attributes(directory: &OwnedFd, name: &[u8]) -> BTreeMap<String, Bytes> {
+    let path = rooted::proc_path(directory, name);
+    let Ok(length @ 1..) = fs::llistxattr(&path, &mut [0u8; 0][..]) else {
+        return BTreeMap::new();
+    };
+    let mut keys = vec![0u8; length];
+    let length = fs::llistxattr(&path, &mut keys[..]).unwrap_or(0);
+    keys.truncate(length);
+    let read = |key: &str| {
+        let mut value = vec![0u8; MAX_ATTRIBUTE];
+        let length = fs::lgetxattr(&path, key, &mut value[..]).ok()?;
+        Some((key.to_owned(), Bytes::copy_from_slice(value.get(..length)?)))
+    };
+    keys.split(|byte| *byte == 0)
+        .flat_map(str::from_utf8)
+        .filter(|key| key.starts_with("user.") || *key == "security.capability")
+        .filter_map(read)
+        .collect()
+}
