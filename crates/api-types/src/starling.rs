@@ -63,6 +63,15 @@ go_json! {
         devices: Change<Vec<Device>> = "Devices" omitempty,
         privileged: Change<bool> = "Privileged" omitempty,
         secret_env: Change<Vec<SecretEnv>> = "SecretEnv" omitempty,
+        /// What the first start and each update wait for.
+        depends_on: Change<Vec<ServiceDependency>> = "DependsOn" omitempty,
+    }
+
+    /// A service that another one waits for.
+    pub struct ServiceDependency {
+        service: String = "Service",
+        /// `started`, `healthy` or `completed`.
+        condition: String = "Condition",
     }
 
     /// What `service start` goes back to.

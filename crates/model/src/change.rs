@@ -83,6 +83,13 @@ pub enum Change {
         /// The progress.
         status: Option<UpdateStatus>,
     },
+    /// A service's dependencies are met: it is no longer held, and has no update status.
+    ReleaseService {
+        /// Which service.
+        id: ServiceId,
+        /// Refused unless the service still has this spec version.
+        if_spec_version: u64,
+    },
     /// How a service is reached.
     SetEndpoint {
         /// Which service.

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod constraint;
 pub mod container;
 pub mod control;
+pub mod dependency;
 pub mod doctor;
 pub mod id;
 pub mod logs;

@@ -1,5 +1,6 @@
 //! Services: what should run, and how it is replaced.
 
+use crate::dependency::{Dependency, Hold};
 use crate::network::{Endpoint, Port, PublishMode};
 use crate::{Labels, Meta, ServiceId, TaskSpec, Timestamp};
 use std::fmt;
@@ -32,6 +33,8 @@ pub struct Service {
     pub job: Option<JobStatus>,
     /// How it is reached now. Written by the allocator; it follows the specification.
     pub endpoint: Endpoint,
+    /// It waits for its dependencies. Set by the store with the specification, taken away by the orchestrator.
+    pub hold: Option<Hold>,
 }
 
 /// Revisions that are kept, the current one included: enough to go back behind some bad deployments, and few
@@ -100,6 +103,8 @@ pub struct ServiceSpec {
     pub stopped: Option<u64>,
     /// Tasks may be moved, slowly, to nodes that joined later. Ours.
     pub auto_rebalance: bool,
+    /// What its first start and its updates wait for. Ours.
+    pub depends_on: Vec<Dependency>,
 }
 
 /// The value of Docker's `X-Registry-Auth` header: base64 of JSON. Never printed.
@@ -187,6 +192,7 @@ impl ServiceSpec {
             registry_auth: self.registry_auth.clone(),
             stopped: self.stopped,
             auto_rebalance: self.auto_rebalance,
+            depends_on: self.depends_on.clone(),
             ..old.clone()
         }
     }

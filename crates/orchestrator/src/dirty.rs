@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use store::{Dirty, Store};
 
 /// Services that something happened to: themselves, one of their tasks, or a node that is a slot of theirs, has a
-/// task of theirs, or gives them a turn to leave.
+/// task of theirs, or gives them a turn to leave; or a service that they wait for.
 pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if dirty.everything || dirty.cluster {
         let living = view.services().map(|s| s.id.clone());
@@ -25,6 +25,14 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
             let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
             services.extend(waiting.map(|t| t.service.clone()));
         }
+        let concerned = view.held_services().filter(|held| {
+            held.spec.depends_on.iter().any(|on| {
+                let other = view.service_by_name(&on.service);
+                other.is_none_or(|other| services.contains(&other.id))
+            })
+        });
+        let concerned: Vec<ServiceId> = concerned.map(|held| held.id.clone()).collect();
+        services.extend(concerned);
     }
     services
 }

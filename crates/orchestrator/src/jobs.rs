@@ -38,7 +38,7 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
             }
         }
     }
-    if !stopped {
+    if !stopped && plan.service.hold.is_none() {
         start(ctx, plan);
     }
     slot::finish(ctx, plan, |_, _| {});

@@ -13,6 +13,7 @@
 //! marked in [`Dirty`]; an entry that is out of date costs a look and does no harm. A new leader marks everything.
 #![forbid(unsafe_code)]
 
+mod dependencies;
 pub mod dirty;
 mod drain;
 mod enforcer;
@@ -28,6 +29,7 @@ mod suits;
 mod updater;
 mod words;
 
+pub use dependencies::circular;
 pub use restart::waiting_reason;
 
 use drain::Moves;
@@ -112,9 +114,11 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
             continue;
         }
         let begin = decision.changes.len();
-        match view.service(&id) {
-            Some(service) => {
-                let mut plan = Plan::new(view, service, &mut decision, &mut moves, &mut rooms);
+        let service = view.service(&id);
+        match service.map(|service| dependencies::admit(ctx.now, view, service, &mut decision)) {
+            Some(None) => {}
+            Some(Some(service)) => {
+                let mut plan = Plan::new(view, &service, &mut decision, &mut moves, &mut rooms);
                 match service.spec.mode {
                     Mode::Replicated { .. } => replicated::reconcile(ctx, &mut plan),
                     Mode::Global => global::reconcile(ctx, &mut plan),

@@ -144,6 +144,7 @@ impl Run<'_> {
             Change::CreateService { .. }
             | Change::UpdateService { .. }
             | Change::SetUpdateStatus { .. }
+            | Change::ReleaseService { .. }
             | Change::SetEndpoint { .. }
             | Change::RemoveService { .. } => self.change_service(change),
             Change::CreateTask(_)

@@ -263,7 +263,9 @@ impl Tables {
         }
         let service = self.known_service(&new.service)?;
         ensure(
-            service.spec_version == new.spec_version,
+            service
+                .in_force()
+                .is_some_and(|(_, version)| version == new.spec_version),
             "a task was decided for a specification that its service no longer has",
         )?;
         if service.spec.mode.is_global() {

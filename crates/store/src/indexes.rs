@@ -16,6 +16,8 @@ pub(crate) struct Indexes {
     pub(crate) names: BTreeMap<String, ServiceId>,
     /// Services that have nodes for slots.
     pub(crate) global: BTreeSet<ServiceId>,
+    /// Services that wait for their dependencies.
+    pub(crate) held: BTreeSet<ServiceId>,
     /// Secrets and configs by lower-case name.
     pub(crate) payload_names: BTreeMap<(PayloadKind, String), PayloadId>,
     /// Networks by name.
@@ -146,7 +148,9 @@ impl Indexes {
                 self.ports.remove(&port);
             }
             self.global.remove(&old.id);
-            for id in payload::used_by(&old.spec.task.container) {
+            self.held.remove(&old.id);
+            let specs = old.specs_in_use();
+            for id in specs.flat_map(|spec| payload::used_by(&spec.task.container)) {
                 if let Some(users) = self.payload_users.get_mut(&id) {
                     users.remove(&old.id);
                     if users.is_empty() {
@@ -163,10 +167,14 @@ impl Indexes {
             for port in published(&new.endpoint) {
                 self.ports.insert(port, new.id.clone());
             }
+            if new.hold.is_some() {
+                self.held.insert(new.id.clone());
+            }
             if new.spec.mode.is_global() {
                 self.global.insert(new.id.clone());
             }
-            for id in payload::used_by(&new.spec.task.container) {
+            let specs = new.specs_in_use();
+            for id in specs.flat_map(|spec| payload::used_by(&spec.task.container)) {
                 let users = self.payload_users.entry(id).or_default();
                 users.insert(new.id.clone());
             }

@@ -30,6 +30,12 @@ impl Store {
         self.tables.services.get(id)
     }
 
+    /// Services that wait for their dependencies, by id.
+    pub fn held_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let ids = self.tables.indexes.held.iter();
+        ids.filter_map(|id| self.tables.services.get(id))
+    }
+
     /// Services that have nodes for slots (global services and global jobs), by id: a node that changed concerns
     /// all of them.
     pub fn global_services(&self) -> impl Iterator<Item = &Arc<Service>> {

@@ -107,6 +107,7 @@ fn change() -> BoxedStrategy<Change> {
                 status,
             }
         }),
+        (id(), any::<u64>()).prop_map(|(id, if_spec_version)| Change::ReleaseService { id, if_spec_version }),
         id().prop_map(|id| Change::RemoveService { id }),
         new_task.prop_map(
             |(id, service, spec_version, slot, node, desired, start_after, restarts)| {

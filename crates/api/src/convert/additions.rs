@@ -8,6 +8,7 @@ use api_types::starling as json;
 use api_types::starling::Change;
 use model::PayloadId;
 use model::container::Device;
+use model::dependency::{Condition, Dependency};
 use model::payload::SecretEnv;
 use model::service::{Revision, RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
@@ -32,6 +33,9 @@ pub(crate) fn settle(
         spec.stopped = None;
     }
     spec.auto_rebalance = pick(sent.auto_rebalance, &current.auto_rebalance, Ok)?;
+    spec.depends_on = pick(sent.depends_on, &current.depends_on, |all| {
+        all.into_iter().map(dependency).collect()
+    })?;
 
     let drain = |nanos: i64| duration(nanos, "Starling.DrainPeriod").map(Some);
     let drain_period = pick(sent.drain_period, &container.drain_period, drain)?;
@@ -63,6 +67,18 @@ fn pick<S, T: Clone + Default>(
     }
 }
 
+fn dependency(asked: json::ServiceDependency) -> Result<Dependency, ApiError> {
+    let mut conditions = Condition::ALL.into_iter();
+    let Some(condition) = conditions.find(|known| known.name() == asked.condition) else {
+        return Err(invalid(format!(
+            "Starling.DependsOn: the condition is started, healthy or completed, not {:?}",
+            asked.condition
+        )));
+    };
+    let service = asked.service;
+    Ok(Dependency { service, condition })
+}
+
 fn device(asked: json::Device) -> Device {
     Device {
         host_path: asked.host_path,
@@ -92,6 +108,10 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
         secret_name: v.name.clone(),
         variable: v.variable.clone(),
     });
+    let dependencies = spec.depends_on.iter().map(|on| json::ServiceDependency {
+        service: on.service.clone(),
+        condition: on.condition.name().into(),
+    });
     let stopped = spec.stopped.map(|replicas| json::Stopped { replicas });
     let additions = json::StarlingServiceSpec {
         progress_deadline: Change::shown(spec.progress_deadline.map(nanos)),
@@ -101,6 +121,7 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
         devices: shown_if(!container.devices.is_empty(), devices.collect()),
         privileged: shown_if(container.privileged, true),
         secret_env: shown_if(!container.secret_env.is_empty(), variables.collect()),
+        depends_on: shown_if(!spec.depends_on.is_empty(), dependencies.collect()),
     };
     (additions != json::StarlingServiceSpec::default()).then_some(additions)
 }

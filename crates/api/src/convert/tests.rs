@@ -23,6 +23,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
         meta: Meta::default(),
         spec: Arc::new(spec),
         previous_spec: None,
+        hold: None,
         spec_version: 1,
         update_status: None,
         history: Vec::new(),

@@ -221,6 +221,7 @@ impl Kept {
             meta: meta(self.index),
             spec,
             previous_spec: None,
+            hold: None,
             spec_version: self.index,
             update_status: None,
             history: vec![revision],

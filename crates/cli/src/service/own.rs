@@ -6,7 +6,7 @@ use crate::plan::PlanFlags;
 use crate::session::Session;
 use crate::units::parse_positive_duration;
 use api_types::service::ServiceSpec;
-use api_types::starling::{Change, Device, SecretEnv, StarlingServiceSpec};
+use api_types::starling::{Change, Device, SecretEnv, ServiceDependency, StarlingServiceSpec};
 use clap::Args;
 
 /// What both commands have.
@@ -25,6 +25,9 @@ pub(super) struct OwnFlags {
     /// Let tasks move, slowly, to nodes that join later (default false)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub auto_rebalance: Option<bool>,
+    /// All services that the first start and updates wait for, as NAME[:healthy|started|completed]; '' for none
+    #[arg(long, value_name = "SERVICE")]
+    pub depends_on: Vec<String>,
     #[command(flatten)]
     pub plan: PlanFlags,
 }
@@ -111,6 +114,14 @@ fn ours(spec: &mut ServiceSpec) -> &mut StarlingServiceSpec {
     spec.starling.get_or_insert_default()
 }
 
+fn dependency(text: &str) -> ServiceDependency {
+    let (service, condition) = text.split_once(':').unwrap_or((text, "healthy"));
+    ServiceDependency {
+        service: service.into(),
+        condition: condition.into(),
+    }
+}
+
 impl OwnFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if let Some(privileged) = self.privileged {
@@ -127,6 +138,10 @@ impl OwnFlags {
         }
         if let Some(auto) = self.auto_rebalance {
             ours(spec).auto_rebalance = Change::Set(auto);
+        }
+        if !self.depends_on.is_empty() {
+            let named = self.depends_on.iter().filter(|text| !text.is_empty());
+            ours(spec).depends_on = Change::Set(named.map(|text| dependency(text)).collect());
         }
     }
 }

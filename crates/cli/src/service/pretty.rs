@@ -315,6 +315,9 @@ fn ours(sheet: &mut Sheet, service: &Service) {
         if spec.auto_rebalance.value() == Some(&true) {
             own.line(" Rebalances:\tyes");
         }
+        for on in spec.depends_on.value().into_iter().flatten() {
+            own.line(format!(" Depends on:\t{} ({})", on.service, on.condition));
+        }
         if spec.privileged.value() == Some(&true) {
             own.line(" Privileged:\tyes");
         }

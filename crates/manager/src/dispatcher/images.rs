@@ -10,7 +10,7 @@ use wire::pb::dispatcher::{ImageNames, WhichImages};
 pub(super) fn of_services(view: &Store) -> ImageNames {
     let specs = view
         .services()
-        .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
+        .flat_map(|service| service.specs_in_use().chain(&service.previous_spec));
     let names: BTreeSet<&String> = specs.map(|spec| &spec.task.container.image).collect();
     ImageNames {
         names: names.into_iter().cloned().collect(),

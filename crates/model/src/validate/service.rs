@@ -8,6 +8,8 @@ use std::time::Duration;
 pub const MAX_REPLICAS: u64 = 1_000_000;
 /// Least progress deadline: below it, no container starts in time.
 const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
+/// Most dependencies of one service: the leader looks at all of them whenever one changes.
+const MAX_DEPENDENCIES: usize = 256;
 
 /// The whole specification of a service.
 ///
@@ -92,6 +94,17 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
         return invalid("Starling.AutoRebalance can only be used with replicated mode");
+    }
+    if spec.depends_on.len() > MAX_DEPENDENCIES {
+        return invalid(format!(
+            "Starling.DependsOn names at most {MAX_DEPENDENCIES} services"
+        ));
+    }
+    let mut names = spec.depends_on.iter().map(|on| &on.service);
+    if let Some(bad) = names.find(|other| name::service_name(other).is_err()) {
+        return invalid(format!(
+            "Starling.DependsOn: {bad:?} is not a service's name"
+        ));
     }
     let Some(replicas) = spec.stopped else {
         return Ok(());

@@ -1,5 +1,6 @@
 //! Scenarios: a small cluster whose agents do at once what they are told, and whose clock the test moves.
 
+mod dependencies;
 mod drain;
 mod enforcer;
 mod global;

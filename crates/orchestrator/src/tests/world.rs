@@ -173,7 +173,8 @@ impl World {
             Change::SetDesired { .. } | Change::RemoveTask { .. } => in_turns,
             _ => false,
         };
-        let anew = changes.iter().any(begins_anew);
+        // Who waits for another service sees what was decided of it only afterwards.
+        let anew = changes.iter().any(begins_anew) || self.store.held_services().next().is_some();
         self.commit(changes.clone());
         let again = self.reconcile(&Dirty::everything()).changes;
         assert!(

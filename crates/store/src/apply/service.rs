@@ -4,6 +4,7 @@ use super::Run;
 use crate::Holder;
 use crate::guard::{ensure, exists, version};
 use model::change::{Change, Refusal};
+use model::dependency::Hold;
 use model::network::Endpoint;
 use model::service::{
     JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateStatus,
@@ -37,6 +38,20 @@ impl Run<'_> {
                     "the progress is of an update that another one has replaced",
                 )?;
                 new.update_status = status.clone();
+                self.put(new);
+                Ok(())
+            }
+            Change::ReleaseService {
+                id,
+                if_spec_version,
+            } => {
+                let mut new = Service::clone(&*self.tables.known_service(id)?);
+                ensure(
+                    new.spec_version == *if_spec_version && new.hold.is_some(),
+                    "the dependencies were met for a specification that no longer waits",
+                )?;
+                new.hold = None;
+                new.update_status = None;
                 self.put(new);
                 Ok(())
             }
@@ -83,6 +98,7 @@ impl Run<'_> {
             history: vec![self.revision(1, spec, RevisionCause::Create)],
             job: self.run_of(spec),
             endpoint: Endpoint::default(),
+            hold: Hold::at_first(spec),
         };
         self.put(new);
         Ok(())
@@ -113,6 +129,7 @@ impl Run<'_> {
         new.spec_version = self.index;
         new.update_status = status.cloned();
         new.job = self.run_of(spec);
+        new.hold = Hold::after(old, spec, cause);
         self.write_history(&mut new.history, &old.spec, spec, cause);
         self.write_spec(&mut new.meta);
         self.put(new);

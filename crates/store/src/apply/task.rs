@@ -72,16 +72,17 @@ impl Run<'_> {
     fn create_task(&mut self, new: &NewTask) -> Result<(), Refusal> {
         let service = self.tables.task_may_be_created(new)?;
         let (service_name, service_labels) = self.shared_names(&service, new.spec_version);
+        let spec = service.in_force().map_or(&service.spec, |(spec, _)| spec);
         self.put(Task {
             id: new.id.clone(),
             meta: self.new_meta(),
             service: service.id.clone(),
             slot: new.slot,
-            spec: service.spec.task.clone(),
-            spec_version: service.spec_version,
+            spec: spec.task.clone(),
+            spec_version: new.spec_version,
             service_name,
             service_labels,
-            endpoint: service.spec.endpoint.clone(),
+            endpoint: spec.endpoint.clone(),
             node: new.node.clone(),
             generic: Vec::new(),
             job_iteration: service.job.map(|job| job.iteration),

@@ -43,6 +43,9 @@ enumerations! {
     "the update order": model::service::UpdateOrder, pb::UpdateOrder {
         StopFirst = StopFirst, StartFirst = StartFirst,
     }
+    "the condition of a dependency": model::dependency::Condition, pb::DependencyCondition {
+        Started = Started, Healthy = Healthy, Completed = Completed,
+    }
     "the endpoint mode": model::service::EndpointMode, pb::EndpointMode { Vip = Vip, DnsRr = Dnsrr }
     "the state of an update": model::service::UpdateState, pb::UpdateState {
         Updating = Updating, Paused = Paused, Completed = Completed, RollbackStarted = RollbackStarted,

@@ -6,6 +6,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
+use model::dependency::{Dependency, Hold};
 use model::service::{
     EndpointSpec, JobStatus, Mode, RegistryAuth, Revision, RevisionCause, UpdateConfig,
 };
@@ -31,6 +32,7 @@ impl From<&Service> for pb::Service {
                 last_execution: job.last_execution.0,
             }),
             endpoint: write_endpoint(&service.endpoint),
+            hold: service.hold.as_ref().map(Into::into),
         }
     }
 }
@@ -55,6 +57,7 @@ impl TryFrom<pb::Service> for Service {
                 last_execution: Timestamp(job.last_execution),
             }),
             endpoint: read_endpoint(service.endpoint)?,
+            hold: maybe(service.hold)?,
         })
     }
 }
@@ -188,6 +191,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             progress_deadline: spec.progress_deadline.map(Into::into),
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
+            depends_on: spec.depends_on.iter().map(Into::into).collect(),
         }
     }
 }
@@ -207,6 +211,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             progress_deadline: maybe(spec.progress_deadline)?,
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
+            depends_on: each(spec.depends_on)?,
         })
     }
 }
@@ -285,5 +290,42 @@ impl TryFrom<pb::UpdateStatus> for UpdateStatus {
             replaced_at: status.replaced_at.map(Timestamp),
             progressed_at: status.progressed_at.map(Timestamp),
         })
+    }
+}
+
+impl From<&Dependency> for pb::Dependency {
+    fn from(on: &Dependency) -> Self {
+        pb::Dependency {
+            service: on.service.clone(),
+            condition: on.condition.to_wire(),
+        }
+    }
+}
+
+impl TryFrom<pb::Dependency> for Dependency {
+    type Error = DecodeError;
+    fn try_from(on: pb::Dependency) -> Result<Self, DecodeError> {
+        Ok(Dependency {
+            service: on.service,
+            condition: Enumeration::from_wire(on.condition)?,
+        })
+    }
+}
+
+impl From<&Hold> for pb::Hold {
+    fn from(hold: &Hold) -> Self {
+        let meanwhile = hold.meanwhile.as_ref();
+        pb::Hold {
+            meanwhile: meanwhile.map(|(spec, _)| spec.as_ref().into()),
+            spec_version: meanwhile.map_or(0, |(_, version)| *version),
+        }
+    }
+}
+
+impl TryFrom<pb::Hold> for Hold {
+    type Error = DecodeError;
+    fn try_from(hold: pb::Hold) -> Result<Self, DecodeError> {
+        let meanwhile = maybe(hold.meanwhile)?.map(|spec| (Arc::new(spec), hold.spec_version));
+        Ok(Hold { meanwhile })
     }
 }

@@ -62,6 +62,13 @@ fn write(change: &Change) -> Kind {
             if_spec_version: *if_spec_version,
             status: status.as_ref().map(Into::into),
         }),
+        Change::ReleaseService {
+            id,
+            if_spec_version,
+        } => Kind::ReleaseService(pb::ReleaseService {
+            id: id.as_str().into(),
+            if_spec_version: *if_spec_version,
+        }),
         Change::SetEndpoint {
             id,
             if_spec_version,
@@ -197,6 +204,10 @@ impl TryFrom<pb::Change> for Change {
                 id: set.id.into(),
                 if_spec_version: set.if_spec_version,
                 status: maybe(set.status)?,
+            }),
+            Kind::ReleaseService(release) => Ok(Change::ReleaseService {
+                id: release.id.into(),
+                if_spec_version: release.if_spec_version,
             }),
             Kind::SetEndpoint(set) => Ok(Change::SetEndpoint {
                 id: set.id.into(),

@@ -9,6 +9,7 @@ pub use container::container_spec;
 use ipnet::IpNet;
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
+use model::dependency::{Condition, Dependency, Hold};
 use model::network::{
     Attachment, Endpoint, Guest, HostPlace, Port, Protocol, PublishMode, Subnet, SubnetSpec,
 };
@@ -215,6 +216,11 @@ pub fn registry_auth() -> impl Strategy<Value = RegistryAuth> {
     text().prop_map(RegistryAuth)
 }
 
+fn dependency() -> impl Strategy<Value = Dependency> {
+    let condition = proptest::sample::select(Condition::ALL.to_vec());
+    (text(), condition).prop_map(|(service, condition)| Dependency { service, condition })
+}
+
 pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
     let first = (
         text(),
@@ -230,6 +236,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         of(duration()),
         of(any::<u64>()),
         any::<bool>(),
+        vec(dependency(), 0..2),
     );
     (first, second)
         .prop_map(|(a, b)| ServiceSpec {
@@ -244,6 +251,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
             progress_deadline: b.1,
             stopped: b.2,
             auto_rebalance: b.3,
+            depends_on: b.4,
         })
         .boxed()
 }
@@ -307,6 +315,7 @@ pub fn service() -> BoxedStrategy<Service> {
         vec((revision, 0..3_u8), 0..3),
         of(job),
         endpoint_of_service(),
+        of(of((service_spec().prop_map(Arc::new), any::<u64>()))),
     );
     (
         id(),
@@ -318,7 +327,8 @@ pub fn service() -> BoxedStrategy<Service> {
         rest,
     )
         .prop_map(
-            |(id, meta, spec, previous, spec_version, update_status, (history, job, endpoint))| {
+            |(id, meta, spec, previous, spec_version, update_status, rest)| {
+                let (history, job, endpoint, hold) = rest;
                 let spec = Arc::new(spec);
                 let previous_spec = previous.map(Arc::new);
                 let share = |(mut revision, share): (Revision, u8)| {
@@ -339,6 +349,7 @@ pub fn service() -> BoxedStrategy<Service> {
                     update_status,
                     job,
                     endpoint,
+                    hold: hold.map(|meanwhile| Hold { meanwhile }),
                 }
             },
         )

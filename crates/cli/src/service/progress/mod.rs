@@ -260,7 +260,12 @@ impl Watch {
     fn status(&mut self, session: &mut Session, status: &UpdateStatus) -> Result<End> {
         let message = &status.message;
         match status.state.as_str() {
-            "updating" => self.rollback = false,
+            "updating" => {
+                self.rollback = false;
+                if message.starts_with("waits for ") {
+                    self.show(session, "depends on", message)?;
+                }
+            }
             "completed" if !self.converged => return Ok(Some(Ok(()))),
             "paused" => return Ok(Some(failed(format!("service update paused: {message}")))),
             "rollback_paused" => {

@@ -53,7 +53,8 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
         return not_found("network", id.as_str());
     };
     let uses = |service: &&Arc<Service>| {
-        let mut joined = service.spec.task.joined_networks();
+        let specs = service.specs_in_use();
+        let mut joined = specs.flat_map(|spec| spec.task.joined_networks());
         joined.any(|target| target == id.as_str())
             || (network.spec.ingress && publishes(&service.spec))
     };

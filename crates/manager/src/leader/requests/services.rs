@@ -20,6 +20,7 @@ pub(super) fn create(desk: &mut Desk<'_>, spec: Arc<ServiceSpec>) -> Planned {
         };
         return Err(Rejected(ControlError::AlreadyExists(taken.to_string())));
     }
+    no_circle(desk.view, &spec)?;
     let (mut changes, spec) = networks::connect(desk, None, spec)?;
     let id = ServiceId::generate(desk.ids);
     changes.push(Change::CreateService {
@@ -48,6 +49,7 @@ pub(super) fn update(
         return unimplemented("service mode change is not allowed");
     }
     payloads_exist(desk.view, &spec.task.container)?;
+    no_circle(desk.view, &spec)?;
     let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
     changes.push(Change::UpdateService {
         id,
@@ -84,6 +86,7 @@ pub(super) fn rollback(
         }
     };
     payloads_exist(desk.view, &spec.task.container)?;
+    no_circle(desk.view, &spec)?;
     let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
     let status = UpdateStatus {
         state: UpdateState::RollbackStarted,
@@ -132,6 +135,16 @@ pub(super) fn remove(desk: &Desk<'_>, id: ServiceId) -> Planned {
         return not_found("service", id.as_str());
     }
     Ok((vec![Change::RemoveService { id }], Written::Done))
+}
+
+fn no_circle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {
+    match orchestrator::circular(view, spec) {
+        Some(on) => invalid(format!(
+            "service {} would wait for itself by way of {}: take one of the dependencies away",
+            spec.name, on.service
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Each secret and config is there under its id and has the name that the service knows it by.

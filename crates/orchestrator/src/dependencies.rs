@@ -1,0 +1,173 @@
+//! Whether a service that is held may go on. Its update status says what it waits for: `updating` while that is on its way,
+//! `paused` when it will not come unless somebody acts. Either way the service goes on by itself once it has come.
+
+use crate::plan::{Member, Place, Plan};
+use crate::{Decision, global, jobs, slot};
+use model::dependency::{Condition, Dependency};
+use model::service::{UpdateState, UpdateStatus};
+use model::{Change, Service, ServiceSpec, TaskState, Timestamp};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::Store;
+
+/// Why a dependency is not met.
+enum Unmet {
+    NotYet,
+    Stuck(String),
+}
+
+/// The service as its tasks are to follow it in this decision; none when they are left alone.
+pub(crate) fn admit<'a>(
+    now: Timestamp,
+    view: &Store,
+    service: &'a Service,
+    decision: &mut Decision,
+) -> Option<Cow<'a, Service>> {
+    let Some(hold) = &service.hold else {
+        return Some(Cow::Borrowed(service));
+    };
+    let (id, if_spec_version) = (service.id.clone(), service.spec_version);
+    let Some(mut status) = waiting(now, view, service) else {
+        decision.changes.push(Change::ReleaseService {
+            id,
+            if_spec_version,
+        });
+        return Some(Cow::Owned(Service {
+            hold: None,
+            update_status: None,
+            ..service.clone()
+        }));
+    };
+    if service.update_status.as_ref() != Some(&status) {
+        let status = Some(status.clone());
+        decision.changes.push(Change::SetUpdateStatus {
+            id,
+            if_spec_version,
+            status,
+        });
+    }
+    let mut seen = service.clone();
+    // To the updater it is a paused update: it neither replaces tasks nor writes the status.
+    status.state = UpdateState::Paused;
+    seen.update_status = Some(status);
+    match &hold.meanwhile {
+        Some((spec, version)) => {
+            seen.spec = Arc::new(service.spec.back_to(spec));
+            seen.spec_version = *version;
+        }
+        // It has earlier runs to end.
+        None if service.spec.mode.is_job() => {}
+        None => return None,
+    }
+    Some(Cow::Owned(seen))
+}
+
+/// The status of a service that has to wait; what is stuck is named before what is on its way.
+fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
+    let all = service.spec.depends_on.iter();
+    let unmet = all.filter_map(|on| Some((on, check(view, on).err()?)));
+    let (on, why) = unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?;
+    let waits = format!("waits for {} to be {}", on.service, on.condition.name());
+    let (state, message) = match why {
+        Unmet::NotYet => (UpdateState::Updating, waits),
+        Unmet::Stuck(why) => (UpdateState::Paused, format!("{waits}: {why}")),
+    };
+    let since = service.update_status.as_ref().and_then(|s| s.started_at);
+    Some(UpdateStatus {
+        state,
+        started_at: since.or(Some(now)),
+        completed_at: None,
+        message,
+        total_slots: 0,
+        failures: 0,
+        replaced_at: None,
+        progressed_at: None,
+    })
+}
+
+fn check(view: &Store, on: &Dependency) -> Result<(), Unmet> {
+    let stuck = |why: &str| Err(Unmet::Stuck(why.into()));
+    let Some(other) = view.service_by_name(&on.service) else {
+        return stuck("there is no such service; create it, or update with --depends-on ''");
+    };
+    let state = other.update_status.as_ref().map(|status| status.state);
+    let paused = matches!(
+        state,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused)
+    );
+    match (&other.hold, paused) {
+        (Some(_), true) => return stuck("it waits for a service that has failed or is missing"),
+        (Some(_), false) => return Err(Unmet::NotYet),
+        (None, _) if other.spec.stopped.is_some() => return stuck("it is stopped"),
+        (None, _) => {}
+    }
+    // A plan is how slots are read; nothing is decided in this one.
+    let (mut decision, mut moves, mut rooms) = Default::default();
+    let plan = Plan::new(view, other, &mut decision, &mut moves, &mut rooms);
+    let watched =
+        on.condition == Condition::Healthy && state.is_some_and(UpdateState::is_under_way);
+    match check_tasks(&plan, on.condition) {
+        Err(Unmet::NotYet) if paused => stuck("its update is paused"),
+        Ok(()) if watched => Err(Unmet::NotYet),
+        verdict => verdict,
+    }
+}
+
+fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
+    let spec = &plan.service.spec;
+    let (slots, needed) = if spec.mode.is_global() {
+        let slots = global::wanted_slots(plan);
+        let needed = slots.len().max(1) as u64;
+        (slots, needed)
+    } else {
+        let completions = spec.completions().map(|(_, total)| total);
+        (plan.keys(), completions.unwrap_or(spec.replicas()))
+    };
+    let current = |m: &&Member| !m.dirty && jobs::is_of_this_run(plan, m);
+    let mut reached = 0;
+    for members in slots.iter().filter_map(|slot| plan.slots.get(slot)) {
+        let is_done = slot::is_done(members);
+        let has_reached = |m: &Member| {
+            let lives = m.is_wanted() && m.place != Place::Lost;
+            match m.state() {
+                TaskState::Starting => lives && condition == Condition::Started,
+                TaskState::Running => lives && condition != Condition::Completed,
+                TaskState::Complete => is_done || condition != Condition::Healthy,
+                _ => false,
+            }
+        };
+        let last = members.last().filter(current).and_then(|m| m.task.as_ref());
+        if members.iter().filter(current).any(has_reached) {
+            reached += 1;
+        } else if let Some(task) = last.filter(|_| is_done) {
+            let error = task.status.error.trim_start_matches("task: ");
+            return Err(Unmet::Stuck(format!(
+                "its task {} has failed: {error}",
+                task.id
+            )));
+        }
+    }
+    if reached < needed {
+        Err(Unmet::NotYet)
+    } else {
+        Ok(())
+    }
+}
+
+/// The dependency of `spec` by way of which it would wait for itself.
+pub fn circular<'a>(view: &Store, spec: &'a ServiceSpec) -> Option<&'a Dependency> {
+    let mut seen = BTreeSet::new();
+    spec.depends_on.iter().find(|first| {
+        let mut open = vec![*first];
+        while let Some(on) = open.pop() {
+            if on.service.eq_ignore_ascii_case(&spec.name) {
+                return true;
+            }
+            let other = view.service_by_name(&on.service);
+            let other = other.filter(|other| seen.insert(&other.id));
+            open.extend(other.into_iter().flat_map(|other| &other.spec.depends_on));
+        }
+        false
+    })
+}

@@ -1,0 +1,139 @@
+//! Services that wait for others.
+
+use super::world::image;
+use super::{SECOND, World, force, restart};
+use model::dependency::{Condition, Dependency};
+use model::service::UpdateState;
+use model::task::RestartCondition;
+use model::{Mode, NodeState, ServiceSpec, TaskState};
+
+const JOB: Mode = Mode::ReplicatedJob {
+    max_concurrent: None,
+    total_completions: None,
+};
+
+fn after(spec: &mut ServiceSpec, service: &str, condition: Condition) {
+    let service = service.into();
+    spec.depends_on.push(Dependency { service, condition });
+}
+
+/// Of the tasks of `s` that run.
+fn images(world: &World) -> Vec<&str> {
+    let tasks = world.store.tasks_of_service(&world.service().id);
+    let running = tasks.filter(|t| t.is_wanted() && t.status.state == TaskState::Running);
+    running.map(|t| t.spec.container.image.as_str()).collect()
+}
+
+#[track_caller]
+fn says(world: &World, state: UpdateState, text: &str) {
+    let status = world.status();
+    assert!(
+        status.state == state && status.message.contains(text),
+        "{status:?}"
+    );
+}
+
+/// `s` runs `good` and is to run `v2` after a migration that has failed.
+fn after_a_failed_migration() -> World {
+    let mut world = World::new();
+    world.create_as("migrate", JOB, |s| {
+        image(s, "short");
+        restart(s, RestartCondition::None, 0);
+    });
+    world.create(2, |s| after(s, "migrate", Condition::Completed));
+    world.update_as("migrate", |s| image(s, "bad"));
+    world.update(|s| image(s, "v2"));
+    says(&world, UpdateState::Paused, "has failed: exit 1");
+    world
+}
+
+#[test]
+fn the_first_start_waits_for_health() {
+    for mode in [Mode::default(), Mode::Global] {
+        let mut world = World::new();
+        world.create(2, |s| after(s, "db", Condition::Healthy));
+        says(&world, UpdateState::Paused, "no such service");
+        world.create_as("db", mode, |s| image(s, "hung"));
+        world.create_as("eager", Mode::default(), |s| {
+            after(s, "db", Condition::Started)
+        });
+        assert_eq!(world.show_as("eager"), "1:running");
+        world.update(force);
+        world.change_leader();
+        says(&world, UpdateState::Updating, "waits for db to be healthy");
+        world.update_as("db", |s| image(s, "good"));
+        world.check("");
+        world.pass(5 * SECOND);
+        world.check("1:running 2:running");
+        assert_eq!(world.update_state(), None);
+    }
+}
+
+#[test]
+fn replacements_and_more_replicas_never_wait() {
+    let mut world = World::new();
+    world.create_as("db", Mode::default(), |_| {});
+    world.create(1, |s| after(s, "db", Condition::Healthy));
+    world.update_as("db", |s| image(s, "hung"));
+    let node = world.live(1).node.clone().unwrap();
+    world.node_state(node.as_str(), NodeState::Down);
+    world.update(|s| s.mode = Mode::Replicated { replicas: Some(2) });
+    assert_eq!(images(&world), ["good", "good"]);
+}
+
+#[test]
+fn what_is_lost_before_the_migration_comes_back_as_it_was() {
+    let mut world = after_a_failed_migration();
+    world.update(|s| image(s, "v3"));
+    let node = world.live(1).node.clone().unwrap();
+    world.node_state(node.as_str(), NodeState::Down);
+    world.end(2, TaskState::Failed);
+    world.update(|s| s.mode = Mode::Replicated { replicas: Some(3) });
+    world.change_leader();
+    world.pass(60 * SECOND);
+    assert_eq!(images(&world), ["good"; 3]);
+
+    world.update_as("migrate", |s| image(s, "short"));
+    world.pass(5 * SECOND);
+    assert_eq!(images(&world), ["v3"; 3]);
+    assert_eq!(world.update_state(), Some(UpdateState::Completed));
+}
+
+#[test]
+fn a_rollback_ends_the_wait_but_lets_nothing_through() {
+    let mut world = after_a_failed_migration();
+    let before = world.ids();
+    world.roll_back();
+    world.pass(5 * SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
+    world.update(|s| image(s, "v2"));
+    world.update(|s| image(s, "v3"));
+    world.roll_back();
+    assert_eq!(world.ids(), before);
+    world.update(|s| s.depends_on.clear());
+    assert_eq!(images(&world), ["v2"; 2]);
+}
+
+#[test]
+fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
+    let mut world = World::new();
+    world.create_as("db", Mode::default(), |_| {});
+    world.create_as("migrate", JOB, |s| {
+        image(s, "short");
+        after(s, "db", Condition::Healthy);
+    });
+    world.update_as("db", |s| image(s, "hung"));
+    world.update_as("migrate", force);
+    world.create(1, |s| after(s, "migrate", Condition::Completed));
+    assert_eq!(world.show_as("migrate"), "1:complete(shutdown)");
+    world.check("");
+    world.update_as("db", |s| image(s, "good"));
+    world.pass(5 * SECOND);
+    world.check("1:running");
+
+    let mut db = ServiceSpec::clone(&world.service_as("db").spec);
+    after(&mut db, "other", Condition::Started);
+    assert_eq!(crate::circular(&world.store, &db), None);
+    after(&mut db, "S", Condition::Started);
+    assert_eq!(crate::circular(&world.store, &db), db.depends_on.last());
+}
