@@ -1,5 +1,7 @@
 //! The demo: three managers and two workers run a replicated service from a real image, restart it by force, lose a
-//! leader and a host, and recover.
+//! leader and a host, and recover. Then an application goes from its sources to the cluster.
+
+mod shop;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -34,6 +36,7 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
             Cluster::builder()
                 .managers(3)
                 .workers(2)
+                .daemon_args(&["--insecure-registry", "10.0.0.0/8"])
                 .without_swarm()
                 .without_image()
                 .start()
@@ -51,7 +54,7 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
     lose_a_host(&story, &cluster, &visitors)?;
     drain_a_host(&story, &cluster, &visitors)?;
     visitors.stop()?;
-    story.step("the end state", || {
+    story.step("after all that", || {
         run(cluster.leader()?, &["node", "ls"])?;
         run(
             cluster.leader()?,
@@ -64,6 +67,7 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
             ],
         )
     })?;
+    shop::tell(&story, &cluster)?;
     if arguments.keep {
         cluster.keep()?;
         story.end("the cluster stays up");

@@ -1,0 +1,34 @@
+name: shop
+
+services:
+  stock:
+    image: starling-test:1
+    command: httpd -f -h /etc
+    init: true
+    healthcheck:
+      test: wget -q -O /dev/null http://127.0.0.1/hostname
+      interval: 1s
+
+  # Stands for a migration: each version runs it once, before its first page is served.
+  prepare:
+    image: ${REGISTRY}/shop:${VERSION}
+    command: wget -q -O /dev/null http://stock/hostname
+    healthcheck:
+      disable: true
+    depends_on:
+      stock:
+        condition: service_healthy
+
+  web:
+    build: .
+    image: ${REGISTRY}/shop:${VERSION}
+    init: true
+    ports:
+      - 8090:8000
+    depends_on:
+      prepare:
+        condition: service_completed_successfully
+    deploy:
+      replicas: ${REPLICAS:-1}
+      update_config:
+        order: start-first

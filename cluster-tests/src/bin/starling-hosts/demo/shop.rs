@@ -1,0 +1,93 @@
+//! The demo's end: the application in `cluster-tests/shop` is built, run on one host, deployed to all, and changed under load.
+
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::visitors::{Visitors, ask};
+use cluster_tests::hosts::{Background, Cluster, Host, Story, eventually};
+use serde_json::json;
+
+use super::{STEP_LIMIT, all_answered, run};
+
+/// As in its Compose file.
+const PORT: u16 = 8090;
+const REGISTRY_PORT: u16 = 5000;
+
+pub(super) fn tell(story: &Story, cluster: &Cluster) -> Result<()> {
+    let host = cluster.host("m1");
+    let registry = SocketAddr::from((host.address(), REGISTRY_PORT));
+    let _registry = serve_images(host, registry)?;
+    let dir = cluster.dir().join("shop");
+    fs::create_dir(&dir)?;
+    std::env::set_current_dir(&dir)?;
+    fs::write("Dockerfile", include_str!("../../../../shop/Dockerfile"))?;
+    fs::write(
+        "compose.yaml",
+        include_str!("../../../../shop/compose.yaml"),
+    )?;
+    let edit = |offer: &str, version: u32, replicas: u32| {
+        fs::write("offer.txt", offer)?;
+        fs::write(
+            ".env",
+            format!("REGISTRY={registry}\nVERSION={version}\nREPLICAS={replicas}\n"),
+        )
+    };
+    let typed = |line: &str| run(host, &line.split(' ').collect::<Vec<_>>());
+    let deploy = "stack deploy -c compose.yaml --detach=false shop";
+
+    story.step("a Dockerfile and a Compose file, on one host", || {
+        edit("apples", 1, 1)?;
+        typed("compose up --wait")?;
+        typed("compose ps")?;
+        offers(cluster, "apples")?;
+        typed("compose down")
+    })?;
+    story.step("the same file on the cluster", || {
+        edit("apples", 1, 3)?;
+        typed("compose push web")?;
+        typed(deploy)?;
+        offers(cluster, "apples")
+    })?;
+    let visitors = Visitors::start(cluster, cluster.managers(), PORT)?;
+    story.step("a change is built and rolled out, under load", || {
+        edit("pears", 2, 3)?;
+        typed("compose build --push")?;
+        typed("stack deploy -c compose.yaml --dry-run shop")?;
+        typed(deploy)?;
+        typed("stack services shop")?;
+        offers(cluster, "pears")?;
+        all_answered(&visitors)
+    })?;
+    visitors.stop()?;
+    Ok(std::env::set_current_dir("/")?)
+}
+
+/// Asks the first host for the page, from another one.
+fn offers(cluster: &Cluster, offer: &str) -> Result<()> {
+    let address = (cluster.host("m1").address(), PORT).into();
+    let page = cluster.host("m2").in_network(|| ask(address))?;
+    println!("    http://{address} says \"{page}\"");
+    ensure!(page.ends_with(offer), "it should offer {offer}");
+    Ok(())
+}
+
+fn serve_images(host: &Host, address: SocketAddr) -> Result<Background> {
+    let config = host.dir().join("registry.yml");
+    // JSON is YAML, which it reads.
+    let text = json!({
+        "version": "0.1",
+        "storage": {"inmemory": {}},
+        "http": {"addr": address.to_string()},
+    });
+    fs::write(&config, text.to_string())?;
+    let registry = host.run(
+        "registry",
+        &["docker-registry", "serve", &config.to_string_lossy()],
+    )?;
+    eventually("the registry listens", STEP_LIMIT, || {
+        ensure!(registry.runs(), "it ended:\n{}", registry.output());
+        host.in_network(|| Ok(TcpStream::connect(address)?))
+    })?;
+    Ok(registry)
+}
