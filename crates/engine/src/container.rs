@@ -173,6 +173,9 @@ impl Container {
     }
 
     fn add(&self, durably: bool) -> io::Result<()> {
+        if crate::step::is_step(&self.id) {
+            return Ok(());
+        }
         let turn = self.file.turn();
         let line = file::line(&self.record(), &self.state.borrow());
         turn.add(&line, durably)

@@ -4,6 +4,7 @@ mod archive;
 mod changes;
 mod commit;
 mod extract;
+pub(crate) mod layer;
 mod pack;
 #[cfg(test)]
 mod tests;
@@ -12,7 +13,7 @@ mod walk;
 
 pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
-pub(crate) use walk::size_below;
+pub use walk::size_below;
 
 use crate::container::Container;
 use crate::engine::Engine;
@@ -125,10 +126,10 @@ impl Engine {
             upper: self.0.paths.rootfs(&container.id).join("upper"),
             lower: self.lower(container).map_err(FilesError::host)?,
             // Only the empty files on which they are mounted; but programs would take those for secrets.
-            hidden: match container.record().config.injects {
+            hidden: changes::of_the_engine(match container.record().config.injects {
                 true => &["run/secrets"],
                 false => &[],
-            },
+            }),
         })
     }
 }

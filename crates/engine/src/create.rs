@@ -23,7 +23,14 @@ use std::sync::Arc;
 /// Random bytes of an id.
 const ID_BYTES: usize = 32;
 /// Where scripts look to find out that they run in a container.
-const IN_CONTAINER: &str = ".dockerenv";
+pub(crate) const IN_CONTAINER: &str = ".dockerenv";
+
+/// What a container is made of: an image, or the layers that a step of a build has left.
+pub(crate) struct Base {
+    pub(crate) id: String,
+    pub(crate) config: images::ImageConfig,
+    pub(crate) hold: images::LayerHold,
+}
 
 impl Engine {
     /// Makes a container of an image that is here; returns its id. When it returns, the container survives a crash.
@@ -55,12 +62,26 @@ impl Engine {
 
     async fn make(
         &self,
+        config: ContainerConfig,
+        injected: Injected,
+    ) -> Result<String, CreateError> {
+        let images = &self.0.images;
+        let image = images.rootfs(&images.inspect(&config.image)?.id)?;
+        let base = Base {
+            id: image.id.to_string(),
+            config: image.config,
+            hold: image.hold,
+        };
+        self.make_on(base, config, injected).await
+    }
+
+    pub(crate) async fn make_on(
+        &self,
+        rootfs: Base,
         mut config: ContainerConfig,
         injected: Injected,
     ) -> Result<String, CreateError> {
         let inner = &*self.0;
-        let image = inner.images.inspect(&config.image)?;
-        let rootfs = inner.images.rootfs(&image.id)?;
         let id = new_id().map_err(|source| CreateError::Files {
             path: "/dev/urandom".into(),
             source,
@@ -78,7 +99,7 @@ impl Engine {
             id,
             created_at: clock::now(),
             config,
-            image_id: image.id.to_string(),
+            image_id: rootfs.id,
             layers: rootfs.hold.chain_id.clone(),
             process,
         };
@@ -106,7 +127,7 @@ impl Engine {
     }
 
     /// Adds what follows from the daemon's settings, from other containers and from images.
-    fn complete(
+    pub(crate) fn complete(
         &self,
         config: &mut ContainerConfig,
         image: &images::ImageConfig,
@@ -200,7 +221,7 @@ fn clean_targets(config: &mut ContainerConfig) {
 }
 
 /// What the supervisor would refuse at the start is refused now: the task is rejected, as in Docker.
-fn check_start(
+pub(crate) fn check_start(
     record: &ContainerRecord,
     paths: &Paths,
     remap: Option<sandbox::Remap>,
@@ -219,7 +240,7 @@ fn check_start(
 }
 
 /// What can be said without touching anything.
-fn check(config: &ContainerConfig) -> Result<(), CreateError> {
+pub(crate) fn check(config: &ContainerConfig) -> Result<(), CreateError> {
     limits::check(&config.ulimits).map_err(CreateError::Invalid)?;
     // What a manager has accepted for a whole cluster is not judged again by one host's measures.
     if !config.managed {
@@ -305,7 +326,7 @@ fn sources(config: &ContainerConfig) -> Result<(), CreateError> {
     Ok(())
 }
 
-fn directories(paths: &Paths, record: &ContainerRecord) -> Result<(), CreateError> {
+pub(crate) fn directories(paths: &Paths, record: &ContainerRecord) -> Result<(), CreateError> {
     // Named without the id: the next try has another one, and should have the same reason.
     let files_error = |path: &Path| {
         let whole = path.ancestors().find(|part| part.ends_with(&record.id));
@@ -320,9 +341,11 @@ fn directories(paths: &Paths, record: &ContainerRecord) -> Result<(), CreateErro
     for name in ["upper", "work", "merged"] {
         make(root.join(name), public)?;
     }
-    let mark = root.join("upper").join(IN_CONTAINER);
-    std::fs::write(&mark, "").map_err(files_error(&mark))?;
-    files::set_mode(&mark, public).map_err(files_error(&mark))?;
+    if !crate::step::is_step(&record.id) {
+        let mark = root.join("upper").join(IN_CONTAINER);
+        std::fs::write(&mark, "").map_err(files_error(&mark))?;
+        files::set_mode(&mark, public).map_err(files_error(&mark))?;
+    }
     let written = files::write(&dir, &record.config, &record.process.hostname);
     written.map_err(files_error(&dir))
 }

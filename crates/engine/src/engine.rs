@@ -10,6 +10,7 @@ use crate::networks::Networks;
 use crate::paths::Paths;
 use crate::record::load::{Loaded, load};
 use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, State};
+use crate::step::is_step;
 use crate::supervise;
 use crate::volumes;
 use images::{ContainerUse, ImageId, Images};
@@ -180,6 +181,9 @@ impl Inner {
     }
 
     pub(crate) fn emit(&self, container: &Container, action: ContainerAction) {
+        if is_step(&container.id) {
+            return;
+        }
         // Nobody may be listening.
         let _ = self.events.send(ContainerEvent {
             container: container.record(),
@@ -335,10 +339,11 @@ impl Engine {
         &self.0.images
     }
 
-    /// All containers, by id.
+    /// All containers but the steps of builds, by id.
     pub fn list(&self) -> Vec<ContainerView> {
         let all = self.0.all();
-        all.iter().map(|container| container.view()).collect()
+        let shown = all.iter().filter(|container| !is_step(&container.id));
+        shown.map(|container| container.view()).collect()
     }
 
     /// The container of this id, name or beginning of an id.

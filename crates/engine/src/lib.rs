@@ -51,6 +51,7 @@ mod sharing;
 pub mod signal;
 mod spec;
 mod start;
+pub mod step;
 mod stop;
 pub mod streams;
 mod supervise;

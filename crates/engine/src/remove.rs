@@ -147,7 +147,7 @@ impl Engine {
         let (id, inner) = (&container.id, &*self.0);
         inner.paths.remove(id, volumes)?;
         // One that removes itself does so again after a power loss.
-        if !container.record().config.auto_remove {
+        if !container.record().config.auto_remove && !crate::step::is_step(id) {
             inner.paths.sync()?;
         }
         inner.volumes.release(container.volume_names(), id, volumes);

@@ -86,6 +86,15 @@ impl Engine {
 
     async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
         let spec = self.next_spec(container).await?;
+        self.hand_over(container, spec).await
+    }
+
+    /// Has the supervisor start it. The caller holds `busy`.
+    pub(crate) async fn hand_over(
+        &self,
+        container: &Arc<Container>,
+        spec: sandbox::ContainerSpec,
+    ) -> Result<(), StartError> {
         let run = spec.run;
         match self.0.supervisor().start(spec).await {
             Ok(started) => {
@@ -106,20 +115,28 @@ impl Engine {
         &self,
         container: &Arc<Container>,
     ) -> Result<sandbox::ContainerSpec, StartError> {
-        let inner = &*self.0;
-        let injected = container.injected();
-        if container.record().config.injects && injected.is_none() {
+        if container.record().config.injects && container.injected().is_none() {
             return Err(StartError::NotInjected(container.id.clone()));
         }
         let lower = self.lower(container)?;
         let sources = self.acquire(container).await?;
+        self.spec_on(container, lower, &sources).await
+    }
+
+    /// Its next run on these layers, which has joined its networks. [`Engine::release`] follows, also when this fails.
+    pub(crate) async fn spec_on(
+        &self,
+        container: &Container,
+        lower: Vec<std::path::PathBuf>,
+        sources: &spec::Sources,
+    ) -> Result<sandbox::ContainerSpec, StartError> {
         let record = &container.record();
         let spec = spec::build(
             record,
-            &inner.paths,
+            &self.0.paths,
             lower,
-            &sources,
-            injected.unwrap_or_default(),
+            sources,
+            container.injected().unwrap_or_default(),
         );
         let mut spec = spec.map_err(|error| StartError::Failed {
             message: error.to_string(),
@@ -132,7 +149,7 @@ impl Engine {
         let joined = self.join_networks(record, &mut spec).await;
         joined.map_err(StartError::Network)?;
         spec.volatile = record.config.auto_remove;
-        self.remap_run(&record.config, &sources, &mut spec)?;
+        self.remap_run(&record.config, sources, &mut spec)?;
         Ok(spec)
     }
 

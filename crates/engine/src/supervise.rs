@@ -67,7 +67,7 @@ pub(crate) fn stop_rule(record: &ContainerRecord) -> StopRule {
 pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
     let supervisor = engine.0.supervisor();
     // Before the list: a run that begins meanwhile is not in it, and is not lost.
-    let known = engine.list();
+    let known: Vec<_> = engine.0.all().iter().map(|it| it.view()).collect();
     let list = settled_list(&supervisor).await?;
     let mut held: BTreeMap<&str, &ContainerState> = list
         .iter()
@@ -189,6 +189,11 @@ pub(crate) async fn take(engine: &Engine, container: &Arc<Container>, held: &Con
 impl Engine {
     async fn reported(self, id: String, exit: Exit) {
         let Some(container) = self.0.get(&id) else {
+            if crate::step::is_step(&id) {
+                // An earlier daemon's, which may have written to its files until now.
+                self.leave_networks(&id).await;
+                self.0.trash.notify_one();
+            }
             return self.acknowledge(&id, exit.run).await;
         };
         let _busy = container.busy.lock().await;

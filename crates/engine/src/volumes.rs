@@ -9,11 +9,11 @@
 //! Who uses it follows from the containers' records. A volume that belongs to one container (it was asked for without
 //! a name, or by the image) goes with it; named ones stay until somebody removes them.
 
-mod copy;
+pub(crate) mod copy;
 mod device;
 pub(crate) mod image;
 mod store;
-mod subpath;
+pub(crate) mod subpath;
 
 pub(crate) use copy::KEPT_ATTRIBUTES;
 pub(crate) use store::Store;

@@ -36,7 +36,7 @@ pub use client::{
 };
 pub use container::apparmor::Confinement;
 pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};
-pub use container::view::{Owners, View};
+pub use container::view::{Owners, View, volatile_overlay};
 pub use kernel::{acts_old, takes_single_layers};
 pub use orphans::{OrphanError, kill_orphans};
 pub use places::SHUTDOWN_MARK;

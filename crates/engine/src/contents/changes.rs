@@ -12,9 +12,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// What the engine puts into each container, or mounts something on.
-const OF_THE_ENGINE: [&str; 7] = [
-    ".dockerenv",
+/// What the engine mounts something on in each container.
+pub(super) const MOUNT_POINTS: [&str; 6] = [
     "dev",
     "proc",
     "sys",
@@ -24,6 +23,11 @@ const OF_THE_ENGINE: [&str; 7] = [
 ];
 /// The beginning of the name by which a layer says that a file is gone.
 const WHITEOUT: &[u8] = b".wh.";
+
+/// What the engine puts into each container, and `more`.
+pub(super) fn of_the_engine(more: &[&'static str]) -> Vec<&'static str> {
+    [&[crate::create::IN_CONTAINER][..], &MOUNT_POINTS, more].concat()
+}
 
 /// A path that differs from the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +54,8 @@ pub(super) struct Layers {
     pub(super) upper: PathBuf,
     /// The top one first.
     pub(super) lower: Vec<PathBuf>,
-    /// Further paths that are none of the container's doing, with all below them.
-    pub(super) hidden: &'static [&'static str],
+    /// Paths that are none of the container's doing, with all below them.
+    pub(super) hidden: Vec<&'static str>,
 }
 
 /// A directory of the writable layer, and what the image has there.
@@ -117,7 +121,7 @@ impl Layers {
     }
 
     fn own(&self) -> impl Iterator<Item = &Path> {
-        OF_THE_ENGINE.iter().chain(self.hidden).map(Path::new)
+        self.hidden.iter().map(Path::new)
     }
 
     /// The changes as the members of a layer's tar.
@@ -164,7 +168,10 @@ fn member(upper: &Node, Change { path, kind }: Change) -> io::Result<Option<Memb
 
 /// What the image has of this name in a directory, and if that is a directory, what it is merged of. Layers never change,
 /// and only real directories are entered, so paths are safe here.
-fn look_up(directories: &[PathBuf], name: &[u8]) -> io::Result<(Option<Metadata>, Vec<PathBuf>)> {
+pub(super) fn look_up(
+    directories: &[PathBuf],
+    name: &[u8],
+) -> io::Result<(Option<Metadata>, Vec<PathBuf>)> {
     let (mut top, mut merged) = (None, Vec::new());
     for directory in directories {
         let path = directory.join(as_path(name));
@@ -203,7 +210,7 @@ fn gone(path: &[u8], directory: &Node, lower: &[PathBuf]) -> io::Result<Vec<Chan
     Ok(gone)
 }
 
-fn is_untouched(directory: &Node, before: Option<&Metadata>) -> bool {
+pub(super) fn is_untouched(directory: &Node, before: Option<&Metadata>) -> bool {
     let now = (
         directory.stat.st_mode,
         directory.stat.st_uid,
@@ -212,7 +219,7 @@ fn is_untouched(directory: &Node, before: Option<&Metadata>) -> bool {
     before.is_none_or(|before| (before.mode(), before.uid(), before.gid()) == now)
 }
 
-fn is_opaque(directory: &Path) -> bool {
+pub(super) fn is_opaque(directory: &Path) -> bool {
     let mut value = [0; 1];
     rustix::fs::getxattr(directory, "trusted.overlay.opaque", &mut value) == Ok(1) && value == *b"y"
 }

@@ -53,7 +53,7 @@ fn attributes_of_any_length_and_long_links_survive() {
     let layers = Layers {
         upper: from.path().into(),
         lower: Vec::new(),
-        hidden: &[],
+        hidden: super::changes::of_the_engine(&[]),
     };
     unpack(
         to.path(),

@@ -155,7 +155,7 @@ pub(super) fn too_deep() -> io::Error {
 }
 
 /// Bytes of the files below a directory, as far as they can be read; one with several names counts once.
-pub(crate) fn size_below(directory: &Path) -> u64 {
+pub fn size_below(directory: &Path) -> u64 {
     let walk = Node::of_host(directory).and_then(|top| Walk::below(&top));
     let mut seen = BTreeSet::new();
     let nodes = walk.into_iter().flatten().flatten().map(|(_, node)| node);

@@ -61,7 +61,7 @@ fn merged(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> 
 }
 
 /// The same as a mount, whatever the number of layers.
-pub(super) fn overlay(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn overlay(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
     match sandbox::takes_single_layers() {
         true => Ok(by_context(lower, empty)?),
         false => by_mount(lower, place, empty),
@@ -111,7 +111,7 @@ fn by_mount(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd
     Ok(tree?)
 }
 
-fn directory(from: BorrowedFd<'_>, to: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
+pub(crate) fn directory(from: BorrowedFd<'_>, to: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
     if depth > MAX_DEPTH {
         return Err(Errno::LOOP.into());
     }
@@ -127,7 +127,12 @@ fn directory(from: BorrowedFd<'_>, to: BorrowedFd<'_>, depth: usize) -> io::Resu
     finish(to, &stat)
 }
 
-fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &CStr, depth: usize) -> io::Result<()> {
+pub(crate) fn copy(
+    from: BorrowedFd<'_>,
+    to: BorrowedFd<'_>,
+    name: &CStr,
+    depth: usize,
+) -> io::Result<()> {
     let stat = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
     let private = Mode::from_raw_mode(0o700);
     let common = OFlags::NOFOLLOW | OFlags::CLOEXEC;

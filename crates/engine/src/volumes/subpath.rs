@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 /// Mounts `subpath` of the volume on `at`, which is made. No link leads out of the volume.
-pub(super) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
+pub(crate) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(volume, flags | OFlags::DIRECTORY, Mode::empty())?;
     let subpath = subpath.trim_start_matches('/');

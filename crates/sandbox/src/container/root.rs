@@ -202,7 +202,7 @@ fn short_name(path: &Path) -> io::Result<(PathBuf, Option<OwnedFd>)> {
     Ok((format!("/proc/self/fd/{}", fd.as_raw_fd()).into(), Some(fd)))
 }
 
-fn overlay(
+pub(super) fn overlay(
     lower: &[PathBuf],
     upper: &Path,
     work: &Path,

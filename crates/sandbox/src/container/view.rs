@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::io::Errno;
@@ -24,7 +25,7 @@ const NOBODY: u32 = 65534;
 pub struct View {
     root: OwnedFd,
     /// The kernel takes the mounts apart when their namespace goes.
-    _namespace: File,
+    _namespace: Option<File>,
     owners: Owners,
 }
 
@@ -74,7 +75,7 @@ impl View {
         })?;
         Ok(Some(View {
             root,
-            _namespace: namespace,
+            _namespace: Some(namespace),
             owners,
         }))
     }
@@ -98,9 +99,21 @@ impl View {
             build(&spec, bare).map_err(|error| io::Error::other(error.message))?;
             Ok(View {
                 root: own_root()?,
-                _namespace: namespace,
+                _namespace: Some(namespace),
                 owners: Owners::default(),
             })
+        })
+    }
+
+    /// Of the detached mount that `mount` makes. On a kernel where that needs a place for a moment, nobody else sees it there.
+    ///
+    /// # Errors
+    /// Those of `mount`.
+    pub fn of(mount: impl FnOnce() -> io::Result<OwnedFd> + Send) -> io::Result<View> {
+        Ok(View {
+            root: unseen(mount)?,
+            _namespace: None,
+            owners: Owners::default(),
         })
     }
 
@@ -158,6 +171,28 @@ impl View {
         }
         user::read(&rooted::proc_path(&file, b"").to_string_lossy())
     }
+}
+
+/// A detached overlay of `lower`, topmost first, whose writes need not outlive a loss of power.
+///
+/// # Errors
+/// When a directory is missing, or its file system takes no overlay.
+pub fn volatile_overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<OwnedFd> {
+    unseen(|| {
+        root::overlay(lower, upper, work, true).map_err(|error| io::Error::other(error.message))
+    })
+}
+
+fn unseen(mount: impl FnOnce() -> io::Result<OwnedFd> + Send) -> io::Result<OwnedFd> {
+    if crate::takes_single_layers() {
+        return mount();
+    }
+    apart(|| {
+        // SAFETY: takes no pointers; only this thread changes.
+        check(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
+        root::separate_from_host().map_err(|error| io::Error::other(error.message))?;
+        mount()
+    })
 }
 
 fn build(spec: &ContainerSpec, bare: bool) -> Result<(), SetupError> {

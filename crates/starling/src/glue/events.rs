@@ -20,12 +20,12 @@ pub(crate) fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = 
         let mut gathered = Vec::new();
         loop {
             let next = tokio::select! {
-                next = containers.recv() => next.map(|happened| container(&happened)),
-                next = volumes.recv() => next.map(|happened| volume(&happened)),
-                next = networks.recv() => next.map(network),
+                next = containers.recv() => next.map(|happened| Some(container(&happened))),
+                next = volumes.recv() => next.map(|happened| Some(volume(&happened))),
+                next = networks.recv() => next.map(|happened| is_shown(&happened).then(|| network(happened))),
             };
             match next {
-                Ok(event) => gathered.push(event),
+                Ok(event) => gathered.extend(event),
                 Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "events were missed"),
                 Err(RecvError::Closed) => return,
             }
@@ -98,6 +98,14 @@ fn volume(happened: &VolumeEvent) -> api_types::events::Event {
         "local",
         at,
     )
+}
+
+/// Nobody knows the containers of builds.
+fn is_shown(happened: &engine::networks::NetworkEvent) -> bool {
+    !happened
+        .container
+        .as_deref()
+        .is_some_and(engine::step::is_step)
 }
 
 fn network(happened: engine::networks::NetworkEvent) -> api_types::events::Event {
