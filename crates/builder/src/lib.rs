@@ -7,7 +7,9 @@ mod cancel;
 mod error;
 mod progress;
 mod request;
+mod run;
 mod session;
+mod snapshot;
 mod usage;
 
 pub use builder::{Builder, Checked, Solved};

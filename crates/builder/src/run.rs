@@ -1,0 +1,114 @@
+//! `RUN`: a command in a container of the engine, with its mounts.
+
+mod caches;
+mod config;
+mod failure;
+mod mounts;
+mod ssh;
+
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use dockerfile::Run;
+use engine::step::{Ended, LogStream, Step, StepError};
+use engine::streams::Piece;
+use engine::{CreateError, Engine};
+use tokio::sync::mpsc;
+
+use crate::error::{Error, Result};
+use crate::progress::Vertex;
+use crate::request::RunOptions;
+use crate::session::Session;
+use crate::snapshot::Snapshot;
+use crate::usage::{Keeper, Record};
+use caches::Caches;
+pub(crate) use config::check;
+
+/// Pieces of output on their way to the listener; beyond them the command waits.
+const OUTPUT_QUEUE: usize = 16;
+
+/// Runs commands, and keeps their cache mounts. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Runner {
+    engine: Engine,
+    caches: Arc<Caches>,
+    /// Where the sockets of SSH agents are.
+    sockets: Arc<Path>,
+}
+
+/// One `RUN`.
+pub(crate) struct Job<'a> {
+    pub(crate) op: &'a Run,
+    pub(crate) parent: &'a Snapshot,
+    /// For each of its mounts, what that is from.
+    pub(crate) sources: &'a [Option<Snapshot>],
+    pub(crate) options: &'a RunOptions,
+    pub(crate) session: &'a Arc<dyn Session>,
+    pub(crate) vertex: &'a Vertex,
+}
+
+impl Runner {
+    /// Keeps `mounts` and `sockets` in `directory`. Blocks.
+    pub(crate) fn open(engine: Engine, directory: &Path) -> Result<Self> {
+        let (mounts, sockets) = (directory.join("mounts"), directory.join("sockets"));
+        if sockets.exists() {
+            fs::remove_dir_all(&sockets)?;
+        }
+        // Steps make setuid programs in the one, and the other signs with clients' keys.
+        for closed in [&mounts, &sockets] {
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(closed)?;
+        }
+        Ok(Self {
+            caches: Arc::new(Caches::open(engine.images().clone(), mounts)?),
+            engine,
+            sockets: sockets.into(),
+        })
+    }
+
+    /// The parent with what the command has changed. Dropping this ends the command.
+    pub(crate) async fn run(&self, job: Job<'_>) -> Result<Snapshot> {
+        check(job.op, job.options)?;
+        let mut step = Step {
+            root: job.parent.clone(),
+            config: config::of(job.op, job.options, &self.engine.defaults())?,
+            keeps_failure: job.options.keep_failed,
+            ..Step::default()
+        };
+        let held = self.mount(&job, &mut step).await?;
+        let (output, mut pieces) = mpsc::channel(OUTPUT_QUEUE);
+        let engine = self.engine.clone();
+        // A task of its own, so that caches stay locked until a cancelled command is gone.
+        let ended = tokio::spawn(async move {
+            let _held = held;
+            carry_out(&engine, step, output).await
+        });
+        while let Some((stream, data)) = pieces.recv().await {
+            job.vertex.log(stream == LogStream::Stderr, data);
+        }
+        ended.await.map_err(Error::failed)?
+    }
+}
+
+async fn carry_out(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Result<Snapshot> {
+    match engine.run_step(step.clone(), output).await {
+        Ok(Ended::Well(files)) => Ok(files),
+        Ok(Ended::Badly(state, files)) => Err(failure::explain(engine, step, &state, files).await),
+        Err(StepError::Create(CreateError::Invalid(why))) => Err(Error::invalid(why)),
+        Err(error) => Err(Error::failed(engine::with_causes(&error))),
+    }
+}
+
+impl Keeper for Runner {
+    fn records(&self) -> Vec<Record> {
+        self.caches.records()
+    }
+
+    fn remove(&self, id: &str) -> io::Result<bool> {
+        self.caches.remove(id)
+    }
+}

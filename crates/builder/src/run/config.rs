@@ -1,0 +1,99 @@
+//! From a `RUN` and the build's options to the settings of a container.
+
+use std::net::IpAddr;
+
+use dockerfile::{Network, Run};
+use engine::{ContainerConfig, ContainerDefaults, NetworkMode};
+
+use crate::error::{Error, Result};
+use crate::request::RunOptions;
+
+/// Docker's. One that changed would get into the files that steps make.
+const HOSTNAME: &str = "buildkitsandbox";
+
+/// Refuses what a Dockerfile may not take unless the client allows it.
+pub(crate) fn check(op: &Run, options: &RunOptions) -> Result<()> {
+    let has_host = options.allow_host_network || options.network == "host";
+    let missing = match op.network {
+        Network::Host if !has_host => "network.host",
+        _ if op.insecure && !options.allow_insecure => "security.insecure",
+        _ => return Ok(()),
+    };
+    Err(Error::invalid(format!(
+        "{missing} is not allowed: build with --allow {missing} if you trust this Dockerfile"
+    )))
+}
+
+/// Without mounts.
+pub(super) fn of(
+    op: &Run,
+    options: &RunOptions,
+    defaults: &ContainerDefaults,
+) -> Result<ContainerConfig> {
+    if op.insecure && defaults.remap.is_some() {
+        return Err(Error::unsupported(
+            "RUN --security=insecure is not possible on a daemon with userns-remap",
+        ));
+    }
+    let hostname = match op.hostname.as_deref().unwrap_or(&options.hostname) {
+        "" => HOSTNAME,
+        asked => asked,
+    };
+    let mut config = ContainerConfig {
+        command: op.args.clone(),
+        // The later of two counts.
+        env: [&op.proxy_env[..], &op.env].concat(),
+        working_dir: op.workdir.clone(),
+        user: op.user.clone(),
+        hostname: hostname.to_owned(),
+        network: network(op.network, &options.network),
+        extra_hosts: options
+            .extra_hosts
+            .iter()
+            .map(hosts_line)
+            .collect::<Result<_>>()?,
+        privileged: op.insecure,
+        shm_size: options.shm_size.filter(|bytes| *bytes > 0),
+        ulimits: options.ulimits.clone(),
+        cgroup_parent: options.cgroup_parent.clone(),
+        resources: options.resources.clone(),
+        ..ContainerConfig::default()
+    };
+    match config.network {
+        NetworkMode::Container(_) if !config.extra_hosts.is_empty() => {
+            return Err(Error::invalid(
+                "--add-host does not go with the network of a container, whose /etc/hosts the steps get",
+            ));
+        }
+        // Many programs look up their own host.
+        NetworkMode::Host | NetworkMode::Loopback => {
+            config.extra_hosts.push(format!("127.0.0.1 {hostname}"))
+        }
+        _ => {}
+    }
+    defaults.fill(&mut config);
+    Ok(config)
+}
+
+fn network(own: Network, of_build: &str) -> NetworkMode {
+    match (own, of_build) {
+        (Network::None, _) | (Network::Default, "none") => NetworkMode::Loopback,
+        (Network::Host, _) | (Network::Default, "host") => NetworkMode::Host,
+        (Network::Default, "" | "default") => NetworkMode::Connected("bridge".into()),
+        (Network::Default, name) => match name.strip_prefix("container:") {
+            Some(container) => NetworkMode::Container(container.into()),
+            None => NetworkMode::Connected(name.into()),
+        },
+    }
+}
+
+fn hosts_line((name, address): &(String, String)) -> Result<String> {
+    let address = address.trim_matches(['[', ']']);
+    let is_address = address == "host-gateway" || address.parse::<IpAddr>().is_ok();
+    if !is_address || name.is_empty() || name.contains(char::is_control) {
+        return Err(Error::invalid(format!(
+            "invalid --add-host {name:?} with {address:?}: write NAME=ADDRESS or NAME=host-gateway"
+        )));
+    }
+    Ok(format!("{address} {name}"))
+}

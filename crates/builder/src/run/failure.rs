@@ -1,0 +1,219 @@
+//! What is told of a command that has failed, and the container that `--keep-failed` leaves of it.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use engine::step::{Step, StepError};
+use engine::{Engine, State};
+use images::Images;
+use rustix::fs::OFlags;
+use sandbox::View;
+
+use crate::cancel::blocking;
+use crate::error::{Error, ErrorKind};
+use crate::snapshot::{Snapshot, view};
+
+/// Words of a command that are looked up as files: each costs some system calls.
+const MAX_WORDS: usize = 256;
+/// Bytes of a file that are looked at: as many as the kernel reads of a script's first line.
+const BEGINNING: u64 = 256;
+/// What a kept step opens with, the first that it has.
+const SHELLS: [&str; 3] = ["/bin/bash", "/bin/sh", "/busybox/sh"];
+/// `e_machine` of the programs that this host runs.
+const OWN_MACHINES: &[[u8; 2]] = match cfg!(target_arch = "x86_64") {
+    true => &[[62, 0], [3, 0]],
+    false => &[[183, 0]],
+};
+
+/// The first line is Docker's, which tools look for. `files` are those to keep.
+pub(super) async fn explain(
+    engine: &Engine,
+    step: Step,
+    state: &State,
+    files: Option<Result<Snapshot, StepError>>,
+) -> Error {
+    let (command, code) = (step.config.command.join(" "), state.exit_code.max(1));
+    let mut lines = vec![format!(
+        "process {command:?} did not complete successfully: exit code: {code}"
+    )];
+    let (images, seen) = (engine.images().clone(), step.clone());
+    let found = blocking(move |_| {
+        let files = Files::of(&images, &seen)?;
+        let shell = SHELLS
+            .into_iter()
+            .find(|shell| files.beginning(Path::new(shell)).is_some());
+        Ok((files.hint(), shell))
+    });
+    // The failure is told even if no more can be found out.
+    let (hint, shell) = found.await.unwrap_or_default();
+    if state.oom_killed {
+        lines.push("it ran out of memory: give the build more, or run fewer jobs at once".into());
+    } else if state.error.is_empty() {
+        lines.extend(hint);
+    } else {
+        lines.push(state.error.clone());
+    }
+    let mut kept = None;
+    if let Some(files) = files {
+        let name = keep(engine, step, files, shell).await;
+        lines.push(match (&name, shell) {
+            (Ok(name), Some(_)) => format!("the step is kept as a container; open it with: starling start -ai {name}"),
+            (Ok(name), None) => format!("the step is kept as a container without a shell; get its files with: starling cp {name}:/ DIRECTORY"),
+            (Err(error), _) => format!("the step cannot be kept: {}", engine::with_causes(error)),
+        });
+        kept = name.ok();
+    }
+    Error::new(
+        ErrorKind::Exited {
+            command,
+            code,
+            kept,
+        },
+        lines.join("\n"),
+    )
+}
+
+async fn keep(
+    engine: &Engine,
+    mut step: Step,
+    files: Result<Snapshot, StepError>,
+    shell: Option<&str>,
+) -> Result<String, StepError> {
+    step.root = files?;
+    if let Some(shell) = shell {
+        let config = &mut step.config;
+        config.command = vec![shell.to_owned()];
+        (config.tty, config.open_stdin, config.stdin_once) = (true, true, true);
+        (
+            config.attach_stdin,
+            config.attach_stdout,
+            config.attach_stderr,
+        ) = (true, true, true);
+        // A shell at a terminal does not heed SIGTERM.
+        config.stop_signal = "SIGHUP".into();
+    }
+    engine.keep_step(step).await
+}
+
+/// What a step saw when it began.
+struct Files<'a> {
+    step: &'a Step,
+    root: View,
+    trees: Vec<View>,
+}
+
+impl<'a> Files<'a> {
+    fn of(images: &Images, step: &'a Step) -> io::Result<Self> {
+        let trees = step.trees.iter().map(|tree| view(images, &tree.from));
+        Ok(Self {
+            step,
+            root: view(images, &step.root)?,
+            trees: trees.collect::<io::Result<_>>()?,
+        })
+    }
+
+    /// A shell says "not found" or "syntax error" of a file that it cannot run. So those that the command names are looked at.
+    fn hint(&self) -> Option<String> {
+        let config = &self.step.config;
+        let search = config
+            .env
+            .iter()
+            .rev()
+            .find_map(|variable| variable.strip_prefix("PATH="));
+        let is_between = |c: char| c.is_whitespace() || ";&|()<>\"'`".contains(c);
+        let words = config
+            .command
+            .iter()
+            .flat_map(|argument| argument.split(is_between));
+        words
+            .filter(|word| !word.is_empty())
+            .take(MAX_WORDS)
+            .find_map(|word| {
+                let search = search
+                    .filter(|_| !word.contains('/'))
+                    .into_iter()
+                    .flat_map(|all| all.split(':'));
+                let mut places = [config.working_dir.as_str()].into_iter().chain(search);
+                let beginning =
+                    places.find_map(|place| self.beginning(&Path::new(place).join(word)))?;
+                Some(format!("hint: {word} {}", flaw(word, &beginning)?))
+            })
+    }
+
+    /// Of a regular file.
+    fn beginning(&self, path: &Path) -> Option<Vec<u8>> {
+        let mounted = self
+            .step
+            .trees
+            .iter()
+            .zip(&self.trees)
+            .rev()
+            .find_map(|(tree, view)| {
+                let rest = path.strip_prefix(&tree.target).ok()?;
+                Some((
+                    view,
+                    Path::new(&tree.source)
+                        .iter()
+                        .chain(rest)
+                        .collect::<PathBuf>(),
+                ))
+            });
+        let (view, path) = mounted.unwrap_or((&self.root, path.to_owned()));
+        let found =
+            File::from(rooted::open(view.root(), path, OFlags::PATH, rooted::Links::InRoot).ok()?);
+        found.metadata().ok().filter(|it| it.is_file())?;
+        let mut bytes = Vec::new();
+        let file = File::open(rooted::proc_path(&found, b"")).ok()?;
+        file.take(BEGINNING).read_to_end(&mut bytes).ok()?;
+        Some(bytes)
+    }
+}
+
+/// Why a file of this name that begins so does not run.
+fn flaw(name: &str, beginning: &[u8]) -> Option<&'static str> {
+    let is_script = name.ends_with(".sh") || beginning.starts_with(b"#!");
+    let first_line = beginning.split(|byte| *byte == b'\n').next()?;
+    Some(match beginning {
+        [0x7f, b'E', b'L', b'F', ..]
+            if !OWN_MACHINES
+                .iter()
+                .any(|own| beginning.get(18..20) == Some(&own[..])) =>
+        {
+            "is a program for another architecture than this host's: take the one for this host, or install an emulator (binfmt_misc)"
+        }
+        [0xef, 0xbb, 0xbf, b'#', b'!', ..] => {
+            "has a byte-order mark before its #! line: save it as UTF-8 without one"
+        }
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] if is_script => "is saved as UTF-16: save it as UTF-8",
+        _ if is_script && first_line.ends_with(b"\r") => {
+            "has Windows line ends (CRLF): save it with Unix line ends (LF)"
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_cannot_run_gets_a_hint() {
+        let program = |machine: [u8; 2]| [&b"\x7fELF"[..], &[0; 14], &machine].concat();
+        for (name, beginning, word) in [
+            ("a", &b"#!/bin/sh\r\n"[..], "CRLF"),
+            ("a.sh", b"set -e\r\n", "CRLF"),
+            ("a", b"\xef\xbb\xbf#!/bin/sh\n", "byte-order"),
+            ("a.sh", b"\xff\xfe#\0", "UTF-16"),
+            ("a", &program([243, 0]), "architecture"),
+        ] {
+            assert!(
+                flaw(name, beginning).is_some_and(|hint| hint.contains(word)),
+                "{word}"
+            );
+        }
+        assert_eq!(flaw("a", &program(OWN_MACHINES[0])), None);
+        assert_eq!(flaw("a.sh", b"#!/bin/sh\n"), None);
+        assert_eq!(flaw("requirements.txt", b"flask\r\n"), None);
+    }
+}
