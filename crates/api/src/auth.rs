@@ -1,9 +1,13 @@
 //! `X-Registry-Auth`: base64 of JSON, as Docker's clients send credentials.
 
 use crate::ApiError;
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::HeaderMap;
 use images::Auth;
 use model::service::RegistryAuth;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 const HEADER: &str = "X-Registry-Auth";
 
@@ -26,6 +30,32 @@ pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Auth>, ApiError>
     Ok(read(headers)?.and_then(|(_, auth)| auth))
 }
 
+/// `X-Registry-Config`: all that the client of a build has, by domain. As in Docker, what cannot be read is left out: most
+/// builds need none of it.
+pub(crate) fn of_build(headers: &HeaderMap) -> BTreeMap<String, Auth> {
+    let sent = headers.get("X-Registry-Config").and_then(|value| {
+        let text = value.to_str().ok()?.trim_end_matches('=');
+        let json = BASE64_URL_SAFE_NO_PAD
+            .decode(text.replace('+', "-").replace('/', "_"))
+            .ok()?;
+        serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(&json).ok()
+    });
+    let mut sent = Vec::from_iter(sent.unwrap_or_default());
+    // The last of a domain wins. Docker Desktop keeps tokens that are not for registries below the address of Docker Hub.
+    sent.sort_by_key(|(address, _)| std::cmp::Reverse(address.len()));
+    let read = |(address, json): (String, Box<RawValue>)| {
+        let domain = match address.rsplit("://").next()?.split('/').next()? {
+            "index.docker.io" => "docker.io",
+            domain => domain,
+        };
+        Some((
+            domain.to_owned(),
+            Auth::from_json(json.get().as_bytes()).ok()??,
+        ))
+    };
+    sent.into_iter().filter_map(read).collect()
+}
+
 /// What a client says of a service's credentials.
 pub(crate) enum Sent {
     /// Nothing: they stay.
@@ -45,7 +75,6 @@ pub(crate) fn of_service(headers: &HeaderMap) -> Result<Sent, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base64::Engine as _;
     use base64::prelude::BASE64_URL_SAFE;
     use http::HeaderValue;
 

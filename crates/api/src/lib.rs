@@ -8,6 +8,7 @@ mod address;
 mod auth;
 pub mod backend;
 mod body;
+mod build;
 mod container;
 mod convert;
 mod error;
@@ -25,6 +26,7 @@ mod routes;
 mod server;
 mod version;
 
+pub use build::Builds;
 pub use error::ApiError;
 pub use peer::Peer;
 pub use server::{Api, serve, serve_connections};

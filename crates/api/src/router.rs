@@ -11,7 +11,7 @@ use crate::routes::{
     payloads, service_actions, service_update, services, swarm, system, tasks, volumes,
 };
 use crate::version::{self, Version};
-use crate::{Api, ApiError, query};
+use crate::{Api, ApiError, build, query};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -188,7 +188,11 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("GET", ["exec", id, "json"]) => exec::inspect(&call, id),
         ("POST", ["commit"]) => commit::commit(call).await,
         ("GET", ["system", "df"]) => disk_usage::measure(call).await,
-        ("POST", ["build", "prune"]) => Ok(disk_usage::prune_build_cache()),
+        ("POST", ["build", "prune"]) => build::cache::prune(call).await,
+        ("POST", ["build"]) => build::classic::build(call).await,
+        ("POST", ["build", "cancel"]) => build::classic::cancel(&call),
+        ("POST", ["session"]) => build::session::open(call),
+        ("POST", ["grpc"]) => build::control::open(call),
         ("GET", ["events"]) => events::stream(call),
         ("POST", ["containers", "create"]) => containers::create(call).await,
         ("POST", ["containers", id, "update"]) => containers::update(call, id).await,

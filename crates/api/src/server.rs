@@ -42,6 +42,8 @@ pub struct Api {
     pub host: Arc<dyn Host>,
     /// What runs this host's containers. Without it the routes of clusters and images are served, which needs no root.
     pub engine: Option<engine::Engine>,
+    /// What builds images; it needs the engine.
+    pub builds: Option<crate::Builds>,
     /// This host's images.
     pub images: Images,
     /// What happens.

@@ -179,6 +179,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
             agent_runs,
         )),
         engine: Some(engine.clone()),
+        builds: None,
         volumes: Arc::new(EngineVolumes(engine.clone())),
         host,
         images,

@@ -174,6 +174,11 @@ fn dns(asked: &HostConfig) -> Result<DnsConfig, ApiError> {
 
 /// `name:address` as `/etc/hosts` has it.
 fn hosts_line(host: &str) -> Result<String, ApiError> {
+    extra_host(host).map(|(names, address)| format!("{address} {names}"))
+}
+
+/// The two parts of `name:address`.
+pub(crate) fn extra_host(host: &str) -> Result<(&str, &str), ApiError> {
     let parts = host.split_once(['=', ':']);
     let Some((names, address)) = parts.filter(|(names, _)| names.split(' ').all(is_word)) else {
         return invalid(format!("bad format for add-host: {host:?}"));
@@ -182,7 +187,7 @@ fn hosts_line(host: &str) -> Result<String, ApiError> {
     if address != HOST_GATEWAY && address.parse::<IpAddr>().is_err() {
         return invalid(format!("invalid IP address in add-host: {address:?}"));
     }
-    Ok(format!("{address} {names}"))
+    Ok((names, address))
 }
 
 pub(super) fn show(config: &ContainerConfig) -> HostConfig {

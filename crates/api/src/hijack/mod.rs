@@ -105,7 +105,7 @@ impl Hijack {
     }
 }
 
-fn switching_to(protocol: &'static str) -> Response<Body> {
+pub(crate) fn switching_to(protocol: &'static str) -> Response<Body> {
     let mut response = body::empty(StatusCode::SWITCHING_PROTOCOLS);
     let headers = response.headers_mut();
     headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));

@@ -1,11 +1,11 @@
-//! `/system/df`, and `/build/prune`, which `docker system prune` calls.
+//! `/system/df`.
 
 use crate::ApiError;
 use crate::body::{Body, json};
 use crate::container::{signed, summary};
 use crate::router::Call;
 use api_types::container::Summary;
-use api_types::usage::{BuildPruneResponse, DiskUsage};
+use api_types::usage::DiskUsage;
 use api_types::volume::{Volume, VolumeUsage};
 use engine::Engine;
 use http::Response;
@@ -22,10 +22,10 @@ pub(crate) async fn measure(call: Call) -> Result<Response<Body>, ApiError> {
         )));
     }
     let is_wanted = |kind| kinds.is_empty() || kinds.iter().any(|asked| asked == kind);
-    let mut usage = DiskUsage {
-        build_cache: is_wanted("build-cache").then(Vec::new),
-        ..DiskUsage::default()
-    };
+    let mut usage = DiskUsage::default();
+    if is_wanted("build-cache") {
+        usage.build_cache = Some(crate::build::cache::usage(&call.api).await?);
+    }
     if is_wanted("image") {
         let (bytes, images) = super::images::disk_usage(&call);
         (usage.layers_size, usage.images) = (bytes, Some(images));
@@ -74,9 +74,4 @@ async fn volumes(engine: &Engine, listed: Vec<Volume>) -> Vec<Volume> {
         }
     }
     lines
-}
-
-/// Nothing builds images here, so no filter finds anything.
-pub(crate) fn prune_build_cache() -> Response<Body> {
-    json(&BuildPruneResponse::default())
 }

@@ -1,7 +1,7 @@
 //! `/images` and `/distribution`.
 
 mod list;
-mod progress;
+pub(crate) mod progress;
 mod registries;
 mod remove;
 mod transfer;

@@ -33,6 +33,10 @@ pub(crate) fn ping(call: &Call, head: bool) -> Response<Body> {
         HeaderValue::from_static("text/plain; charset=utf-8"),
     );
     headers.insert("Swarm", HeaderValue::from_static(swarm_header(call)));
+    if call.api.builds.is_some() {
+        // Old command lines then send only what has changed, and can pass secrets.
+        headers.insert("Builder-Version", HeaderValue::from_static("2"));
+    }
     response
 }
 

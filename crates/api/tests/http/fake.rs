@@ -60,6 +60,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     let fake = Fake(Arc::new(Mutex::new(begin())));
     let images = images::Images::open(directory, images::Config::default()).expect("images");
     let api = Api {
+        builds: None,
         swarm: Arc::new(fake.clone()),
         volumes: Arc::new(fake.clone()),
         host: Arc::new(fake.clone()),

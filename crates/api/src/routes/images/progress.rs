@@ -18,7 +18,7 @@ pub(super) enum Abandoned {
     Ends,
 }
 
-fn progress_line(message: &out::ProgressMessage) -> Bytes {
+pub(crate) fn progress_line(message: &out::ProgressMessage) -> Bytes {
     let mut line = serde_json::to_vec(message).expect("types of api-types have string keys only");
     line.extend_from_slice(b"\r\n");
     line.into()
@@ -72,7 +72,7 @@ fn ended(task: Result<Outcome, tokio::task::JoinError>) -> Outcome {
     })
 }
 
-fn step(message: ProgressMessage) -> out::ProgressMessage {
+pub(crate) fn step(message: ProgressMessage) -> out::ProgressMessage {
     let mut line = out::ProgressMessage::status(message.id.unwrap_or_default(), message.status);
     // On a terminal Docker's client writes over a line that has a detail and no ID.
     line.progress_detail = (!line.id.is_empty()).then(|| out::ProgressDetail {

@@ -1,0 +1,235 @@
+//! `POST /build` and `/build/cancel`.
+
+use super::Builds;
+use super::board::PATIENCE;
+use super::client::Client;
+use super::feed::{Feed, Timed};
+use super::query::{self, SECOND_REQUEST};
+use super::text::{self, Text};
+use super::trace::Trace;
+use crate::body::{self, Body, RequestBody, incoming};
+use crate::router::Call;
+use crate::routes::images::progress::progress_line;
+use crate::{ApiError, auth};
+use api_types::image::{ErrorDetail, ProgressMessage};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use builder::{Error, ErrorKind, Exported, Reader, Result};
+use buildkit::Message;
+use futures_util::{StreamExt, stream};
+use http::{Response, StatusCode};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio_util::io::StreamReader;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+/// How other requests reach a build.
+#[derive(Clone)]
+pub(super) struct Handle {
+    cancel: CancellationToken,
+    /// Takes the context. It is closed when the build is over.
+    context: mpsc::Sender<RequestBody>,
+}
+
+/// What a build has made, and the arguments that it had no use for.
+type Built = (Exported, Vec<String>);
+
+pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
+    let builds = Builds::of(&call.api)?;
+    if let Some((SECOND_REQUEST, id)) = call.query.get("buildid").split_once(':') {
+        let build = builds.named.wait(id).await?;
+        if build.context.send(call.body).await.is_ok() {
+            // An answer would make the client stop sending.
+            build.context.closed().await;
+        }
+        return Ok(body::empty(StatusCode::OK));
+    }
+    let (feed, is_quiet) = (Feed::default(), call.query.flag("q"));
+    let style = match call.query.get("version") {
+        "2" => Style::Trace(Trace::default()),
+        _ => Style::Text(Text::default()),
+    };
+    // A task of its own does not wait for a slow client, and ends when he goes.
+    let task = AbortOnDropHandle::new(tokio::spawn({
+        let feed = feed.clone();
+        async move {
+            let built = carry_out(builds, call, &feed).await;
+            feed.close();
+            built
+        }
+    }));
+    if !is_quiet {
+        return answer(feed, style, async { joined(task.await) }).await;
+    }
+    match joined(task.await) {
+        Ok((exported, _)) => {
+            let id = exported
+                .image
+                .map(|id| ProgressMessage::text(format!("{id}\n")));
+            Ok(body::stream(
+                "application/json",
+                stream::iter(id.map(|line| Ok(progress_line(&line)))),
+            ))
+        }
+        // What led to a failure is shown after all.
+        failed => answer(feed, style, async { failed }).await,
+    }
+}
+
+/// A build that is over already is no error: clients ask whenever they give up.
+pub(crate) fn cancel(call: &Call) -> Result<Response<Body>, ApiError> {
+    let id = call.query.get("id");
+    if id.is_empty() {
+        return Err(ApiError::bad_request("build ID not provided"));
+    }
+    if let Some(build) = Builds::of(&call.api)?.named.get(id) {
+        build.cancel.cancel();
+    }
+    Ok(body::empty(StatusCode::OK))
+}
+
+fn joined(task: Result<Result<Built>, tokio::task::JoinError>) -> Result<Built> {
+    task.map_err(Error::because("the build ended badly"))?
+}
+
+async fn carry_out(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
+    let Call {
+        api,
+        query,
+        headers,
+        body,
+        ..
+    } = call;
+    // First of all, so that a large context does not hide why it was refused.
+    let mut context = reader(body);
+    let (cancel, (sender, mut second)) = (CancellationToken::new(), mpsc::channel(1));
+    let handle = Handle {
+        cancel: cancel.clone(),
+        context: sender,
+    };
+    let id = Some(query.get("buildid")).filter(|id| !id.is_empty());
+    let _posted = id.map(|id| builds.named.post(id, handle)).transpose()?;
+    let (request, export) = query::read(&query)?;
+    let work = async {
+        if query.get("remote") == SECOND_REQUEST {
+            let body = tokio::time::timeout(PATIENCE, second.recv())
+                .await
+                .ok()
+                .flatten();
+            context = reader(
+                body.ok_or_else(|| Error::invalid("the request with the context did not come"))?,
+            );
+        }
+        let client = Client::find(&builds, query.get("session"), &Default::default()).await?;
+        let client = Arc::new(client.with_request(context, auth::of_build(&headers)));
+        let progress = feed.progress();
+        let solved = client
+            .attends(builds.builder.solve(request, client.clone(), &progress))
+            .await?;
+        let exported = builds
+            .export(&api, &solved, &export, &client, &progress)
+            .await?;
+        Ok((exported, solved.unused_args().to_vec()))
+    };
+    cancel
+        .run_until_cancelled(work)
+        .await
+        .unwrap_or_else(|| Err(Error::failed("build canceled")))
+}
+
+fn reader(body: RequestBody) -> Reader {
+    Box::pin(StreamReader::new(Box::pin(incoming(body))))
+}
+
+/// What fails before its first line answers with the error's status.
+async fn answer(
+    feed: Feed,
+    style: Style,
+    built: impl Future<Output = Result<Built>> + Send + 'static,
+) -> Result<Response<Body>, ApiError> {
+    let is_text = matches!(style, Style::Text(_));
+    let steps = stream::unfold((feed, style), |(feed, mut style)| async move {
+        loop {
+            let lines = style.lines(feed.next().await?);
+            if !lines.is_empty() {
+                return Some((lines, (feed, style)));
+            }
+        }
+    });
+    let end = async move {
+        match built.await {
+            Ok((exported, unused)) if is_text => Ok(text::success(&exported, &unused)),
+            Ok((exported, _)) => {
+                Ok(Vec::from_iter(exported.image.map(|id| {
+                    aux("moby.image.id", json!({ "ID": id.as_str() }))
+                })))
+            }
+            Err(error) if is_text => Err(text::reworded(error)),
+            Err(error) => Err(error),
+        }
+    };
+    let mut steps = steps.boxed();
+    let lines = match steps.next().await {
+        None => stream::iter([end.await?]).boxed(),
+        Some(first) => {
+            let end = async { end.await.unwrap_or_else(|error| vec![failure(error)]) };
+            stream::iter([first])
+                .chain(steps)
+                .chain(stream::once(end))
+                .boxed()
+        }
+    };
+    // Docker's library for Python takes each chunk for one line.
+    let lines = lines
+        .flat_map(stream::iter)
+        .map(|line| Ok(progress_line(&line)));
+    Ok(body::stream("application/json", lines))
+}
+
+/// What the lines of the answer carry.
+enum Style {
+    Text(Text),
+    /// `version=2`: the messages of gRPC's `Status`.
+    Trace(Trace),
+}
+
+impl Style {
+    fn lines(&mut self, events: Vec<Timed>) -> Vec<ProgressMessage> {
+        match self {
+            Style::Text(text) => events
+                .into_iter()
+                .filter_map(|(_, event)| text.line(event))
+                .collect(),
+            Style::Trace(trace) => {
+                let status = BASE64_STANDARD.encode(trace.status(events).encode_to_vec());
+                vec![aux("moby.buildkit.trace", status.into())]
+            }
+        }
+    }
+}
+
+fn aux(id: &str, value: Value) -> ProgressMessage {
+    ProgressMessage {
+        id: id.to_owned(),
+        aux: Some(value),
+        ..Default::default()
+    }
+}
+
+/// Clients exit with its code.
+fn failure(error: Error) -> ProgressMessage {
+    let code = match error.kind {
+        ErrorKind::Exited { code, .. } => code.into(),
+        _ => 0,
+    };
+    ProgressMessage {
+        error_detail: Some(ErrorDetail {
+            code,
+            message: error.message.clone(),
+        }),
+        error: error.message,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,294 @@
+//! The client of a build, as the builder asks things of it.
+
+use super::Builds;
+use super::session::Link;
+use api_types::StringMap;
+use async_trait::async_trait;
+use builder::{Error, Reader, Session, Writer};
+use buildkit::grpc::{Input, Output};
+use buildkit::proto::{BytesMessage, CredentialsResponse, Empty, IdRequest};
+use buildkit::transfer::{self, Selection};
+use buildkit::{Code, Message, Status, names};
+use futures_util::stream;
+use http::{HeaderMap, HeaderValue};
+use images::Auth;
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncWrite, DuplexStream};
+use tokio::net::UnixStream;
+use tokio::sync::oneshot;
+use tokio_util::io::StreamReader;
+use tokio_util::task::AbortOnDropHandle;
+
+/// The name of the upload that is the body of `POST /build`.
+pub(super) const BODY: &str = "body";
+/// Bytes of an output between its writer and the connection: a few messages.
+const PIPE: usize = 512 << 10;
+
+/// What came with the request, and the sessions that have the rest.
+#[derive(Default)]
+pub(super) struct Client {
+    session: Option<Link>,
+    /// Directories that several builds read from one session of their own.
+    shared: BTreeMap<String, Link>,
+    /// Of directories that have another key than their session.
+    keys: StringMap,
+    body: Mutex<Option<Reader>>,
+    /// By the registry's domain.
+    credentials: BTreeMap<String, Auth>,
+}
+
+impl Client {
+    /// Waits for the session, unless its id is empty, and for those that the attributes name.
+    pub(super) async fn find(
+        builds: &Builds,
+        session: &str,
+        attributes: &StringMap,
+    ) -> builder::Result<Client> {
+        let mut client = Client::default();
+        if !session.is_empty() {
+            client.session = Some(builds.sessions.wait(session).await?);
+        }
+        for (key, value) in attributes {
+            if let Some(name) = key.strip_prefix("local-sessionid:") {
+                client
+                    .shared
+                    .insert(name.to_owned(), builds.sessions.wait(value).await?);
+            } else if let Some(name) = key.strip_prefix("sharedkey:localdir:") {
+                client.keys.insert(name.to_owned(), value.clone());
+            }
+        }
+        Ok(client)
+    }
+
+    pub(super) fn with_request(self, body: Reader, credentials: BTreeMap<String, Auth>) -> Client {
+        Client {
+            body: Mutex::new(Some(body)),
+            credentials,
+            ..self
+        }
+    }
+
+    /// Does `work` as long as the session is open.
+    pub(super) fn attends<T>(
+        &self,
+        work: impl Future<Output = builder::Result<T>>,
+    ) -> impl Future<Output = builder::Result<T>> {
+        let closed = self
+            .session
+            .as_ref()
+            .map(|link| link.closed.clone())
+            .unwrap_or_default();
+        // A build's state is large, and would be copied into each future around this one.
+        let work = Box::pin(work);
+        async move {
+            let done = closed.run_until_cancelled(work).await;
+            done.unwrap_or_else(|| Err(Error::failed("the client has closed its session")))
+        }
+    }
+
+    fn link(&self) -> io::Result<&Link> {
+        let text = "this client has no session, which that needs: use `starling build` or `docker buildx build`";
+        self.session
+            .as_ref()
+            .ok_or_else(|| io::Error::new(io::ErrorKind::Unsupported, text))
+    }
+
+    fn open(
+        &self,
+        method: &'static str,
+        key: &'static str,
+        value: &str,
+    ) -> io::Result<(Output, Input)> {
+        let mut metadata = HeaderMap::new();
+        metadata.insert(key, HeaderValue::from_str(value).map_err(io::Error::other)?);
+        Ok(self.link()?.channel.open(method, metadata))
+    }
+
+    /// None when the client has no such thing, or none of its kind.
+    async fn ask<A: Message + Default>(
+        &self,
+        method: &'static str,
+        id: &str,
+    ) -> io::Result<Option<A>> {
+        let Some(link) = &self.session else {
+            return Ok(None);
+        };
+        match link
+            .channel
+            .unary(method, &IdRequest { id: id.to_owned() })
+            .await
+        {
+            Ok(answer) => Ok(Some(answer)),
+            Err(status) if matches!(status.code(), Code::NotFound | Code::Unimplemented) => {
+                Ok(None)
+            }
+            Err(status) => Err(failed(status)),
+        }
+    }
+}
+
+/// What a client has answered, without gRPC's wrapping.
+pub(super) fn failed(status: Status) -> io::Error {
+    let kind = match status.code() {
+        Code::NotFound => io::ErrorKind::NotFound,
+        Code::Unavailable => io::ErrorKind::ConnectionAborted,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, status.message())
+}
+
+#[async_trait]
+impl Session for Client {
+    async fn secret(&self, id: &str) -> io::Result<Option<Vec<u8>>> {
+        let secret = self.ask::<BytesMessage>(names::GET_SECRET, id).await?;
+        Ok(secret.map(|secret| secret.data.into()))
+    }
+
+    async fn has_ssh(&self, id: &str) -> io::Result<bool> {
+        match self.ask::<Empty>(names::CHECK_AGENT, id).await {
+            // Docker's clients have no code for an agent that they do not know.
+            Err(error) if error.kind() == io::ErrorKind::Other => Ok(false),
+            answer => Ok(answer?.is_some()),
+        }
+    }
+
+    async fn forward_ssh(&self, id: &str, mut connection: UnixStream) -> io::Result<()> {
+        let (output, mut input) = self.open(names::FORWARD_AGENT, names::SSH_ID, id)?;
+        let (mut reader, mut writer) = connection.split();
+        let questions = async {
+            output.copy_from(&mut reader).await?;
+            output.finish().await;
+            // The last answers are still to come.
+            std::future::pending::<Result<(), Status>>().await
+        };
+        tokio::select! {
+            ended = questions => ended.map_err(failed),
+            ended = input.copy_to(&mut writer) => ended.map_err(failed),
+        }
+    }
+
+    async fn credentials(&self, domain: &str) -> io::Result<Option<Auth>> {
+        if let Some(auth) = self.credentials.get(domain) {
+            return Ok(Some(auth.clone()));
+        }
+        // Clients are asked for the host that is spoken to.
+        let host = if domain == "docker.io" {
+            "registry-1.docker.io"
+        } else {
+            domain
+        };
+        let answer = self
+            .ask::<CredentialsResponse>(names::CREDENTIALS, host)
+            .await?;
+        Ok(answer
+            .filter(|answer| !answer.secret.is_empty())
+            .map(|answer| match answer.username.is_empty() {
+                true => Auth::Identity(answer.secret),
+                false => Auth::Basic {
+                    username: answer.username,
+                    password: answer.secret,
+                },
+            }))
+    }
+
+    async fn upload(&self, name: &str) -> io::Result<Reader> {
+        if name == BODY
+            && let Some(body) = self
+                .body
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .take()
+        {
+            return Ok(body);
+        }
+        let (output, input) = self.open(names::UPLOAD, names::URL_PATH, &format!("/{name}"))?;
+        output.finish().await;
+        let pieces = stream::try_unfold(input, |mut input| async move {
+            let piece = input.next::<BytesMessage>().await.map_err(failed)?;
+            io::Result::Ok(piece.map(|piece| (piece.data, input)))
+        });
+        Ok(Box::pin(StreamReader::new(Box::pin(pieces))))
+    }
+
+    async fn write_file(&self, number: usize) -> io::Result<Writer> {
+        let (output, mut input) =
+            self.open(names::FILE_SEND, names::EXPORTER_ID, &number.to_string())?;
+        let (pipe, mut bytes) = tokio::io::duplex(PIPE);
+        let (whole, is_whole) = oneshot::channel();
+        let sending = tokio::spawn(async move {
+            let sent = output.copy_from(&mut bytes).await;
+            if sent.is_ok() && is_whole.await.is_ok() {
+                output.finish().await;
+            }
+            drop(output);
+            // The client's word says more than a broken stream.
+            input.end().await.and(sent).map_err(failed)
+        });
+        Ok(Box::pin(File {
+            pipe,
+            whole: Some(whole),
+            sending: Some(AbortOnDropHandle::new(sending)),
+        }))
+    }
+
+    async fn write_directory(&self, number: usize, root: &Path) -> io::Result<()> {
+        let root = OwnedFd::from(tokio::fs::File::open(root).await?.into_std().await);
+        let (output, mut input) =
+            self.open(names::FILE_SEND, names::EXPORTER_ID, &number.to_string())?;
+        transfer::send(root, Selection::default(), &output, &mut input)
+            .await
+            .map_err(failed)?;
+        output.finish().await;
+        input.end().await.map_err(failed)
+    }
+}
+
+/// A file on the client's machine.
+struct File {
+    pipe: DuplexStream,
+    /// Says that the pipe's end is the file's, and no failure.
+    whole: Option<oneshot::Sender<()>>,
+    sending: Option<AbortOnDropHandle<io::Result<()>>>,
+}
+
+impl File {
+    fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Some(sending) = &mut self.sending else {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        };
+        let sent = ready!(Pin::new(sending).poll(cx));
+        self.sending = None;
+        Poll::Ready(sent?)
+    }
+}
+
+impl AsyncWrite for File {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match ready!(Pin::new(&mut self.pipe).poll_write(cx, bytes)) {
+            Err(broken) => self.poll_sent(cx).map(|sent| sent.and(Err(broken))),
+            written => Poll::Ready(written),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.pipe).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(whole) = self.whole.take() {
+            let _ = whole.send(());
+        }
+        ready!(Pin::new(&mut self.pipe).poll_shutdown(cx))?;
+        self.poll_sent(cx)
+    }
+}

@@ -1,0 +1,162 @@
+//! `POST /grpc`: BuildKit's services, as far as clients need them to build a Dockerfile.
+
+use super::board::Board;
+use super::job::{self, Job};
+use super::report::status;
+use super::trace::Trace;
+use super::{Builds, bridge, cache, session};
+use crate::body::Body;
+use crate::router::Call;
+use crate::{Api, ApiError, ENGINE_VERSION};
+use api_types::StringMap;
+use buildkit::proto::{
+    BuildkitVersion, Empty, InfoResponse, ListWorkersResponse, Platform, SolveResponse,
+    StatusRequest, WorkerRecord,
+};
+use buildkit::{Status, grpc, names};
+use futures_util::FutureExt;
+use http::Response;
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+
+/// The label from which clients take the address for `--add-host NAME:host-gateway`.
+const HOST_GATEWAY: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
+
+/// One connection. It sees no builds but its own.
+pub(super) struct Door {
+    pub(super) api: Api,
+    pub(super) builds: Builds,
+    pub(super) jobs: Board<Arc<Job>>,
+    pub(super) closed: CancellationToken,
+}
+
+pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
+    let door = Arc::new(Door {
+        builds: Builds::of(&call.api)?,
+        api: call.api.clone(),
+        jobs: Board::new("build"),
+        closed: CancellationToken::new(),
+    });
+    session::upgrade(call, |io| async move {
+        let _closes = door.closed.clone().drop_guard();
+        grpc::serve(io, Arc::new(move |call| answer(door.clone(), call).boxed())).await;
+    })
+}
+
+async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
+    let build = call.get(names::BUILD_ID).unwrap_or_default().to_owned();
+    let job = async { door.jobs.wait(&build).await.map_err(status) };
+    let grpc::Call {
+        method,
+        mut input,
+        output,
+        ..
+    } = call;
+    match method.as_str() {
+        names::LIST_WORKERS => {
+            input.end().await?;
+            let record = WorkerRecord {
+                labels: labels(&door.api).await,
+                ..worker(&door.api)
+            };
+            output
+                .send(&ListWorkersResponse {
+                    record: vec![record],
+                })
+                .await
+        }
+        names::INFO => {
+            input.end().await?;
+            output
+                .send(&InfoResponse {
+                    buildkit_version: worker(&door.api).buildkit_version,
+                })
+                .await
+        }
+        names::SOLVE => {
+            let exporter_response = job::solve(&door, input.only().await?).await?;
+            output.send(&SolveResponse { exporter_response }).await
+        }
+        names::STATUS => {
+            let StatusRequest { reference } = input.only().await?;
+            let feed = door
+                .jobs
+                .wait(&reference)
+                .await
+                .map_err(status)?
+                .feed
+                .clone();
+            let mut trace = Trace::default();
+            while let Some(events) = feed.next().await {
+                output.send(&trace.status(events)).await?;
+            }
+            Ok(())
+        }
+        names::DISK_USAGE => {
+            let usage = cache::usage_records(&door.builds, input.only().await?)
+                .await
+                .map_err(status)?;
+            output.send(&usage).await
+        }
+        names::PRUNE => {
+            let pruned = cache::prune_records(&door.api, &door.builds, input.only().await?)
+                .await
+                .map_err(status)?;
+            for record in pruned {
+                output.send(&record).await?;
+            }
+            Ok(())
+        }
+        names::BRIDGE_PING => {
+            input.end().await?;
+            output.send(&bridge::pong(worker(&door.api))).await
+        }
+        names::BRIDGE_SOLVE => {
+            let (request, job) = (input.only().await?, job.await?);
+            output
+                .send(&bridge::solve(&door, &job, request).await?)
+                .await
+        }
+        names::BRIDGE_EVALUATE => {
+            bridge::evaluate(&door, &input.only().await?).map_err(status)?;
+            output.send(&Empty {}).await
+        }
+        names::BRIDGE_RETURN => {
+            let request = input.only().await?;
+            job.await?.returned.send_replace(Some(request));
+            output.send(&Empty {}).await
+        }
+        other => Err(Status::unimplemented(ApiError::not_built(other).message)),
+    }
+}
+
+fn worker(api: &Api) -> WorkerRecord {
+    let host = api.host.version();
+    WorkerRecord {
+        id: "starling".into(),
+        platforms: vec![Platform {
+            architecture: host.arch,
+            os: host.os,
+            ..Platform::default()
+        }],
+        buildkit_version: Some(BuildkitVersion {
+            package: "starling".into(),
+            version: format!("v{ENGINE_VERSION}"),
+            ..BuildkitVersion::default()
+        }),
+        ..WorkerRecord::default()
+    }
+}
+
+/// There is none for a snapshotter: with it clients would ask for lists of manifests, attestations and BuildKit's own caches.
+async fn labels(api: &Api) -> StringMap {
+    let gateways = match &api.engine {
+        Some(engine) => engine.networks().host_gateway().await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    StringMap::from_iter(
+        gateways
+            .first()
+            .map(|address| (HOST_GATEWAY.into(), address.to_string())),
+    )
+}

@@ -1,0 +1,73 @@
+//! What the query of `POST /build` and the attributes of gRPC say in the same words.
+
+use crate::container::{extra_host, resources};
+use api_types::container::HostConfig;
+use builder::{CachePlace, CacheTarget, Error, Export, Request, Result};
+use engine::{ResourceConfig, UlimitConfig};
+use std::str::FromStr;
+
+/// The parts of a list with commas.
+pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').filter(|part| !part.is_empty())
+}
+
+/// Nothing is zero.
+pub(super) fn number<T: FromStr + Default>(key: &str, text: &str) -> Result<T> {
+    match text {
+        "" => Ok(T::default()),
+        _ => text
+            .parse()
+            .map_err(|_| Error::invalid(format!("invalid value '{text}' of {key}: send a number"))),
+    }
+}
+
+/// Memory and CPUs.
+pub(super) fn limits<'a>(get: impl Fn(&str) -> &'a str) -> Result<ResourceConfig> {
+    let read = |key| number::<i64>(key, get(key));
+    let asked = HostConfig {
+        memory: read("memory")?,
+        memory_swap: read("memswap")?,
+        cpu_shares: read("cpushares")?,
+        cpu_period: read("cpuperiod")?,
+        cpu_quota: read("cpuquota")?,
+        cpuset_cpus: get("cpusetcpus").to_owned(),
+        cpuset_mems: get("cpusetmems").to_owned(),
+        ..HostConfig::default()
+    };
+    let mut limits = ResourceConfig::default();
+    resources::read(&asked, &mut limits).map_err(Error::invalid)?;
+    Ok(limits)
+}
+
+/// One `--add-host`: the name and its address.
+pub(super) fn host(text: &str) -> Result<(String, String)> {
+    let (name, address) = extra_host(text).map_err(Error::invalid)?;
+    Ok((name.to_owned(), address.to_owned()))
+}
+
+pub(super) fn ulimit(name: &str, soft: i64, hard: i64) -> Result<UlimitConfig> {
+    notation::ulimit::check(name, soft, hard).map_err(Error::invalid)?;
+    Ok(UlimitConfig {
+        name: name.to_owned(),
+        soft,
+        hard,
+    })
+}
+
+/// Clients without `--cache-to` ask for an inline cache by a build argument.
+pub(super) fn add_inline_cache(request: &Request, export: &mut Export) {
+    let value = request.args.get("BUILDKIT_INLINE_CACHE");
+    let is_wanted = value
+        .is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "1" | "t" | "true"));
+    if is_wanted
+        && export
+            .caches
+            .iter()
+            .all(|cache| cache.place != CachePlace::Inline)
+    {
+        export.caches.push(CacheTarget {
+            place: CachePlace::Inline,
+            all_stages: false,
+        });
+    }
+}

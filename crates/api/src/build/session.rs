@@ -1,0 +1,97 @@
+//! `POST /session`: a connection on which the daemon calls and the client answers.
+
+use super::Builds;
+use crate::ApiError;
+use crate::body::Body;
+use crate::hijack::switching_to;
+use crate::router::Call;
+use buildkit::grpc::{self, Channel, Io};
+use buildkit::names;
+use buildkit::proto::Empty;
+use http::{Response, header};
+use hyper_util::rt::TokioIo;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Between two questions whether the client lives: one whose machine has gone closes nothing.
+const HEALTH_PAUSE: Duration = Duration::from_secs(10);
+/// For his answer, which on a slow link waits behind the context.
+const HEALTH_LIMIT: Duration = Duration::from_secs(120);
+
+/// An open session.
+#[derive(Clone)]
+pub(super) struct Link {
+    pub(super) channel: Channel,
+    /// The same in each session about the same directory; may be empty.
+    pub(super) key: String,
+    pub(super) closed: CancellationToken,
+}
+
+pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
+    let builds = Builds::of(&call.api)?;
+    let [id, key] = [names::SESSION_ID, names::SESSION_KEY].map(|name| {
+        let value = call
+            .headers
+            .get(name)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()));
+        value.unwrap_or_default().into_owned()
+    });
+    if id.is_empty() || builds.sessions.get(&id).is_some() {
+        return Err(ApiError::bad_request(format!(
+            "a session needs an id of its own in the header {}",
+            names::SESSION_ID
+        )));
+    }
+    upgrade(call, |io| async move {
+        let Ok((channel, connection)) = grpc::connect(io).await else {
+            return;
+        };
+        let closed = CancellationToken::new();
+        let _closes = closed.clone().drop_guard();
+        let link = Link {
+            channel: channel.clone(),
+            key,
+            closed,
+        };
+        if let Ok(_posted) = builds.sessions.post(&id, link) {
+            tokio::select! {
+                () = connection => {}
+                () = silence(channel) => {}
+            }
+        }
+    })
+}
+
+/// Ends when the client answers no more. A refusal is an answer.
+async fn silence(channel: Channel) {
+    loop {
+        sleep(HEALTH_PAUSE).await;
+        let answer = channel.unary::<Empty>(names::HEALTH, &Empty {});
+        if timeout(HEALTH_LIMIT, answer).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Agrees to HTTP/2, and hands the connection to `serve`.
+pub(super) fn upgrade<F: Future<Output = ()> + Send>(
+    call: Call,
+    serve: impl FnOnce(Box<dyn Io>) -> F + Send + 'static,
+) -> Result<Response<Body>, ApiError> {
+    let is_asked = call
+        .headers
+        .get(header::UPGRADE)
+        .is_some_and(|protocol| protocol == "h2c");
+    let Some(upgrade) = call.upgrade.filter(|_| is_asked) else {
+        return Err(ApiError::bad_request(
+            "no upgrade proto in request: send `Connection: Upgrade` and `Upgrade: h2c`",
+        ));
+    };
+    tokio::spawn(async move {
+        if let Ok(stream) = upgrade.await {
+            serve(Box::new(TokioIo::new(stream))).await;
+        }
+    });
+    Ok(switching_to("h2c"))
+}

@@ -1,0 +1,113 @@
+//! A build in the words of Docker's classic builder, which programs match.
+
+use super::report;
+use crate::routes::images::progress::step;
+use api_types::image::ProgressMessage;
+use builder::{Error, ErrorKind, Event, Exported};
+use serde_json::json;
+
+/// Turns the events of one build into lines.
+#[derive(Default)]
+pub(super) struct Text {
+    /// Of standard output and error: the beginning of a character whose rest has not come yet.
+    halves: [Vec<u8>; 2],
+    /// The instruction at hand may be found in the cache, which `FROM` is not said to be.
+    may_be_cached: bool,
+}
+
+impl Text {
+    pub(super) fn line(&mut self, event: Event) -> Option<ProgressMessage> {
+        let text = match event {
+            Event::Instruction {
+                number,
+                total,
+                text,
+            } => {
+                self.may_be_cached = !text
+                    .get(..4)
+                    .is_some_and(|word| word.eq_ignore_ascii_case("FROM"));
+                format!("Step {number}/{total} : {text}\n")
+            }
+            Event::Reached { state } => format!(" ---> {state}\n"),
+            Event::Finished { cached: true, .. } if self.may_be_cached => {
+                self.may_be_cached = false;
+                " ---> Using cache\n".to_owned()
+            }
+            Event::Transfer { message, .. } => return Some(step(message)),
+            Event::Log { stderr, data, .. } => {
+                match whole_characters(&mut self.halves[usize::from(stderr)], &data) {
+                    text if text.is_empty() => return None,
+                    text if stderr => format!("\x1b[91m{text}\x1b[0m"),
+                    text => text,
+                }
+            }
+            Event::Warning { warning, .. } => format!("[Warning] {}\n", report::short(&warning)),
+            Event::Started { .. } | Event::Finished { .. } | Event::Status { .. } => return None,
+        };
+        Some(ProgressMessage::text(text))
+    }
+}
+
+fn whole_characters(half: &mut Vec<u8>, data: &[u8]) -> String {
+    let mut bytes = std::mem::take(half);
+    bytes.extend_from_slice(data);
+    let tail = bytes
+        .utf8_chunks()
+        .last()
+        .map_or(0, |chunk| chunk.invalid().len());
+    *half = bytes.split_off(bytes.len() - tail);
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// The last lines.
+pub(super) fn success(exported: &Exported, unused_args: &[String]) -> Vec<ProgressMessage> {
+    let mut lines = Vec::new();
+    if !unused_args.is_empty() {
+        let names = unused_args.join(" ");
+        lines.push(ProgressMessage::text(format!(
+            "[Warning] One or more build-args [{names}] were not consumed\n"
+        )));
+    }
+    if let Some(id) = &exported.image {
+        lines.push(ProgressMessage {
+            aux: Some(json!({ "ID": id.as_str() })),
+            ..Default::default()
+        });
+        lines.push(ProgressMessage::text(format!(
+            "Successfully built {}\n",
+            id.0.short()
+        )));
+    }
+    let tagged = exported.tagged.iter();
+    lines.extend(
+        tagged.map(|name| {
+            ProgressMessage::text(format!("Successfully tagged {}\n", name.familiar()))
+        }),
+    );
+    lines
+}
+
+/// The builder speaks as BuildKit does, whose clients show the line by themselves.
+pub(super) fn reworded(mut error: Error) -> Error {
+    if let ErrorKind::Exited { command, code, .. } = &error.kind {
+        error.message = format!("The command '{command}' returned a non-zero code: {code}");
+    } else if let Some(at) = &error.location
+        && !error.message.contains(&format!("line {}", at.first))
+    {
+        error.message += &format!(" (line {})", at.first);
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_character_in_two_pieces_stays_whole() {
+        let mut half = Vec::new();
+        assert_eq!(whole_characters(&mut half, b"a\xe2\x82"), "a");
+        assert_eq!(whole_characters(&mut half, b"\xac \xff\n"), "€ \u{fffd}\n");
+        assert!(half.is_empty());
+    }
+}
