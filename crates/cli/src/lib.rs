@@ -23,6 +23,7 @@ pub mod payload;
 pub mod plan;
 pub mod pretty;
 pub mod program;
+mod project;
 pub mod reference;
 pub mod registry;
 pub mod resolver;

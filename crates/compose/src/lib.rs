@@ -1,2 +1,23 @@
 //! Compose files: loaded, merged, checked, and planned as containers or services.
+//!
+//! [`load`] makes one [`Project`] of a project's files, for `starling compose` and `starling stack` alike.
 #![forbid(unsafe_code)]
+
+mod document;
+mod dotenv;
+mod interpolate;
+mod load;
+mod model;
+mod options;
+mod paths;
+mod problem;
+mod query;
+mod schema;
+mod yaml;
+
+pub use document::Document;
+pub use interpolate::Variable;
+pub use load::{Loaded, load, merged};
+pub use model::*;
+pub use options::{Files, Options};
+pub use problem::{Error, Remarks, Warning};

@@ -104,6 +104,11 @@ impl Client {
         self.registry_auth.borrow().is_some()
     }
 
+    /// Sends no credentials any more: the next image may be of another registry.
+    pub fn forget_registry_auth(&self) {
+        self.registry_auth.take();
+    }
+
     /// As [`Client::use_registry_auth`], only for questions about images; not in the place of credentials for more.
     pub fn use_registry_auth_to_look(&self, value: &str) -> Result<()> {
         if self.registry_auth.borrow().is_none() {

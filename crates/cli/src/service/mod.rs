@@ -11,7 +11,7 @@ mod progress;
 mod reach;
 mod revisions;
 mod running;
-mod spec;
+pub(crate) mod spec;
 mod update;
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ async fn look(session: &Session, image: &Reference) -> Result<DistributionInspec
 }
 
 /// Asks the registry about an image; when it wants to know who asks, with the user's credentials. Whether it did.
-async fn look_with_rights(
+pub(crate) async fn look_with_rights(
     session: &Session,
     image: &Reference,
 ) -> (Result<DistributionInspect>, bool) {

@@ -1,0 +1,151 @@
+//! The client's files and variables as a project, for `compose` and `stack`.
+
+use std::io::{self, ErrorKind, Read};
+
+use compose::{Files, Loaded, Options, Project, Warning};
+
+use crate::error::{Error, Result};
+use crate::session::Session;
+
+/// Bytes of one file: far more than a Compose file or a secret has, and an end to a device that has none.
+const LARGEST_FILE: u64 = 64 << 20;
+
+/// The real files.
+pub(crate) struct Disk;
+
+impl Files for Disk {
+    fn read(&self, path: &str) -> std::result::Result<Option<Vec<u8>>, String> {
+        let mut bytes = Vec::new();
+        let mut fill = |from: &mut dyn Read| from.take(LARGEST_FILE + 1).read_to_end(&mut bytes);
+        let read = match path {
+            "-" => fill(&mut io::stdin()),
+            _ => std::fs::File::open(path).and_then(|mut file| fill(&mut file)),
+        };
+        match read {
+            Ok(size) if size as u64 > LARGEST_FILE => {
+                Err(format!("it is larger than {} MiB", LARGEST_FILE >> 20))
+            }
+            Ok(_) => Ok(Some(bytes)),
+            Err(err) if err.kind() == ErrorKind::NotFound => Ok(None),
+            // Python's virtual environments are often called so.
+            Err(err) if err.kind() == ErrorKind::IsADirectory && path.ends_with("/.env") => {
+                Ok(None)
+            }
+            Err(err) => Err(err.to_string()),
+        }
+    }
+
+    fn text(&self, path: &str) -> std::result::Result<Option<String>, String> {
+        self.read(path)?
+            .map(|bytes| crate::text::decode(&bytes))
+            .transpose()
+    }
+}
+
+impl From<compose::Error> for Error {
+    fn from(err: compose::Error) -> Self {
+        Error::Failed(err.to_string())
+    }
+}
+
+// The flags that say which project is meant.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct Source {
+    /// Compose configuration files ("-" is standard input)
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
+    pub(crate) files: Vec<String>,
+    /// Project name
+    #[arg(short = 'p', long, value_name = "NAME")]
+    pub(crate) project_name: Option<String>,
+    /// Where relative paths begin (default: the directory of the first file)
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) project_directory: Option<String>,
+    /// Files of variables, instead of .env
+    #[arg(long = "env-file", value_name = "FILE")]
+    pub(crate) env_files: Vec<String>,
+    /// Profiles to enable
+    #[arg(long = "profile", value_name = "NAME")]
+    pub(crate) profiles: Vec<String>,
+}
+
+impl Source {
+    /// For the loader. `services` are those that the command names.
+    pub(crate) fn options(&self, services: &[String]) -> Result<Options> {
+        let texts = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Ok(Options {
+            working_directory: working_directory()?,
+            environment: texts.collect(),
+            files: self.files.clone(),
+            name: self.project_name.clone(),
+            directory: self.project_directory.clone(),
+            env_files: self.env_files.clone(),
+            profiles: self.profiles.clone(),
+            services: services.to_vec(),
+            ..Options::default()
+        })
+    }
+
+    /// Loads the project, and prints its warnings.
+    pub(crate) fn load(&self, session: &Session, services: &[String]) -> Result<Project> {
+        Ok(load(session, &self.options(services)?)?)
+    }
+
+    /// The same, but none where no file is named or found.
+    pub(crate) fn load_if_any(
+        &self,
+        session: &Session,
+        services: &[String],
+    ) -> Result<Option<Project>> {
+        match load(session, &self.options(services)?) {
+            Err(compose::Error::NoFile(_)) => Ok(None),
+            loaded => Ok(Some(loaded?)),
+        }
+    }
+
+    /// The project's name, if it is known without a file.
+    pub(crate) fn given_name(&self) -> Option<String> {
+        let name = self
+            .project_name
+            .clone()
+            .or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok());
+        name.filter(|it| !it.is_empty())
+    }
+}
+
+/// As the shell names it: a project behind a link such as `current` keeps its name when the link moves on.
+fn working_directory() -> Result<String> {
+    let real = std::env::current_dir().map_err(Error::file("cannot find the working directory"))?;
+    let is_here = |path: &String| {
+        path.starts_with('/') && std::fs::canonicalize(path).is_ok_and(|it| it == real)
+    };
+    let named = std::env::var("PWD")
+        .ok()
+        .filter(is_here)
+        .or(real.to_str().map(str::to_owned));
+    named.ok_or_else(|| Error::usage("the working directory's name is not UTF-8"))
+}
+
+/// Loads a project, and prints its warnings.
+pub(crate) fn load(
+    session: &Session,
+    options: &Options,
+) -> std::result::Result<Project, compose::Error> {
+    let Loaded { project, warnings } = compose::load(options, &Disk)?;
+    warn(session, &warnings);
+    Ok(project)
+}
+
+/// Merges a project's files, and prints their warnings.
+pub(crate) fn merged(session: &Session, options: &Options) -> Result<compose::Document> {
+    let (document, warnings) = compose::merged(options, &Disk)?;
+    warn(session, &warnings);
+    Ok(document)
+}
+
+/// Prints warnings.
+pub(crate) fn warn(session: &Session, warnings: &[Warning]) {
+    for warning in warnings {
+        session.console.complain(format!("WARNING: {warning}"));
+    }
+}

@@ -1,0 +1,88 @@
+//! A project as one file again.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use crate::interpolate::{self, Variable};
+use crate::schema::{Always, Field, Plain, write_entries, write_key};
+use crate::yaml::{self, Node, Value};
+use crate::{Error, Project, Service};
+
+/// A Compose file. Loading it gives the project that it was made of.
+#[derive(Clone, Debug)]
+pub struct Document(pub(crate) Node);
+
+impl Document {
+    /// Of a tree in which a dollar sign begins no variable.
+    pub(crate) fn literal(mut root: Node) -> Self {
+        let Ok(()) = root.walk::<Infallible>(&[], &mut |path, node| {
+            match (path, &mut node.value) {
+                (_, Value::Bare(text) | Value::Text(text)) => *text = text.replace('$', "$$"),
+                // As Docker prints it.
+                (["services", _, "networks", _], Value::Map(keys)) if keys.is_empty() => {
+                    node.value = Value::Null
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        Self(root)
+    }
+
+    /// Of any data.
+    pub fn from_json(data: &serde_json::Value) -> Self {
+        Self(data.write().into())
+    }
+
+    /// As YAML.
+    pub fn to_yaml(&self) -> String {
+        yaml::print(&self.0.value)
+    }
+
+    /// As JSON.
+    pub fn to_json(&self) -> serde_json::Value {
+        self.0.value.to_json()
+    }
+
+    /// The variables that it names.
+    pub fn variables(mut self) -> Result<BTreeMap<String, Variable>, Error> {
+        let mut all = BTreeMap::<String, Variable>::new();
+        self.0.walk(&[], &mut |path, node| {
+            let found = interpolate::variables(node.text().unwrap_or(""));
+            for found in found.map_err(|why| node.error(&path.join("."), why))? {
+                let known = all
+                    .entry(found.name.clone())
+                    .or_insert_with(|| found.clone());
+                known.required |= found.required;
+                if known.default_value.is_empty() {
+                    known.default_value = found.default_value;
+                }
+            }
+            Ok::<_, Error>(())
+        })?;
+        Ok(all)
+    }
+}
+
+impl Project {
+    /// All of it but the disabled services.
+    pub fn document(&self) -> Document {
+        let mut entries = Vec::new();
+        write_key(&mut entries, "name", &self.name, Plain);
+        write_key(&mut entries, "services", &self.services, Always);
+        write_key(&mut entries, "networks", &self.networks, Plain);
+        write_key(&mut entries, "volumes", &self.volumes, Plain);
+        write_key(&mut entries, "secrets", &self.secrets, Plain);
+        write_key(&mut entries, "configs", &self.configs, Plain);
+        write_key(&mut entries, "models", &self.models, Plain);
+        entries.extend(write_entries(&self.extensions));
+        Document::literal(Value::Map(entries).into())
+    }
+}
+
+impl Service {
+    /// The keys that it has, in their long forms.
+    pub fn to_json(&self) -> serde_json::Value {
+        self.write().to_json()
+    }
+}

@@ -1,0 +1,187 @@
+//! Variables in texts: `$V`, `${V}`, and `${V:-default}` with its kin.
+
+use crate::Warning;
+use crate::yaml::Place;
+
+/// Defaults within defaults; reading them is recursive.
+const DEEPEST: usize = 32;
+/// Bytes that variables may add to one value: each line of a `.env` can double the one before. No config may be larger.
+const MOST_ADDED: usize = 1 << 20;
+
+/// What a file says of a variable.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Variable {
+    /// Its name.
+    pub name: String,
+    /// What stands for it when it is not set.
+    pub default_value: String,
+    /// What stands for it when it is set.
+    pub presence_value: String,
+    /// Whether it must be set.
+    pub required: bool,
+}
+
+/// Gives the value of a variable.
+pub(crate) type LookUp<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+#[derive(Default)]
+struct Use<'a> {
+    name: &'a str,
+    /// With a colon, an empty variable counts as not set.
+    has_colon: bool,
+    operator: Option<char>,
+    argument: &'a str,
+}
+
+/// Takes the text up to the next variable, and that.
+fn next<'a>(rest: &mut &'a str, depth: usize) -> Result<(&'a str, Option<Use<'a>>), String> {
+    if depth > DEEPEST {
+        return Err(format!("variables are nested deeper than {DEEPEST} levels"));
+    }
+    let all = std::mem::take(rest);
+    let Some((before, after)) = all.split_once('$') else {
+        return Ok((all, None));
+    };
+    let Some(braced) = after.strip_prefix('{') else {
+        let (name, tail) = name(after);
+        if name.is_empty() {
+            *rest = after.strip_prefix('$').unwrap_or(after);
+            return Ok((&all[..=before.len()], None));
+        }
+        *rest = tail;
+        return Ok((
+            before,
+            Some(Use {
+                name,
+                ..Use::default()
+            }),
+        ));
+    };
+    let wrong = || {
+        "invalid interpolation format: write ${NAME} or ${NAME:-default}, and $$ for a dollar sign"
+            .to_owned()
+    };
+    let mut open = 1;
+    let closes = |c| {
+        open += isize::from(c == '{') - isize::from(c == '}');
+        open == 0
+    };
+    let (inside, tail) = braced
+        .split_once(closes)
+        .or(braced.rsplit_once('}'))
+        .ok_or_else(wrong)?;
+    *rest = tail;
+    let (name, tail) = name(inside);
+    let has_colon = tail.starts_with(':');
+    let mut argument = tail.strip_prefix(':').unwrap_or(tail).chars();
+    let operator = argument.next();
+    if name.is_empty() || !(tail.is_empty() || matches!(operator, Some('-' | '+' | '?'))) {
+        return Err(wrong());
+    }
+    Ok((
+        before,
+        Some(Use {
+            name,
+            has_colon,
+            operator,
+            argument: argument.as_str(),
+        }),
+    ))
+}
+
+fn name(text: &str) -> (&str, &str) {
+    let is_letter = |&(at, c): &(usize, u8)| {
+        c.is_ascii_alphabetic() || c == b'_' || (at > 0 && c.is_ascii_digit())
+    };
+    text.split_at(text.bytes().enumerate().take_while(is_letter).count())
+}
+
+/// `text` with its variables replaced. Of each that is not set there is one warning.
+pub(crate) fn expand(
+    text: &str,
+    look_up: LookUp,
+    place: &Place,
+    warnings: &mut Vec<Warning>,
+) -> Result<String, String> {
+    expand_at(text, 0, look_up, &mut |name| {
+        let message = format!("The {name:?} variable is not set. Defaulting to a blank string.");
+        if !warnings.iter().any(|it| it.message == message) {
+            warnings.push(place.warning(message));
+        }
+    })
+}
+
+fn expand_at(
+    text: &str,
+    depth: usize,
+    look_up: LookUp,
+    unset: &mut dyn FnMut(&str),
+) -> Result<String, String> {
+    let (mut rest, mut out) = (text, String::new());
+    while !rest.is_empty() {
+        let (before, found) = next(&mut rest, depth)?;
+        out += before;
+        let Some(Use {
+            name,
+            has_colon,
+            operator,
+            argument,
+        }) = found
+        else {
+            continue;
+        };
+        match (
+            operator,
+            look_up(name).filter(|it| !(has_colon && it.is_empty())),
+        ) {
+            (Some('+'), Some(_)) | (Some('-'), None) => {
+                out += &expand_at(argument, depth + 1, look_up, unset)?
+            }
+            (_, Some(value)) => out += &value,
+            (Some('?'), None) => {
+                let why = expand_at(argument, depth + 1, look_up, unset)?;
+                let colon = if why.is_empty() { "" } else { ": " };
+                return Err(format!(
+                    "required variable {name} is missing a value{colon}{why}"
+                ));
+            }
+            (Some(_), None) => {}
+            (None, None) => unset(name),
+        }
+        if out.len() > text.len() + MOST_ADDED {
+            return Err(format!(
+                "variables make the value longer than {} MiB",
+                MOST_ADDED >> 20
+            ));
+        }
+    }
+    Ok(out)
+}
+
+/// The variables that a text names.
+pub(crate) fn variables(text: &str) -> Result<Vec<Variable>, String> {
+    let (mut open, mut all) = (vec![(text, 0)], Vec::new());
+    while let Some((mut rest, depth)) = open.pop() {
+        while !rest.is_empty() {
+            let Some(found) = next(&mut rest, depth)?.1 else {
+                continue;
+            };
+            let after = |sign| {
+                if found.operator == Some(sign) {
+                    found.argument
+                } else {
+                    ""
+                }
+            };
+            all.push(Variable {
+                name: found.name.to_owned(),
+                default_value: after('-').to_owned(),
+                presence_value: after('+').to_owned(),
+                required: found.operator == Some('?'),
+            });
+            open.push((found.argument, depth + 1));
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,93 @@
+//! What files leave unsaid, and what one value alone can have wrong. It comes after the merge, where a default would
+//! take the place of what an earlier file said.
+
+use core::net::IpAddr;
+use std::convert::Infallible;
+
+use super::short::range;
+use crate::yaml::{Node, Value};
+use crate::{Condition, Error};
+
+pub(super) fn fill(root: &mut Node, base: Option<&str>) -> Result<(), Error> {
+    fill_contexts(root, base);
+    root.walk(&[], &mut |path, node| {
+        let done = match path {
+            ["services" | "volumes" | "secrets" | "configs", name] => check_name(name),
+            ["services", _, key @ ..] => of_service(key, node),
+            _ => Ok(()),
+        };
+        done.map_err(|why| node.error(&path.join("."), why))
+    })
+}
+
+/// Apart from the rest, since an included project has a directory of its own.
+pub(super) fn fill_contexts(root: &mut Node, base: Option<&str>) {
+    let Ok(()) = root.walk::<Infallible>(&[], &mut |path, node| {
+        if matches!(path, ["services", _, "build"]) && !node.is_null() {
+            fill_text(node, "context", base.unwrap_or("."));
+        }
+        Ok(())
+    });
+}
+
+/// Also where a variable left nothing.
+fn fill_text(node: &mut Node, key: &str, text: &str) {
+    if node
+        .get(key)
+        .is_none_or(|it| it.is_null() || it.text() == Some(""))
+    {
+        node.set(key, node.here(Value::text(text)));
+    }
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    match !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    {
+        true => Ok(()),
+        false => Err("a name has letters, digits and . _ - only".to_owned()),
+    }
+}
+
+fn of_service(key: &[&str], node: &mut Node) -> Result<(), String> {
+    match (key, node.text().filter(|it| !it.is_empty())) {
+        (["depends_on", _], _) => {
+            fill_text(node, "condition", Condition::Started.as_str());
+            node.fill("required", Value::bare(true));
+        }
+        _ if node.is_null() => {}
+        (["build"], _) if node.text_of("dockerfile_inline").is_empty() => {
+            fill_text(node, "dockerfile", "Dockerfile")
+        }
+        (["ports", _], _) => {
+            fill_text(node, "mode", "ingress");
+            fill_text(node, "protocol", "tcp");
+        }
+        (["devices", _], _) => {
+            let source = node.text_of("source").to_owned();
+            fill_text(node, "target", &source);
+            fill_text(node, "permissions", "rwm");
+        }
+        (["gpus", _] | ["deploy", .., "devices", _], _) if !node.has("device_ids") => {
+            node.fill("count", Value::bare(-1))
+        }
+        (["volumes", _, "bind"], _) => node.fill("create_host_path", Value::bare(true)),
+        (["ports", _, "published"], Some(text)) => drop(range(text)?),
+        (["expose", _], Some(text)) => drop(range(text.split_once('/').map_or(text, |it| it.0))?),
+        (
+            ["ports", _, "host_ip"] | ["networks", _, "ipv4_address" | "ipv6_address"],
+            Some(text),
+        ) if text.parse::<IpAddr>().is_err() => {
+            return Err(format!("invalid IP address: {text}"));
+        }
+        (["healthcheck", "test", "0"], first)
+            if !matches!(first, Some("CMD" | "CMD-SHELL" | "NONE")) =>
+        {
+            return Err("the list must begin with CMD, CMD-SHELL or NONE".to_owned());
+        }
+        _ => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! A project's files, variables and name.
+
+use super::{Loader, text, text_if_any};
+use crate::interpolate::expand;
+use crate::paths::{is_address, join, parent};
+use crate::schema::Field;
+use crate::yaml::Node;
+use crate::{Error, Texts, Warning, dotenv};
+
+const NAMES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yml",
+    "docker-compose.yaml",
+];
+const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
+/// The path of a Compose file.
+pub(super) fn local(directory: &str, path: &str) -> Result<String, Error> {
+    match is_address(path) {
+        true => Err(Error::new(
+            "Compose files are not fetched from git or a registry: name a copy on this host",
+        )),
+        false => Ok(join(directory, path)),
+    }
+}
+
+impl Loader<'_> {
+    fn setting(&self, name: &str) -> Option<&str> {
+        self.project
+            .environment
+            .get(name)
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+    }
+
+    /// What flags gave, or else what a variable lists.
+    pub(super) fn given_or(
+        &self,
+        given: &[String],
+        variable: &str,
+        separator: &str,
+    ) -> Vec<String> {
+        match self.setting(variable) {
+            Some(all) if given.is_empty() => all
+                .split(separator)
+                .map(|it| it.trim().to_owned())
+                .filter(|it| !it.is_empty())
+                .collect(),
+            _ => given.to_vec(),
+        }
+    }
+
+    /// A `.env` may name the files, and their directory may have another one.
+    pub(super) fn find(&mut self) -> Result<(), Error> {
+        let options = self.options;
+        let here = &options.working_directory;
+        let directory_of =
+            |files: &[String]| match (&options.directory, files.iter().find(|it| *it != "-")) {
+                (Some(directory), _) => join(here, directory),
+                (None, Some(file)) => parent(&join(here, file)),
+                (None, None) => here.clone(),
+            };
+        self.project.environment = options.environment.clone();
+        let env_files = self.given_or(&options.env_files, "COMPOSE_ENV_FILES", ",");
+        let env_files: Vec<String> = env_files.iter().map(|it| join(here, it)).collect();
+        let start = directory_of(&options.files);
+        self.add_variables(&env_files, &start)?;
+        let separator = self.setting("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+        for file in self.given_or(&options.files, "COMPOSE_FILE", separator) {
+            self.project.files.push(if file == "-" {
+                file
+            } else {
+                local(here, &file)?
+            });
+        }
+        if self.project.files.is_empty() {
+            self.project.files = self.search(&start)?;
+        }
+        let directory = directory_of(&self.project.files);
+        if env_files.is_empty() && directory != start {
+            self.add_variables(&[], &directory)?;
+        }
+        self.project.directory = directory;
+        Ok(())
+    }
+
+    fn add_variables(&mut self, named: &[String], directory: &str) -> Result<(), Error> {
+        let (variables, files) =
+            self.variables(named, directory, &self.project.environment.clone())?;
+        self.project.environment = variables;
+        self.project.env_files.extend(files);
+        Ok(())
+    }
+
+    /// `outer` over the variables of the named files, or else of the directory's `.env`; and which files those were.
+    pub(super) fn variables(
+        &mut self,
+        named: &[String],
+        directory: &str,
+        outer: &Texts,
+    ) -> Result<(Texts, Vec<String>), Error> {
+        let is_disabled = matches!(
+            self.setting("COMPOSE_DISABLE_ENV_FILE"),
+            Some("1" | "true" | "True" | "TRUE")
+        );
+        let look_up = |name: &str| outer.get(name).cloned();
+        let mut reader = dotenv::Reader {
+            outer: &look_up,
+            warnings: &mut self.warnings,
+            values: Texts::new(),
+        };
+        for file in named {
+            reader.read(file, &text(self.files, file)?, false)?;
+        }
+        let (mut read, default) = (named.to_vec(), join(directory, ".env"));
+        if named.is_empty()
+            && !is_disabled
+            && let Some(text) = text_if_any(self.files, &default)?
+        {
+            reader.read(&default, &text, false)?;
+            read.push(default);
+        }
+        reader.values.extend(outer.clone());
+        Ok((reader.values, read))
+    }
+
+    fn search(&mut self, start: &str) -> Result<Vec<String>, Error> {
+        let mut directory = start.to_owned();
+        loop {
+            if let Some(file) = self.first_of(&directory, NAMES) {
+                // That file is how people say what is for their own machine only.
+                let more = self.first_of(&directory, OVERRIDES);
+                if let Some(about) = more.clone().filter(|_| self.options.is_stack) {
+                    let message =
+                        "ignored: a stack takes it only when it is named with -c".to_owned();
+                    self.warnings.push(Warning { about, message });
+                    return Ok(vec![file]);
+                }
+                return Ok([file].into_iter().chain(more).collect());
+            }
+            if directory == "/" {
+                return Err(Error::NoFile(start.to_owned()));
+            }
+            directory = parent(&directory);
+        }
+    }
+
+    fn first_of(&mut self, directory: &str, names: [&str; 4]) -> Option<String> {
+        let mut found = names
+            .iter()
+            .map(|name| join(directory, name))
+            .filter(|path| self.files.read(path) != Ok(None));
+        let first = found.next()?;
+        self.warnings.extend(found.map(|about| Warning {
+            about,
+            message: format!("ignored: {first} comes first"),
+        }));
+        Some(first)
+    }
+
+    /// The name is known before all else, since files use it as a variable.
+    pub(super) fn name(&mut self, documents: &[Node]) -> Result<(), Error> {
+        let given = self.options.name.as_deref().filter(|it| !it.is_empty());
+        let name = match given.or(self.setting("COMPOSE_PROJECT_NAME")) {
+            Some(name) if self.options.is_stack || name == normal_name(name) => name.to_owned(),
+            Some(name) => {
+                return Err(Error::new(format!(
+                    "invalid project name {name:?}: use small letters, digits, - and _, with a letter or a digit first"
+                )));
+            }
+            None => self.own_name(documents)?,
+        };
+        self.project
+            .environment
+            .insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+        self.project.name = name;
+        Ok(())
+    }
+
+    fn own_name(&mut self, documents: &[Node]) -> Result<String, Error> {
+        let mut written = String::new();
+        if let Some(node) = documents.iter().rev().find_map(|it| it.get("name")) {
+            let look_up = |name: &str| self.project.environment.get(name).cloned();
+            let name = expand(
+                &String::read(node, "name")?,
+                &look_up,
+                &node.place,
+                &mut self.warnings,
+            );
+            written = name.map_err(|why| node.error("name", why))?;
+        }
+        let directory = &self.project.directory;
+        let stack = if self.options.is_stack { "stack" } else { "" };
+        let names = [&written, directory.rsplit('/').next().unwrap_or(""), stack].map(normal_name);
+        let name = names.into_iter().find(|it| !it.is_empty());
+        name.ok_or_else(|| {
+            Error::new(format!(
+                "the directory {directory} gives the project no name: give one with -p or `name:`"
+            ))
+        })
+    }
+}
+
+fn normal_name(name: &str) -> String {
+    let name = name.to_lowercase().replace(
+        |c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-',
+        "",
+    );
+    name.trim_start_matches(['_', '-']).to_owned()
+}

@@ -1,0 +1,259 @@
+//! Many documents as one tree: variables, `include` and `extends`.
+
+use super::find::local;
+use super::long::Lengthener;
+use super::{Loader, defaults, merge, text};
+use crate::interpolate::expand;
+use crate::paths::{join, parent};
+use crate::problem::suggestion;
+use crate::schema::*;
+use crate::yaml::{self, Node, Tag, Value};
+use crate::{Error, Project, Service, Texts};
+
+/// `include`s and `extends` within each other; following them is recursive.
+const LONGEST_TRAIL: usize = 32;
+/// Readings of files for one project: files that each include the next twice make billions.
+const MOST_FILES: usize = 4096;
+
+record! {
+    /// One entry of `include`.
+    Include { path: Vec<String> = Always, project_directory: String, env_file: Vec<String> }
+
+    /// The key `extends`.
+    Extends { service: String = Always, file: String }
+}
+
+impl Project {
+    /// The keys of a file's top level.
+    pub const KEYS: &[&str] = &[
+        "version", "name", "include", "services", "networks", "volumes", "secrets", "configs",
+        "models",
+    ];
+}
+
+impl Service {
+    /// The keys that the loader works into others.
+    pub const WORKED_IN: &[&str] = &["extends", "env_file", "label_file", "cgroupns_mode"];
+}
+
+impl Loader<'_> {
+    pub(super) fn documents(&mut self, paths: &[String]) -> Result<Vec<Node>, Error> {
+        let mut documents = Vec::new();
+        for path in paths {
+            self.files_read += 1;
+            if self.files_read > MOST_FILES {
+                return Err(Error::new(format!(
+                    "the project reads more than {MOST_FILES} files"
+                )));
+            }
+            let name = if path == "-" { "standard input" } else { path };
+            documents.extend(yaml::parse(name, &text(self.files, path)?)?);
+        }
+        match documents.is_empty() {
+            true => Err(Error::new(format!(
+                "empty compose file: {}",
+                paths.join(", ")
+            ))),
+            false => Ok(documents),
+        }
+    }
+
+    pub(super) fn gather(
+        &mut self,
+        documents: Vec<Node>,
+        directory: &str,
+        variables: &Texts,
+    ) -> Result<Node, Error> {
+        let mut all = Node::default();
+        for mut document in documents {
+            self.prepare(&mut document, directory, variables)?;
+            let mut included = Node::default();
+            if let Some(list) = document
+                .take("include")
+                .filter(|it| !it.is_null() && it.tag != Tag::Reset)
+            {
+                for (include, node) in Vec::<Include>::read(&list, "include")?
+                    .iter()
+                    .zip(list.items())
+                {
+                    merge::apply(
+                        &mut included,
+                        self.include(include, node, directory, variables)?,
+                    );
+                }
+            }
+            merge::apply(&mut all, included);
+            if let Some(services) = document.get_mut("services") {
+                let written = services.clone();
+                let known: Vec<&Node> = [&written].into_iter().chain(all.get("services")).collect();
+                for (name, service) in written
+                    .entries()
+                    .iter()
+                    .filter(|it| it.1.get("extends").is_some())
+                {
+                    services.set(
+                        name,
+                        self.extend(name, service.clone(), &known, directory, variables)?,
+                    );
+                }
+            }
+            merge::apply(&mut all, document);
+        }
+        Ok(all)
+    }
+
+    fn prepare(
+        &mut self,
+        document: &mut Node,
+        directory: &str,
+        variables: &Texts,
+    ) -> Result<(), Error> {
+        let is_service = |(key, node): &&(String, Node)| {
+            !Project::KEYS.contains(&key.as_str())
+                && !key.starts_with("x-")
+                && node.get("image").is_some_and(|it| it.text().is_some())
+        };
+        if let Some((key, node)) = document.entries().iter().find(is_service) {
+            return Err(node.error(key, "a service belongs below the key `services`"));
+        }
+        check_keys(document, "the top level", Project::KEYS)?;
+        document.take("name");
+        // Docker's stacks asked for it until lately, so their files have it with reason.
+        if let Some(version) = document.take("version").filter(|_| !self.options.is_stack) {
+            let warning = version
+                .place
+                .warning("the key `version` is obsolete and ignored: remove it");
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+        let is_raw = self.options.no_interpolation;
+        document.walk(&[], &mut |path, node| {
+            if let Some(text) = node.text().filter(|it| !is_raw && it.contains('$')) {
+                let text = expand(
+                    text,
+                    &|name| variables.get(name).cloned(),
+                    &node.place,
+                    &mut self.warnings,
+                );
+                node.value = Value::Text(text.map_err(|why| node.error(&path.join("."), why))?);
+            }
+            Ok::<_, Error>(())
+        })?;
+        Lengthener {
+            base: self.base(directory),
+            variables,
+            is_raw,
+            warnings: &mut self.warnings,
+        }
+        .lengthen(document)
+    }
+
+    fn enter(&mut self, step: String, node: &Node, path: &str) -> Result<(), Error> {
+        if self.trail.contains(&step) {
+            return Err(node.error(
+                path,
+                format!("a cycle: {} -> {step}", self.trail.join(" -> ")),
+            ));
+        }
+        if self.trail.len() == LONGEST_TRAIL {
+            return Err(node.error(path, format!("nested deeper than {LONGEST_TRAIL} levels")));
+        }
+        self.trail.push(step);
+        Ok(())
+    }
+
+    fn include(
+        &mut self,
+        include: &Include,
+        node: &Node,
+        from: &str,
+        outer: &Texts,
+    ) -> Result<Node, Error> {
+        let Include {
+            path,
+            project_directory,
+            env_file,
+        } = include;
+        let placed = |why: Error| node.error("include", why);
+        let paths = path
+            .iter()
+            .map(|it| local(from, it))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(placed)?;
+        let first = paths
+            .first()
+            .ok_or_else(|| node.error("include", "needs a path"))?;
+        let directory = match project_directory.as_str() {
+            "" => parent(first),
+            given => join(from, given),
+        };
+        let env_files: Vec<String> = env_file.iter().map(|it| join(from, it)).collect();
+        let (variables, _) = self
+            .variables(&env_files, &directory, outer)
+            .map_err(placed)?;
+        self.enter(first.clone(), node, "include")?;
+        let documents = self.documents(&paths).map_err(placed)?;
+        let mut tree = self.gather(documents, &directory, &variables)?;
+        self.trail.pop();
+        defaults::fill_contexts(&mut tree, self.base(&directory));
+        // Its secrets and the files of its services may name them.
+        for (name, value) in variables {
+            self.project.environment.entry(name).or_insert(value);
+        }
+        Ok(tree)
+    }
+
+    /// A service over the one that it extends, which without a file is in one of the maps `known`.
+    fn extend(
+        &mut self,
+        name: &str,
+        mut service: Node,
+        known: &[&Node],
+        directory: &str,
+        variables: &Texts,
+    ) -> Result<Node, Error> {
+        let Some(node) = service
+            .take("extends")
+            .filter(|it| !it.is_null() && it.tag != Tag::Reset)
+        else {
+            return Ok(service);
+        };
+        let path = format!("services.{name}.extends");
+        let Extends {
+            service: wanted,
+            file,
+        } = Extends::read(&node, &path)?;
+        self.enter(format!("{name} ({})", node.place), &node, &path)?;
+        let mut other = Node::default();
+        let (mut known, mut directory) = (known.to_vec(), directory.to_owned());
+        if !file.is_empty() {
+            let file = local(&directory, &file).map_err(|why| node.error(&path, why))?;
+            directory = parent(&file);
+            for mut document in self
+                .documents(&[file])
+                .map_err(|why| node.error(&path, why))?
+            {
+                self.prepare(&mut document, &directory, variables)?;
+                merge::merge(&mut other, document, &[]);
+            }
+            known = other.get("services").into_iter().collect();
+        }
+        let base = known.iter().find_map(|it| it.get(&wanted)).ok_or_else(|| {
+            let hint = suggestion(
+                &wanted,
+                known
+                    .iter()
+                    .flat_map(|it| it.entries())
+                    .map(|it| it.0.as_str()),
+            );
+            node.error(&path, format!("there is no service {wanted:?}{hint}"))
+        })?;
+        let mut base = self.extend(&wanted, base.clone(), &known, &directory, variables)?;
+        self.trail.pop();
+        merge::settle(&mut base, &["services", name]);
+        (base.place, base.tag) = (service.place.clone(), std::mem::take(&mut service.tag));
+        merge::merge(&mut base, service, &["services", name]);
+        Ok(base)
+    }
+}

@@ -1,0 +1,318 @@
+//! Gives each key of a document its one long form, and makes its paths absolute.
+
+use super::short;
+use crate::paths::{is_address, join};
+use crate::schema::Field;
+use crate::yaml::{Node, Value};
+use crate::{Error, ExtraHost, Texts, Warning};
+
+/// Modes that programs write as decimal numbers, and that could be read as octal ones.
+const USUAL_MODES: [u32; 6] = [0o400, 0o555, 0o640, 0o644, 0o777, 0o1777];
+
+pub(super) struct Lengthener<'a> {
+    /// Where relative paths begin.
+    pub(super) base: Option<&'a str>,
+    pub(super) variables: &'a Texts,
+    /// Variables are not replaced, so a text with one cannot be taken apart.
+    pub(super) is_raw: bool,
+    pub(super) warnings: &'a mut Vec<Warning>,
+}
+
+impl Lengthener<'_> {
+    pub(super) fn lengthen(&mut self, document: &mut Node) -> Result<(), Error> {
+        document.walk(&[], &mut |path, node| match path {
+            ["services", _, key @ ..] => self.of_service(key, node, &path.join(".")),
+            _ => self.of_project(path, node),
+        })
+    }
+
+    fn of_project(&mut self, path: &[&str], node: &mut Node) -> Result<(), Error> {
+        match path {
+            ["include", _] => nest(node, "path"),
+            ["include", _, "path" | "env_file"] => enlist(node),
+            ["networks" | "volumes" | "secrets" | "configs", _] => {
+                external_name(node, &path.join("."))?
+            }
+            ["networks" | "volumes" | "secrets" | "configs", _, "labels"] => {
+                pairs(node, &path.join("."))?
+            }
+            ["secrets" | "configs", _, "file"] => self.resolve(node),
+            ["volumes", _, "driver_opts"] if node.text_of("o") == "bind" => {
+                self.resolve_key(node, "device")
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn of_service(&mut self, key: &[&str], node: &mut Node, path: &str) -> Result<(), Error> {
+        // Hooks have these keys of a service, and builds those.
+        let key = match key {
+            ["post_start" | "pre_start" | "pre_stop", _, rest @ ..]
+            | ["develop", "watch", _, "exec", rest @ ..]
+                if matches!(rest, ["command" | "environment", ..]) =>
+            {
+                rest
+            }
+            ["build", rest @ ..]
+                if matches!(rest, ["labels" | "extra_hosts" | "ulimits" | "secrets", ..]) =>
+            {
+                rest
+            }
+            _ => key,
+        };
+        let text = self.known(node).map(str::to_owned);
+        match (key, text.as_deref()) {
+            ([], _) => {
+                if let Some(mode) = node.take("cgroupns_mode") {
+                    node.set("cgroup", mode);
+                }
+            }
+            (["extends"], _) => nest(node, "service"),
+            (["build"], _) => nest(node, "context"),
+            (["secrets" | "configs", _], _) => nest(node, "source"),
+            (["env_file", _], _) => nest(node, "path"),
+            (
+                ["dns" | "dns_search" | "tmpfs" | "env_file" | "label_file"]
+                | ["build", "no_cache_filter"]
+                | ["develop", "watch", _, "ignore" | "include"],
+                _,
+            ) => enlist(node),
+            (
+                ["environment" | "labels" | "annotations" | "sysctls" | "networks" | "models"]
+                | ["build", "args" | "additional_contexts"]
+                | ["deploy", "labels"]
+                | ["volumes", _, "volume", "labels"]
+                | ["gpus", _, "options"]
+                | ["deploy", .., "devices", _, "options"],
+                _,
+            ) => {
+                let has_open_name = |it: &Node| {
+                    it.text()
+                        .and_then(|it| it.split('=').next())
+                        .is_some_and(|it| it.contains('$'))
+                };
+                if !(self.is_raw && node.items().iter().any(has_open_name)) {
+                    pairs(node, path)?;
+                }
+            }
+            (["depends_on"], _) => pairs(node, path)?,
+            (["environment", name] | ["build", "args", name], _)
+                if node.is_null() && !self.is_raw =>
+            {
+                node.value = self.variables.get(*name).map_or(Value::Null, Value::text);
+            }
+            (["extra_hosts"] | ["build", "ssh"], _) => unpair(node, path)?,
+            (["extra_hosts", _], Some(_)) => node.value = ExtraHost::read(node, path)?.write(),
+            (["build", "ssh", _], Some(text)) => {
+                if let Some((id, file)) = text.split_once('=') {
+                    node.value = Value::Text(format!("{id}={}", self.absolute(file)));
+                }
+            }
+            (["build", "context"] | ["build", "additional_contexts", _], Some(text))
+                if !is_address(text) =>
+            {
+                self.resolve(node)
+            }
+            (["env_file", _, "path"] | ["label_file", _] | ["develop", "watch", _, "path"], _) => {
+                self.resolve(node)
+            }
+            (["command" | "entrypoint"], Some(text)) => self.command(node, text, path)?,
+            (["healthcheck", "test"], Some(text)) => node.value = list(node, ["CMD-SHELL", text]),
+            (["ulimits", _], Some(_)) => {
+                let limit = node.value.clone();
+                node.nest("soft");
+                node.fill("hard", limit);
+            }
+            (["gpus"], Some("all")) => {
+                node.nest("count");
+                node.value = Value::List(vec![node.here(node.value.clone())]);
+            }
+            (["gpus", _, "count"] | ["deploy", .., "devices", _, "count"], Some("all")) => {
+                node.value = Value::bare(-1)
+            }
+            (["ports"], _) => self.ports(node, path)?,
+            (["ports", _, "protocol"], Some(text)) => node.value = Value::Text(text.to_lowercase()),
+            (["devices", _], Some(text)) => {
+                node.value = short::device(node, text).map_err(|why| node.error(path, why))?
+            }
+            (["volumes", _], text) => {
+                if let Some(text) = text {
+                    let warn = &mut |why| {
+                        self.warnings
+                            .push(node.place.warning(format!("{path}: {why}")))
+                    };
+                    node.value =
+                        short::mount(node, text, warn).map_err(|why| node.error(path, why))?;
+                }
+                if node.text_of("type") == "bind" {
+                    self.resolve_key(node, "source");
+                }
+            }
+            (["volumes", _, "target"], Some(text)) if text.starts_with('/') => {
+                node.value = Value::Text(join("/", text))
+            }
+            (["secrets" | "configs", _, "mode"] | ["volumes", _, "tmpfs", "mode"], _) => {
+                self.doubt_mode(node, path)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn known<'n>(&self, node: &'n Node) -> Option<&'n str> {
+        node.text().filter(|it| !(self.is_raw && it.contains('$')))
+    }
+
+    fn absolute(&self, path: &str) -> String {
+        let below_home = path
+            .strip_prefix('~')
+            .filter(|it| it.is_empty() || it.starts_with('/'));
+        match (self.base, below_home.zip(self.variables.get("HOME"))) {
+            (None, _) => path.to_owned(),
+            (Some(base), Some((rest, home))) => join(base, &format!("{home}{rest}")),
+            (Some(base), None) => join(base, path),
+        }
+    }
+
+    fn resolve(&self, node: &mut Node) {
+        if let Some(path) = self.known(node).filter(|it| !it.is_empty()) {
+            node.value = Value::Text(self.absolute(path));
+        }
+    }
+
+    fn resolve_key(&self, node: &mut Node, key: &str) {
+        if let Some(node) = node.get_mut(key) {
+            self.resolve(node);
+        }
+    }
+
+    fn command(&mut self, node: &mut Node, text: &str, path: &str) -> Result<(), Error> {
+        let words = short::words(text).map_err(|why| node.error(path, why))?;
+        if let Some(word) = words
+            .iter()
+            .find(|it| ["&&", "||", "|", ">", ">>"].contains(&it.as_str()))
+        {
+            let why = format!(
+                "{path}: no shell reads this, so {word} is an argument like any other: write sh -c '...'"
+            );
+            self.warnings.push(node.place.warning(why));
+        }
+        node.value = list(node, words);
+        Ok(())
+    }
+
+    fn ports(&self, node: &mut Node, path: &str) -> Result<(), Error> {
+        if let Value::List(items) = &mut node.value {
+            for item in std::mem::take(items) {
+                match self.known(&item) {
+                    Some(text) => items
+                        .extend(short::ports(&item, text).map_err(|why| item.error(path, why))?),
+                    None => items.push(item),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn doubt_mode(&mut self, node: &Node, path: &str) {
+        if let Value::Bare(text) = &node.value
+            && !text.starts_with('0')
+            && !text.contains(['8', '9'])
+            && let Ok(mode @ 8..) = text.parse::<u32>()
+            && !USUAL_MODES.contains(&mode)
+        {
+            let why = format!(
+                "{path}: {text} is a decimal number, the mode 0{mode:o}; did you mean 0{text}?"
+            );
+            self.warnings.push(node.place.warning(why));
+        }
+    }
+}
+
+fn list(at: &Node, texts: impl IntoIterator<Item = impl Into<String>>) -> Value {
+    Value::List(
+        texts
+            .into_iter()
+            .map(|it| at.here(Value::text(it)))
+            .collect(),
+    )
+}
+
+/// `x` is `{key: x}`.
+fn nest(node: &mut Node, key: &str) {
+    if node.text().is_some() {
+        node.nest(key);
+    }
+}
+
+/// `x` is `[x]`.
+fn enlist(node: &mut Node) {
+    if let Some(text) = node.text() {
+        node.value = list(node, Some(text).filter(|it| !it.is_empty()));
+    }
+}
+
+/// `[a=1, b]` is `{a: "1", b: null}`.
+fn pairs(node: &mut Node, path: &str) -> Result<(), Error> {
+    let Value::List(items) = &node.value else {
+        return Ok(());
+    };
+    let mut map = node.here(Value::Map(Vec::new()));
+    for item in items {
+        let why = "an entry of this list must be one text: leave out the dashes to write `name: value`, or put it in quotes";
+        let text = item.text().ok_or_else(|| item.error(path, why))?;
+        match text
+            .split_once('=')
+            .map_or((text, Value::Null), |(key, value)| {
+                (key, Value::text(value))
+            }) {
+            // What `${V:+A=1}` leaves.
+            ("", Value::Null) => {}
+            ("", _) => return Err(item.error(path, "there is no name before the =")),
+            (key, value) => map.set(
+                key,
+                Node {
+                    tag: item.tag,
+                    ..item.here(value)
+                },
+            ),
+        }
+    }
+    node.value = map.value;
+    Ok(())
+}
+
+/// `{a: [1, 2], b: null}` is `[a=1, a=2, b]`.
+fn unpair(node: &mut Node, path: &str) -> Result<(), Error> {
+    let Value::Map(entries) = &mut node.value else {
+        return Ok(());
+    };
+    let mut items = Vec::new();
+    for (key, values) in entries {
+        enlist(values);
+        let texts = match Option::<Vec<String>>::read(values, path)? {
+            Some(all) if !all.is_empty() => {
+                all.iter().map(|value| format!("{key}={value}")).collect()
+            }
+            _ => vec![key.clone()],
+        };
+        items.extend(texts.into_iter().map(|it| values.here(Value::Text(it))));
+    }
+    node.value = Value::List(items);
+    Ok(())
+}
+
+/// The old `external: {name: x}`.
+fn external_name(node: &mut Node, path: &str) -> Result<(), Error> {
+    if let Some([(key, name)]) = node.get("external").map(Node::entries)
+        && key == "name"
+    {
+        if node.has("name") && name.text() != Some(node.text_of("name")) {
+            return Err(name.error(path, "name and external.name differ: use only name"));
+        }
+        node.set("name", name.clone());
+        node.set("external", node.here(Value::bare(true)));
+    }
+    Ok(())
+}

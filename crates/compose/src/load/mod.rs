@@ -1,0 +1,106 @@
+//! From files to a project.
+//!
+//! `find` says which files and variables there are. `gather` makes one tree of them: each document gets its variables and
+//! `long` forms first, so that `merge` knows one form of each key. `defaults` fills the tree, `typed` reads it, and `check`
+//! sees that the parts fit.
+
+mod check;
+mod defaults;
+mod find;
+mod gather;
+mod long;
+mod merge;
+mod short;
+mod typed;
+
+use crate::yaml::{Node, Value};
+use crate::{Document, Error, Files, Options, Project, Warning};
+
+/// A project, and what its user should be told.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// The project.
+    pub project: Project,
+    /// In the order in which they were met.
+    pub warnings: Vec<Warning>,
+}
+
+/// Finds, reads, merges and checks the files of a project.
+pub fn load(options: &Options, files: &dyn Files) -> Result<Loaded, Error> {
+    let mut loader = Loader::new(options, files);
+    let mut root = loader.tree()?;
+    defaults::fill(&mut root, loader.base(&loader.project.directory))?;
+    loader.read_project(&root)?;
+    let Loader {
+        project, warnings, ..
+    } = loader;
+    if !options.no_consistency {
+        check::check(&project, &root)?;
+    }
+    Ok(Loaded { project, warnings })
+}
+
+/// The files as one, and no more: without defaults, profiles, what `env_file` holds, and a check of the values.
+pub fn merged(options: &Options, files: &dyn Files) -> Result<(Document, Vec<Warning>), Error> {
+    let mut loader = Loader::new(options, files);
+    let mut root = Node::default();
+    let tree = loader.tree()?;
+    root.fill("name", Value::Text(loader.project.name));
+    merge::apply(&mut root, tree);
+    let document = match options.no_interpolation {
+        true => Document(root),
+        false => Document::literal(root),
+    };
+    Ok((document, loader.warnings))
+}
+
+struct Loader<'a> {
+    options: &'a Options,
+    files: &'a dyn Files,
+    /// As far as it is known.
+    project: Project,
+    warnings: Vec<Warning>,
+    /// The `include`s and `extends` that are being followed.
+    trail: Vec<String>,
+    files_read: usize,
+}
+
+impl<'a> Loader<'a> {
+    fn new(options: &'a Options, files: &'a dyn Files) -> Self {
+        Self {
+            options,
+            files,
+            project: Project::default(),
+            warnings: Vec::new(),
+            trail: Vec::new(),
+            files_read: 0,
+        }
+    }
+
+    fn tree(&mut self) -> Result<Node, Error> {
+        self.find()?;
+        let documents = self.documents(&self.project.files.clone())?;
+        self.name(&documents)?;
+        let (directory, variables) = (
+            self.project.directory.clone(),
+            self.project.environment.clone(),
+        );
+        self.gather(documents, &directory, &variables)
+    }
+
+    /// Where relative paths begin, unless they are to stay as they are.
+    fn base<'d>(&self, directory: &'d str) -> Option<&'d str> {
+        (!self.options.no_path_resolution || directory != self.project.directory)
+            .then_some(directory)
+    }
+}
+
+fn text_if_any(files: &dyn Files, path: &str) -> Result<Option<String>, Error> {
+    files
+        .text(path)
+        .map_err(|why| Error::new(format!("cannot read {path}: {why}")))
+}
+
+fn text(files: &dyn Files, path: &str) -> Result<String, Error> {
+    text_if_any(files, path)?.ok_or_else(|| Error::new(format!("cannot read {path}: no such file")))
+}

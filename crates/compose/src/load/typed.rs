@@ -1,0 +1,184 @@
+//! From the tree to the model: names, what keys imply, profiles, and the files of variables and labels.
+
+use super::{Loader, text, text_if_any};
+use crate::paths::join;
+use crate::schema::*;
+use crate::yaml::Node;
+use crate::{Condition, Dependency, Error, Service, Texts, dotenv};
+
+record! {
+    /// One entry of `env_file`.
+    EnvFile { path: String = Always, required: Option<bool>, format: String = OneOf(&["raw"]) }
+}
+
+impl Loader<'_> {
+    pub(super) fn read_project(&mut self, root: &Node) -> Result<(), Error> {
+        let services = root
+            .get("services")
+            .map_or(Ok(&[][..]), |it| entries(it, "services"))?;
+        let project = &mut self.project;
+        for (name, node) in services {
+            project.services.insert(
+                name.clone(),
+                service(node.clone(), &format!("services.{name}"))?,
+            );
+        }
+        project.networks = read_key(root, "", "networks", Plain)?;
+        project.volumes = read_key(root, "", "volumes", Plain)?;
+        project.secrets = read_key(root, "", "secrets", Plain)?;
+        project.configs = read_key(root, "", "configs", Plain)?;
+        project.models = read_key(root, "", "models", Plain)?;
+        project.extensions = read_extensions(root);
+        if project
+            .services
+            .values()
+            .any(|it| it.networks.contains_key("default"))
+        {
+            project.networks.entry("default".to_owned()).or_default();
+        }
+        let networks = project
+            .networks
+            .iter_mut()
+            .map(|(key, it)| (key, &mut it.name, it.external));
+        let volumes = project
+            .volumes
+            .iter_mut()
+            .map(|(key, it)| (key, &mut it.name, it.external));
+        let payloads = project
+            .secrets
+            .iter_mut()
+            .chain(&mut project.configs)
+            .map(|(key, it)| (key, &mut it.name, it.external));
+        for (key, name, is_external) in networks
+            .chain(volumes)
+            .chain(payloads)
+            .filter(|it| it.1.is_empty())
+        {
+            *name = if is_external {
+                key.clone()
+            } else {
+                format!("{}_{key}", project.name)
+            };
+        }
+        self.apply_profiles()?;
+        services
+            .iter()
+            .try_for_each(|(name, node)| self.read_files_of(name, node))
+    }
+
+    fn apply_profiles(&mut self) -> Result<(), Error> {
+        let mut active = self.given_or(&self.options.profiles, "COMPOSE_PROFILES", ",");
+        for name in &self.options.services {
+            active.extend(self.project.service(name)?.profiles.clone());
+        }
+        let is_on = |profile: &String| active.iter().any(|it| it == "*" || it == profile);
+        self.project
+            .disable(|_, it| !it.profiles.is_empty() && !it.profiles.iter().any(is_on));
+        Ok(())
+    }
+
+    /// The files of a disabled service need not be there.
+    fn read_files_of(&mut self, name: &str, node: &Node) -> Result<(), Error> {
+        let path = format!("services.{name}");
+        let env_files: Vec<EnvFile> = read_key(node, &path, "env_file", Plain)?;
+        let label_files: Vec<String> = read_key(node, &path, "label_file", Plain)?;
+        let Some(service) = self.project.services.get_mut(name) else {
+            return Ok(());
+        };
+        let outer = |name: &str| {
+            self.project
+                .environment
+                .get(name)
+                .or_else(|| service.environment.get(name)?.as_ref())
+                .cloned()
+        };
+        let mut read = |key: &str, files: Vec<EnvFile>| {
+            let mut reader = dotenv::Reader {
+                outer: &outer,
+                warnings: &mut self.warnings,
+                values: Texts::new(),
+            };
+            for EnvFile {
+                path: file,
+                required,
+                format,
+            } in files
+            {
+                let file = join(&self.project.directory, &file);
+                let text = match required {
+                    Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
+                    _ => text(self.files, &file),
+                };
+                let text = text.map_err(|why| {
+                    node.get(key)
+                        .unwrap_or(node)
+                        .error(&format!("{path}.{key}"), why)
+                })?;
+                reader.read(&file, &text, format == "raw")?;
+            }
+            Ok::<_, Error>(reader.values)
+        };
+        let variables = read("env_file", env_files)?;
+        let labels = read(
+            "label_file",
+            label_files
+                .into_iter()
+                .map(|path| EnvFile {
+                    path,
+                    ..EnvFile::default()
+                })
+                .collect(),
+        )?;
+        for (name, value) in variables {
+            service.environment.entry(name).or_insert(Some(value));
+        }
+        for (name, value) in labels {
+            service.labels.entry(name).or_insert(value);
+        }
+        Ok(())
+    }
+}
+
+fn service(mut node: Node, path: &str) -> Result<Service, Error> {
+    check_keys(&node, path, &[Service::KEYS, Service::WORKED_IN].concat())?;
+    for key in Service::WORKED_IN {
+        node.take(key);
+    }
+    let mut service = Service::read(&node, path)?;
+    if service.networks.is_empty() && service.network_mode.is_empty() && service.provider.is_none()
+    {
+        service.networks.entry("default".to_owned()).or_default();
+    }
+    if let Some(build) = &mut service.build {
+        // The Dockerfile's own default holds for these.
+        build.args.retain(|_, value| value.is_some());
+    }
+    let namespaces = [
+        &service.network_mode,
+        &service.ipc,
+        &service.pid,
+        &service.uts,
+    ];
+    let shared = namespaces
+        .into_iter()
+        .filter_map(|it| it.strip_prefix("service:"));
+    let linked = service.links.iter().filter_map(|it| it.split(':').next());
+    let lenders = service
+        .volumes_from
+        .iter()
+        .filter(|it| !it.starts_with("container:"))
+        .filter_map(|it| it.split(':').next());
+    for (name, restart) in shared
+        .chain(linked)
+        .map(|it| (it, true))
+        .chain(lenders.map(|it| (it, false)))
+    {
+        let implied = Dependency {
+            condition: Condition::Started,
+            restart,
+            required: true,
+        };
+        service.depends_on.entry(name.to_owned()).or_insert(implied);
+    }
+    Ok(service)
+}

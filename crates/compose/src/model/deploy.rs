@@ -1,0 +1,63 @@
+//! The key `deploy` of a service.
+
+use super::*;
+use crate::schema::*;
+
+record! {
+    /// How a service runs in a cluster. Where an older key says the same, the two never differ.
+    Deploy {
+        mode: String = OneOf(&["replicated", "global", "replicated-job", "global-job"]),
+        replicas: Option<u64>,
+        labels: Texts,
+        update_config: Option<UpdateConfig>,
+        rollback_config: Option<UpdateConfig>,
+        resources: Resources,
+        restart_policy: Option<RestartPolicy>,
+        placement: Placement,
+        endpoint_mode: String = OneOf(&["vip", "dnsrr"]),
+    }
+
+    /// How tasks are replaced.
+    UpdateConfig {
+        parallelism: Option<u64>,
+        delay: i64 = Time,
+        failure_action: String = OneOf(&["continue", "pause", "rollback"]),
+        monitor: i64 = Time,
+        max_failure_ratio: f64,
+        order: String = OneOf(&["stop-first", "start-first"]),
+    }
+
+    /// What a task may take, and what is kept for it.
+    Resources { limits: Limits, reservations: Reservations }
+
+    /// What a task may take.
+    Limits { cpus: i64 = Cpus, memory: i64 = Size, pids: i64 }
+
+    /// What is kept for a task.
+    Reservations {
+        cpus: i64 = Cpus,
+        memory: i64 = Size,
+        devices: Vec<DeviceRequest>,
+        generic_resources: Vec<GenericResource>,
+    }
+
+    /// Something that nodes offer.
+    GenericResource { discrete_resource_spec: DiscreteResource = Always }
+
+    /// So many of a kind.
+    DiscreteResource { kind: String = Always, value: i64 }
+
+    /// When a task that has ended is replaced.
+    RestartPolicy {
+        condition: String = OneOf(&["none", "on-failure", "any"]),
+        delay: Option<i64> = Time,
+        max_attempts: Option<u64>,
+        window: Option<i64> = Time,
+    }
+
+    /// Where tasks may run.
+    Placement { constraints: Vec<String>, preferences: Vec<Preference>, max_replicas_per_node: u64 }
+
+    /// A label over whose values tasks are spread.
+    Preference { spread: String = Always }
+}

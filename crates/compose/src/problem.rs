@@ -1,0 +1,104 @@
+//! Errors and warnings.
+
+use std::fmt;
+
+/// Why a project cannot be loaded or converted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// No file was named, and none was found. Commands that need only a project's name can go on.
+    #[error(
+        "no configuration file provided: there is no compose.yaml or docker-compose.yml in {0} or above it"
+    )]
+    NoFile(String),
+    /// In words, which begin with file and line where those are known.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl Error {
+    /// In words.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self::Invalid(message.into())
+    }
+}
+
+/// Something that does not happen as the file says, or that is hardly meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// A key (`services.web.gpus`) or a place (`/app/compose.yaml:7`).
+    pub about: String,
+    /// What happens, and what to do.
+    pub message: String,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: {}", self.about, self.message)
+    }
+}
+
+/// What a converter has to say of the keys below one path.
+pub struct Remarks<'a> {
+    path: String,
+    warnings: &'a mut Vec<Warning>,
+}
+
+impl<'a> Remarks<'a> {
+    /// For the keys below `path`, such as `services.web`.
+    pub fn new(path: impl Into<String>, warnings: &'a mut Vec<Warning>) -> Self {
+        Self {
+            path: path.into(),
+            warnings,
+        }
+    }
+
+    /// Warns of a key, once.
+    pub fn warn(&mut self, key: &str, message: impl Into<String>) {
+        let warning = Warning {
+            about: format!("{}.{key}", self.path),
+            message: message.into(),
+        };
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Warns that a key has no effect, if it is given.
+    pub fn ignore<T: Default + PartialEq>(&mut self, key: &str, value: &T, why: &str) {
+        if *value != T::default() {
+            self.warn(key, format!("ignored: {why}"));
+        }
+    }
+
+    /// Fails if the key is given.
+    pub fn refuse<T: Default + PartialEq>(
+        &self,
+        key: &str,
+        value: &T,
+        why: &str,
+    ) -> Result<(), Error> {
+        match *value == T::default() {
+            true => Ok(()),
+            false => Err(self.error(key, why)),
+        }
+    }
+
+    /// What is wrong with a key.
+    pub fn error(&self, key: &str, why: impl fmt::Display) -> Error {
+        Error::new(format!("{}.{key}: {why}", self.path))
+    }
+}
+
+/// `; did you mean "x"?` if one of `known` is a slip of the hand away, or nothing.
+pub(crate) fn suggestion<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    let lower = given.to_lowercase();
+    let distances = known
+        .into_iter()
+        .map(|word| (strsim::osa_distance(&lower, word), word));
+    match distances.min() {
+        Some((distance, word)) if distance <= word.len().div_ceil(4) => {
+            format!("; did you mean {word:?}?")
+        }
+        _ => String::new(),
+    }
+}
