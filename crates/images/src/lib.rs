@@ -17,6 +17,7 @@
 //! images, so no database can lose one.
 #![forbid(unsafe_code)]
 
+mod built;
 mod catalog;
 mod chain;
 mod commit;
@@ -43,6 +44,7 @@ mod timestamp;
 mod types;
 mod unpack;
 
+pub use built::Bundle;
 pub use catalog::{Images, Pruned, Removal, Usage};
 pub use chain::{Chain, ChainError, Lower};
 pub use commit::Commit;
@@ -53,6 +55,7 @@ pub use error::{
 };
 pub use login::LoginError;
 pub use progress::{Progress, ProgressMessage};
+pub use pull::peek::Peeked;
 pub use pull::platform::Wanted as WantedPlatform;
 pub use push::{PushError, Pushed};
 pub use record::{HistoryEntry, ImageId, ImageRecord};

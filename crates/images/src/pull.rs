@@ -2,6 +2,7 @@
 
 pub(crate) mod explain;
 mod layer;
+pub(crate) mod peek;
 pub(crate) mod platform;
 mod shared;
 mod sources;

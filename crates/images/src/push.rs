@@ -11,6 +11,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use registry::{Destination, RegistryError, Upload};
 
+use crate::built::Bundle;
 use crate::catalog::{Images, Inner, Naming, Origin};
 use crate::digest::Digest;
 use crate::error::StoreError;
@@ -59,25 +60,51 @@ impl Images {
         for (name, id) in tags {
             let (inner, target) = (self.inner.clone(), name.clone());
             let plan = blocking(move || Plan::of(&inner, id, &target)).await?;
-            let sources = plan
-                .parts
-                .iter()
-                .flat_map(|part| part.sources.clone())
-                .collect();
-            let on_wait = waits(&progress, name.tag().unwrap_or_default());
-            let destination = self
-                .registries()
-                .destination(&name, &sources, auth.clone(), on_wait)
-                .await;
-            let push = Push {
-                inner: &self.inner,
-                destination: destination.map_err(|error| PushError::of(&name, error))?,
-                name,
-                progress: &progress,
-            };
-            pushed.push(push.image(plan).await?);
+            pushed.push(self.carry_out(plan, name, auth.clone(), &progress).await?);
         }
         Ok(pushed)
+    }
+
+    /// Pushes something that is no image of this store, under the tag `name`.
+    pub async fn push_bundle(
+        &self,
+        bundle: &Bundle,
+        name: Reference,
+        auth: Option<Auth>,
+        progress: Progress,
+    ) -> Result<Pushed, PushError> {
+        let (inner, target, copy) = (self.inner.clone(), name.clone(), bundle.clone());
+        let plan = blocking(move || Plan::of_bundle(&inner, &copy, &target)).await?;
+        let pushed = self.carry_out(plan, name, auth, &progress).await;
+        let (inner, config) = (self.inner.clone(), bundle.id().0);
+        blocking(move || Ok(inner.discard(vec![config])?)).await?;
+        pushed
+    }
+
+    async fn carry_out(
+        &self,
+        plan: Plan,
+        name: Reference,
+        auth: Option<Auth>,
+        progress: &Progress,
+    ) -> Result<Pushed, PushError> {
+        let sources = plan
+            .parts
+            .iter()
+            .flat_map(|part| part.sources.clone())
+            .collect();
+        let on_wait = waits(progress, name.tag().unwrap_or_default());
+        let destination = self
+            .registries()
+            .destination(&name, &sources, auth, on_wait)
+            .await;
+        let push = Push {
+            inner: &self.inner,
+            destination: destination.map_err(|error| PushError::of(&name, error))?,
+            name,
+            progress,
+        };
+        push.image(plan).await
     }
 
     fn tags_to_push(
@@ -260,6 +287,9 @@ impl Push<'_> {
 
 /// Gives the image its name with the digest, by which later pushes know where its layers can be mounted from.
 fn remember(inner: &Inner, naming: Naming, manifest: &[u8]) -> Result<(), PushError> {
+    if inner.state().get(&naming.id).is_none() {
+        return Ok(());
+    }
     let _hold = inner.holds.take([Held::Blob(Digest::of(manifest))]);
     inner.store.write_document(manifest)?;
     inner.record(&[naming], Origin::Known)?;

@@ -13,14 +13,14 @@ use futures_util::Stream;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
+use crate::built::Bundle;
 use crate::catalog::{Images, Inner};
 use crate::compression::{self, Unsupported};
 use crate::digest::Digest;
 use crate::document::{OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST};
 use crate::error::{LookupError, SaveError, StoreError};
-use crate::holds::Hold;
-use crate::layers::Layer;
-use crate::record::ImageRecord;
+use crate::layers::{Layer, LayerPlan};
+use crate::record::{ImageId, ImageRecord};
 use crate::reference::Reference;
 use crate::store::CHUNK;
 
@@ -37,30 +37,51 @@ impl Images {
             return Err(SaveError::NoNames);
         }
         let mut images: Vec<Saved> = Vec::new();
+        let mut records = Vec::new();
         for name in names {
             for (record, tag) in self.resolve(name)? {
-                match images.iter_mut().find(|image| image.record.id == record.id) {
+                match images.iter_mut().find(|image| image.id == record.id) {
                     Some(image) => image.names.extend(tag),
-                    None => images.push(Saved {
-                        record,
-                        names: tag.into_iter().collect(),
-                    }),
+                    None => {
+                        let plans = LayerPlan::of(&record.layers).into_iter();
+                        images.push(Saved {
+                            id: record.id.clone(),
+                            config: None,
+                            chain: plans.map(|plan| plan.chain_id).collect(),
+                            names: tag.into_iter().collect(),
+                        });
+                        records.push(record);
+                    }
                 }
             }
         }
         let inner = self.inner.clone();
-        let hold = inner.holds.take(
-            images
-                .iter()
-                .flat_map(|image| inner.needs_of(&image.record.id)),
-        );
-        let records = images.iter().map(|image| image.record.clone()).collect();
+        let hold = inner
+            .holds
+            .take(images.iter().flat_map(|image| inner.needs_of(&image.id)));
         let (sender, receiver) = mpsc::channel(CHANNEL_CHUNKS);
-        tokio::task::spawn_blocking(move || write(&inner, &images, &hold, &sender));
+        tokio::task::spawn_blocking(move || write(&inner, &images, hold, &sender));
         Ok(SaveStream {
             chunks: receiver,
             images: records,
         })
+    }
+
+    /// The same archive, of something that is no image of this store.
+    pub fn save_bundle(&self, bundle: Bundle, names: &[Reference]) -> SaveStream {
+        let images = [Saved {
+            id: bundle.id(),
+            chain: bundle.chain_ids().cloned().collect(),
+            config: Some(bundle.config),
+            names: names.iter().cloned().collect(),
+        }];
+        let inner = self.inner.clone();
+        let (sender, chunks) = mpsc::channel(CHANNEL_CHUNKS);
+        tokio::task::spawn_blocking(move || write(&inner, &images, bundle.layers, &sender));
+        SaveStream {
+            chunks,
+            images: Vec::new(),
+        }
     }
 
     /// The images that a name means, with the tag that each is saved under.
@@ -112,12 +133,21 @@ impl Stream for SaveStream {
 
 /// An image and the tags that it is saved under.
 struct Saved {
-    record: Arc<ImageRecord>,
+    id: ImageId,
+    /// Unless the store has it.
+    config: Option<Vec<u8>>,
+    /// Chain IDs of its layers.
+    chain: Vec<Digest>,
     names: BTreeSet<Reference>,
 }
 
 /// Runs in a thread of its own. The blobs are held until the end.
-fn write(inner: &Inner, images: &[Saved], _hold: &Hold, sender: &mpsc::Sender<io::Result<Bytes>>) {
+fn write(
+    inner: &Inner,
+    images: &[Saved],
+    _hold: impl Sized,
+    sender: &mpsc::Sender<io::Result<Bytes>>,
+) {
     let chunks = io::BufWriter::with_capacity(CHUNK, Chunks(sender));
     let mut archive = Archive {
         inner,
@@ -178,7 +208,7 @@ impl<W: Write> Archive<'_, W> {
             for name in &image.names {
                 let top = layers
                     .last()
-                    .map_or(image.record.id.hex(), |layer| layer.diff_id.hex());
+                    .map_or(image.id.hex(), |layer| layer.diff_id.hex());
                 let tags = repositories.entry(name.familiar_name()).or_default();
                 tags.insert(name.tag().unwrap_or_default().to_owned(), top.to_owned());
             }
@@ -195,31 +225,24 @@ impl<W: Write> Archive<'_, W> {
 
     /// The layers of an image, lowest first.
     fn layers(&self, image: &Saved) -> io::Result<Vec<Layer>> {
-        let plans = crate::layers::LayerPlan::of(&image.record.layers);
-        let read = |plan: crate::layers::LayerPlan| {
-            let layer = self
-                .inner
-                .store
-                .layer(&plan.chain_id)
-                .map_err(io::Error::other)?;
+        let read = |chain_id: &Digest| {
+            let layer = self.inner.store.layer(chain_id).map_err(io::Error::other)?;
             layer.ok_or_else(|| {
-                io::Error::new(
-                    io::ErrorKind::NotFound,
-                    format!("layer {} is gone", plan.chain_id),
-                )
+                io::Error::new(io::ErrorKind::NotFound, format!("layer {chain_id} is gone"))
             })
         };
-        plans.into_iter().map(read).collect()
+        image.chain.iter().map(read).collect()
     }
 
     /// Writes the blobs of an image; gives its item of `manifest.json` and its entries of `index.json`.
     fn image(&mut self, image: &Saved, layers: &[Layer]) -> io::Result<(Value, Vec<Value>)> {
-        let config = self
-            .inner
-            .store
-            .read_document(&image.record.id.0)
+        let stored = || self.inner.store.read_document(&image.id.0);
+        let config = image
+            .config
+            .clone()
+            .map_or_else(stored, Ok)
             .map_err(io::Error::other)?;
-        self.blob(&image.record.id.0, &config)?;
+        self.blob(&image.id.0, &config)?;
         let mut descriptors = Vec::new();
         for layer in layers {
             self.layer(layer)?;
@@ -230,7 +253,7 @@ impl<W: Write> Archive<'_, W> {
         let manifest = serde_json::to_vec(&json!({
             "schemaVersion": 2,
             "mediaType": OCI_MANIFEST,
-            "config": { "mediaType": OCI_CONFIG, "digest": image.record.id, "size": config.len() },
+            "config": { "mediaType": OCI_CONFIG, "digest": image.id, "size": config.len() },
             "layers": descriptors,
         }))?;
         let digest = Digest::of(&manifest);
@@ -251,7 +274,7 @@ impl<W: Write> Archive<'_, W> {
         };
         let names: Vec<String> = image.names.iter().map(Reference::familiar).collect();
         let item = json!({
-            "Config": blob_path(&image.record.id.0),
+            "Config": blob_path(&image.id.0),
             "RepoTags": if names.is_empty() { Value::Null } else { json!(names) },
             "Layers": layers.iter().map(|layer| blob_path(&layer.diff_id)).collect::<Vec<_>>(),
         });

@@ -8,6 +8,7 @@ use serde_json::{Serializer, Value, json};
 
 use super::PushError;
 use super::pack::Blob;
+use crate::built::Bundle;
 use crate::catalog::{Inner, State};
 use crate::compression::{self, Decompressed};
 use crate::digest::Digest;
@@ -15,7 +16,7 @@ use crate::document::{
     DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST,
 };
 use crate::error::{LookupError, StoreError};
-use crate::holds::Hold;
+use crate::holds::{Held, Hold};
 use crate::layers::Layer;
 use crate::record::ImageId;
 use crate::reference::Reference;
@@ -139,6 +140,33 @@ impl Plan {
                 .iter()
                 .filter_map(|digest| Original::read(&inner.store, digest))
                 .collect(),
+            _hold: hold,
+        })
+    }
+
+    /// The bundle holds the layers. Blocks.
+    pub(super) fn of_bundle(
+        inner: &Inner,
+        bundle: &Bundle,
+        target: &Reference,
+    ) -> Result<Self, PushError> {
+        let hold = inner.holds.take([Held::Blob(bundle.id().0)]);
+        let mut parts = Vec::new();
+        for chain_id in bundle.chain_ids() {
+            let layer = inner
+                .store
+                .whole_layer(chain_id)
+                .map_err(PushError::NotFound)?;
+            parts.push(Part::of(inner, layer, target)?);
+        }
+        let config = Blob {
+            digest: inner.store.write_document(&bundle.config)?,
+            size: bundle.config.len() as u64,
+        };
+        Ok(Self {
+            config,
+            parts,
+            originals: Vec::new(),
             _hold: hold,
         })
     }

@@ -1,0 +1,72 @@
+//! What a build has made: a configuration with layers, which may become an image of this store.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+
+use crate::catalog::{Naming, Origin};
+use crate::document::ConfigDocument;
+use crate::holds::Held;
+use crate::{Chain, Digest, ImageId, Images, ImportError, Reference, StoreError};
+
+/// What a manifest names.
+#[derive(Clone)]
+pub struct Bundle {
+    /// The configuration document.
+    pub config: Vec<u8>,
+    /// The topmost layer of each, in the order of the configuration's diff IDs. They are [kept](Images::keep).
+    pub layers: Vec<Chain>,
+}
+
+impl Bundle {
+    /// The ID that it has as an image.
+    pub fn id(&self) -> ImageId {
+        ImageId(Digest::of(&self.config))
+    }
+
+    pub(crate) fn chain_ids(&self) -> impl Iterator<Item = &Digest> {
+        self.layers.iter().filter_map(Chain::id)
+    }
+}
+
+impl Images {
+    /// The configuration document of an image. Blocks.
+    pub fn document(&self, id: &ImageId) -> Result<Vec<u8>, StoreError> {
+        self.inner.store.read_document(&id.0)
+    }
+
+    /// The chain IDs of all layers that images have.
+    pub fn layers_in_use(&self) -> BTreeSet<Digest> {
+        let state = self.inner.state();
+        state
+            .images()
+            .flat_map(|known| &known.chain)
+            .cloned()
+            .collect()
+    }
+
+    /// Makes the bundle an image with these tags. Blocks for the disk, unless all is as it should be already.
+    pub fn create(&self, bundle: &Bundle, names: &[Reference]) -> Result<ImageId, ImportError> {
+        let (inner, id) = (&self.inner, bundle.id());
+        if let Some(known) = inner.state().get(&id)
+            && names.iter().all(|name| known.stored.tags.contains(name))
+        {
+            return Ok(id);
+        }
+        ConfigDocument::parse(&bundle.config)?.check_layer_count(bundle.layers.len())?;
+        let _hold = inner.holds.take([Held::Blob(id.0.clone())]);
+        inner.store.write_document(&bundle.config)?;
+        // The contents are on disk, but their names may not be.
+        for directory in ["blobs/sha256", "layers"] {
+            let path = inner.store.root().join(directory);
+            let synced = File::open(&path).and_then(|directory| directory.sync_all());
+            synced.map_err(StoreError::at("sync", &path))?;
+        }
+        let naming = Naming {
+            id: id.clone(),
+            manifests: Vec::new(),
+            names: names.to_vec(),
+        };
+        inner.record(&[naming], Origin::Here(None))?;
+        Ok(id)
+    }
+}

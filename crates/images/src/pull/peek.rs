@@ -1,0 +1,88 @@
+//! An image in a registry of which only the configuration is fetched, and single layers when they are wanted.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream;
+use registry::{RegistryError, Repository};
+use tokio::sync::mpsc;
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use super::platform::Wanted;
+use super::{config_of, manifest, parse, resolve, sources};
+use crate::document::Descriptor;
+use crate::{Auth, Chain, Images, Progress, PullError};
+
+/// Pieces that the line may be ahead of the disk.
+const PIECES_AHEAD: usize = 16;
+
+/// What [`Images::peek`] has found.
+pub struct Peeked {
+    /// The configuration, as it came.
+    pub config: Vec<u8>,
+    registry: Repository,
+    layers: Vec<Descriptor>,
+}
+
+impl Images {
+    /// Fetches the configuration of an image, and stores nothing.
+    pub async fn peek(
+        &self,
+        reference: &str,
+        auth: Option<Auth>,
+        platform: &Wanted,
+    ) -> Result<Peeked, PullError> {
+        let reference = &parse(reference)?;
+        let peek = |registry| async move {
+            let top = manifest(&registry, reference, None).await?;
+            let resolved = resolve(&registry, top, reference, Some(platform)).await?;
+            let config = config_of(&registry, reference, &resolved.config).await?;
+            Ok(Peeked {
+                config,
+                registry,
+                layers: resolved.layers,
+            })
+        };
+        sources::first(self.registries(), reference, auth, Arc::new(|_| {}), peek).await
+    }
+
+    /// Fetches the layer at this place of the manifest, and puts it on `parent`. The caller checks its diff ID.
+    pub async fn add_peeked(
+        &self,
+        parent: &Chain,
+        peeked: &Peeked,
+        place: usize,
+        progress: &Progress,
+    ) -> io::Result<Chain> {
+        let layer = peeked
+            .layers
+            .get(place)
+            .ok_or_else(|| io::Error::other("the manifest lacks a layer"))?;
+        let (sender, mut pieces) = mpsc::channel::<io::Result<Bytes>>(PIECES_AHEAD);
+        let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
+        let mut bytes = SyncIoBridge::new(StreamReader::new(pieces));
+        let (images, parent) = (self.clone(), parent.clone());
+        let taker = tokio::task::spawn_blocking(move || images.add_packed(&parent, &mut bytes));
+        let meter = progress.meter(layer.digest.short(), "Downloading", layer.size);
+        let mut received = 0;
+        let take = move |piece: Bytes| {
+            received += piece.len() as u64;
+            meter(received);
+            let sender = sender.clone();
+            // No error of the registry: the taker has ended, and knows why.
+            async move {
+                sender
+                    .send(Ok(piece))
+                    .await
+                    .map_err(|_| None::<RegistryError>)
+            }
+        };
+        if let Err(Some(error)) = peeked.registry.blob(&layer.digest, layer.size, take).await {
+            return Err(io::Error::other(error));
+        }
+        let chain = taker.await?.map_err(io::Error::other)?;
+        progress.status(layer.digest.short(), "Pull complete");
+        Ok(chain)
+    }
+}
