@@ -2,6 +2,27 @@
 
 /// Lines shown before and after the ones that are meant, as buildx does.
 const LINES_AROUND: usize = 2;
+/// Letters in which a slip differs from what was meant.
+const MAX_SLIP: usize = 2;
+/// Bytes of a name for which a like one is looked for; comparing takes their square.
+const MAX_COMPARED: usize = 64;
+
+/// ` (did you mean X?)` with `mark` before the nearest name, or nothing.
+pub(crate) fn did_you_mean(
+    word: &str,
+    mark: &str,
+    names: impl IntoIterator<Item = impl AsRef<str>>,
+) -> String {
+    let near = names.into_iter().filter_map(|name| {
+        let name = name.as_ref();
+        let comparable = name != word && name.len().max(word.len()) <= MAX_COMPARED;
+        let distance =
+            comparable.then(|| strsim::osa_distance(&word.to_lowercase(), &name.to_lowercase()))?;
+        (distance <= MAX_SLIP.min(word.len() / 2))
+            .then(|| (distance, format!(" (did you mean {mark}{name}?)")))
+    });
+    near.min().unwrap_or_default().1
+}
 
 /// A range of lines, counted from 1, both ends included.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +34,13 @@ pub struct Lines {
 }
 
 impl Lines {
+    pub(crate) fn error(self, message: impl Into<String>) -> Error {
+        Error {
+            message: message.into(),
+            lines: Some(self),
+        }
+    }
+
     /// These lines of a file, marked by `>>>` among their neighbours.
     pub fn excerpt(self, file_name: &str, file: &[u8]) -> String {
         const RULE: &str = "--------------------\n";

@@ -1,5 +1,6 @@
 //! `--change`: Dockerfile instructions that change an image's configuration.
 
+use dockerfile::{exposed_ports, path};
 use serde_json::json;
 
 use super::instruction::{self, json_words, pairs, words};
@@ -55,7 +56,7 @@ fn apply_one(config: &mut ImageConfig, change: &str) -> Result<(), String> {
         "LABEL" => config.labels.extend(pairs(rest, &config.env)?),
         "EXPOSE" => {
             for port in words(rest, &config.env)? {
-                config.exposed_ports.0.extend(expose(&port)?);
+                config.exposed_ports.0.extend(exposed_ports(&port)?);
             }
         }
         "VOLUME" => {
@@ -69,9 +70,9 @@ fn apply_one(config: &mut ImageConfig, change: &str) -> Result<(), String> {
             config.volumes.0.extend(paths?);
         }
         "WORKDIR" => {
-            config.working_dir = join(
+            config.working_dir = path::absolute(
                 &config.working_dir,
-                &expand(rest, &config.env, Then::Whole)?,
+                expand(rest, &config.env, Then::Whole)?.trim_matches('"'),
             )
         }
         "USER" => config.user = one_word(rest, &config.env)?,
@@ -92,44 +93,6 @@ fn one_word(text: &str, env: &[String]) -> Result<String, String> {
     match words(text, env)?.as_slice() {
         [word] => Ok(word.clone()),
         _ => Err("exactly one argument is expected".to_owned()),
-    }
-}
-
-/// A relative directory is below the one before.
-fn join(before: &str, path: &str) -> String {
-    let path = path.trim_matches('"');
-    let joined = if path.starts_with('/') {
-        path.to_owned()
-    } else {
-        format!("{before}/{path}")
-    };
-    let mut parts: Vec<&str> = Vec::new();
-    for part in joined.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
-}
-
-/// `80`, `80/udp`, `8000-8002/tcp` (both ends included).
-fn expose(text: &str) -> Result<Vec<String>, String> {
-    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = protocol.to_ascii_lowercase();
-    if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
-        return Err(format!(
-            "invalid protocol {protocol:?}: use tcp, udp or sctp"
-        ));
-    }
-    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-    let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0);
-    match (port(first), port(last)) {
-        (Some(first), Some(last)) if first <= last => Ok((first..=last)
-            .map(|port| format!("{port}/{protocol}"))
-            .collect()),
-        _ => Err(format!("invalid containerPort: {ports}")),
     }
 }
 
