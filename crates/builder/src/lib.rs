@@ -4,7 +4,9 @@
 mod attributes;
 mod builder;
 mod cancel;
+mod context;
 mod error;
+mod files;
 mod progress;
 mod request;
 mod run;
@@ -13,6 +15,7 @@ mod snapshot;
 mod usage;
 
 pub use builder::{Builder, Checked, Solved};
+pub use context::{ClientDirectory, Selection, Transfer};
 pub use error::{Error, ErrorKind, Location, Result, Source};
 pub use progress::{Event, Progress, VertexId, Warning};
 pub use request::{

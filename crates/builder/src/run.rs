@@ -4,7 +4,7 @@ mod caches;
 mod config;
 mod failure;
 mod mounts;
-mod ssh;
+pub(crate) mod ssh;
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;

@@ -7,6 +7,8 @@ use std::pin::Pin;
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::context::ClientDirectory;
+
 /// Bytes from the client.
 pub type Reader = Pin<Box<dyn AsyncRead + Send>>;
 /// Bytes to the client. `shutdown` ends them and returns when the client has them all; a drop without it is a failure.
@@ -33,6 +35,11 @@ pub trait Session: Send + Sync {
     /// Credentials for the registry that references call `domain`.
     async fn credentials(&self, _domain: &str) -> io::Result<Option<images::Auth>> {
         Ok(None)
+    }
+
+    /// The directory that the client has under `name`.
+    fn directory(&self, _name: &str) -> io::Result<Box<dyn ClientDirectory>> {
+        Err(not_offered("send a directory"))
     }
 
     /// The stream that the client has under `name`. Each is asked for once.

@@ -16,14 +16,14 @@ use crate::session::Session;
 const MAX_CONNECTIONS: usize = 64;
 
 /// The socket, which goes with its connections when this is dropped.
-pub(super) struct Agent {
-    pub(super) path: PathBuf,
+pub(crate) struct Agent {
+    pub(crate) path: PathBuf,
     server: JoinHandle<()>,
 }
 
 impl Agent {
     /// None when the client has no agent `id` and need not.
-    pub(super) async fn offer(
+    pub(crate) async fn offer(
         directory: &Path,
         session: &Arc<dyn Session>,
         id: String,

@@ -1,0 +1,176 @@
+//! What came last from each URL and repository: it need not come again, and serves when its server cannot be reached.
+//!
+//! One file for each: the bytes, a note in JSON, and the note's length in four bytes, the lowest first. It gets its name when it
+//! is on disk. Its time is that of its last use, and a build that reads it has a hard link to it.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use super::mirrors::id_of;
+use crate::cancel::blocking;
+use crate::error::Result;
+use crate::files::spool::{Incoming, Scratch, Stored, Sum};
+use crate::usage::{Keeper, Record, RecordKind};
+
+/// Of the note. It is part of a file's name too, so that one of another format is never replaced.
+const FORMAT: u32 = 1;
+/// Bytes of a note: it has a URL and two headers.
+const MAX_NOTE: u32 = 1 << 20;
+
+/// Where something came from.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The address without anything secret.
+    pub(super) shown: String,
+    /// The `ETag`, or the commit.
+    pub(super) version: Option<String>,
+    /// `Last-Modified`.
+    pub(super) modified: Option<SystemTime>,
+    /// When it came.
+    pub(super) fetched: SystemTime,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Note {
+    format: u32,
+    origin: Origin,
+    sum: Sum,
+}
+
+/// A download, or the tar of a checkout.
+pub(super) struct Fetched {
+    pub(super) origin: Origin,
+    pub(super) content: Stored,
+}
+
+impl Fetched {
+    /// The warning for a build that takes it unchecked.
+    pub(super) fn stale(&self, why: &str) -> String {
+        let when = httpdate::fmt_http_date(self.origin.fetched);
+        format!(
+            "cannot reach {}, so the copy of {when} is used: {why}",
+            self.origin.shown
+        )
+    }
+}
+
+/// The directory of these files.
+#[derive(Clone)]
+pub(super) struct Shelf {
+    directory: PathBuf,
+    scratch: Scratch,
+}
+
+impl Shelf {
+    pub(super) fn open(directory: &Path, scratch: Scratch) -> io::Result<Self> {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
+        Ok(Self {
+            directory: directory.to_owned(),
+            scratch,
+        })
+    }
+
+    fn path(&self, key: &str) -> PathBuf {
+        self.directory.join(id_of(&format!("{FORMAT} {key}")))
+    }
+
+    /// None also for what cannot be read: it is fetched again.
+    pub(super) async fn get(&self, key: &str) -> Option<Fetched> {
+        let (path, place) = (self.path(key), self.scratch.place());
+        let read = blocking(move |_| {
+            fs::hard_link(path, &place.0)?;
+            let file = File::open(&place.0)?;
+            let (note, size) = read_note(&file)?;
+            file.set_modified(SystemTime::now())?;
+            Ok(Fetched {
+                origin: note.origin,
+                content: Stored::alone(place, size, note.sum),
+            })
+        });
+        read.await.ok()
+    }
+
+    pub(super) async fn put(&self, key: &str, origin: Origin, file: Incoming) -> Result<Fetched> {
+        let (path, second) = (self.path(key), self.scratch.place());
+        blocking(move |_| {
+            let content = file.alone()?;
+            let note = Note {
+                format: FORMAT,
+                origin,
+                sum: content.sum,
+            };
+            let mut bytes = serde_json::to_vec(&note).map_err(io::Error::from)?;
+            bytes.extend((bytes.len() as u32).to_le_bytes());
+            let mut file = File::options().append(true).open(content.pack.path())?;
+            file.write_all(&bytes)?;
+            file.sync_data()?;
+            fs::hard_link(content.pack.path(), &second.0)?;
+            fs::rename(&second.0, path)?;
+            Ok(Fetched {
+                origin: note.origin,
+                content,
+            })
+        })
+        .await
+    }
+
+    fn record(&self, id: &str) -> io::Result<Record> {
+        let file = File::open(self.directory.join(id))?;
+        let (metadata, (note, _)) = (file.metadata()?, read_note(&file)?);
+        Ok(Record {
+            id: id.to_owned(),
+            kind: RecordKind::Context,
+            parent: None,
+            description: note.origin.shown,
+            size: metadata.len(),
+            in_use: metadata.nlink() > 1,
+            shared: false,
+            created: note.origin.fetched,
+            last_used: metadata.modified()?,
+            uses: 1,
+        })
+    }
+}
+
+impl Keeper for Shelf {
+    fn records(&self) -> Vec<Record> {
+        let entries = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries
+            .filter_map(|entry| self.record(entry.file_name().to_str()?).ok())
+            .collect()
+    }
+
+    fn remove(&self, id: &str) -> io::Result<bool> {
+        let free = !id.contains('/') && self.record(id).is_ok_and(|record| !record.in_use);
+        if free {
+            fs::remove_file(self.directory.join(id))?;
+        }
+        Ok(free)
+    }
+}
+
+/// The note, and how many bytes are before it.
+fn read_note(file: &File) -> io::Result<(Note, u64)> {
+    let mut length = [0; 4];
+    let end = file.metadata()?.len().saturating_sub(length.len() as u64);
+    file.read_exact_at(&mut length, end)?;
+    let mut bytes = vec![0; u32::from_le_bytes(length).min(MAX_NOTE) as usize];
+    let size = end.saturating_sub(bytes.len() as u64);
+    file.read_exact_at(&mut bytes, size)?;
+    let note: Note = serde_json::from_slice(&bytes)?;
+    if note.format != FORMAT {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    Ok((note, size))
+}

@@ -1,0 +1,219 @@
+//! The host's `git`, with nothing of the host's settings and keys: it knows only what the build's client lends it.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use dockerfile::Access;
+use reqwest::Url;
+use rustix::fs::{Mode, OFlags};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::Command;
+
+use super::GitSource;
+use crate::context::Contexts;
+use crate::context::download::{SILENCE, unescape};
+use crate::error::{Error, Result};
+use crate::files::spool::Place;
+use crate::run::ssh::Agent;
+use crate::session::Session;
+
+/// What git takes from the daemon's environment, in either case.
+const INHERITED: [&str; 7] = [
+    "PATH",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+];
+const FIXED: [(&str, &str); 6] = [
+    ("LC_ALL", "C"),
+    ("GIT_CONFIG_NOSYSTEM", "1"),
+    ("GIT_TERMINAL_PROMPT", "0"),
+    // For submodules too. The others read the host's files or start programs.
+    ("GIT_ALLOW_PROTOCOL", "https:http:ssh:git"),
+    ("GIT_HTTP_LOW_SPEED_LIMIT", "1"),
+    (
+        "GIT_SSH_COMMAND",
+        "ssh -F /dev/null -o IdentityFile=none -o BatchMode=yes -o ServerAliveInterval=30 \
+         -o StrictHostKeyChecking=accept-new -o \"UserKnownHostsFile=\\\"$KNOWN_HOSTS\\\"\"",
+    ),
+];
+/// Bytes that are kept of what git prints: the server has a say in it.
+const MAX_OUTPUT: u64 = 64 << 10;
+/// The client's SSH agent that Docker uses for repositories.
+const AGENT: &str = "default";
+
+/// Git in a directory of its own, which goes with it.
+pub(super) struct Git {
+    environment: Vec<(OsString, OsString)>,
+    /// Relays to the client's SSH agent until it is dropped.
+    agent: Option<(Agent, OwnedFd)>,
+    home: Place,
+}
+
+impl Git {
+    pub(super) async fn new(
+        contexts: &Contexts,
+        source: &GitSource,
+        session: &Arc<dyn Session>,
+    ) -> Result<Self> {
+        let inherited = std::env::vars_os().filter(|(name, _)| {
+            INHERITED
+                .iter()
+                .any(|known| name.eq_ignore_ascii_case(known))
+        });
+        let mut git = Self {
+            environment: inherited.collect(),
+            agent: None,
+            home: contexts.scratch.place(),
+        };
+        tokio::fs::create_dir_all(git.work_tree()).await?;
+        git.set("HOME", git.home.0.clone());
+        git.set("GIT_CEILING_DIRECTORIES", git.home.0.clone());
+        git.set("KNOWN_HOSTS", &contexts.known_hosts);
+        git.set("GIT_HTTP_LOW_SPEED_TIME", SILENCE.as_secs().to_string());
+        if let Some(url) = &source.http
+            && let Some(authorization) = authorization(url, session).await?
+        {
+            // Not in the address: everybody sees a process's arguments, and `.git` may go into the image.
+            git.set("GIT_CONFIG_COUNT", "1");
+            git.set(
+                "GIT_CONFIG_KEY_0",
+                format!("http.{}/.extraHeader", url.origin().ascii_serialization()),
+            );
+            git.set(
+                "GIT_CONFIG_VALUE_0",
+                format!("Authorization: {authorization}"),
+            );
+        }
+        let access = Access {
+            uid: 0,
+            gid: 0,
+            mode: 0o600,
+        };
+        if let Some(agent) =
+            Agent::offer(&git.home.0, session, AGENT.to_owned(), false, access).await?
+        {
+            // By a descriptor, since a socket's path must be short.
+            let socket =
+                rustix::fs::open(&agent.path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
+                    .map_err(io::Error::from)?;
+            git.set(
+                "SSH_AUTH_SOCK",
+                format!("/proc/{}/fd/{}", std::process::id(), socket.as_raw_fd()),
+            );
+            git.agent = Some((agent, socket));
+        }
+        Ok(git)
+    }
+
+    fn set(&mut self, name: &str, value: impl Into<OsString>) {
+        self.environment.push((name.into(), value.into()));
+    }
+
+    pub(super) fn work_tree(&self) -> PathBuf {
+        self.home.0.join("work")
+    }
+
+    /// What git prints; when it fails, the error is what it complained of.
+    pub(super) async fn run(&self, arguments: &[&str]) -> Result<String> {
+        let started = Command::new("git")
+            .args([
+                "-c",
+                "core.hooksPath=/dev/null",
+                "-c",
+                "gc.auto=0",
+                "-c",
+                "maintenance.auto=false",
+                "-c",
+                "core.logAllRefUpdates=false",
+            ])
+            .args(arguments)
+            .env_clear()
+            .envs(FIXED)
+            .envs(self.environment.iter().cloned())
+            .current_dir(self.work_tree())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .spawn();
+        let mut child = started.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                Error::failed("the daemon's host has no program git: install the package git there")
+            }
+            _ => Error::failed(format!("cannot start git: {error}")),
+        })?;
+        let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+        let (output, complaint) =
+            tokio::try_join!(text(child.stdout.take()), text(child.stderr.take()))?;
+        let status = child.wait().await;
+        // From now on the number may be somebody else's.
+        group.0.take();
+        match status? {
+            status if status.success() => Ok(output),
+            status if complaint.is_empty() => {
+                Err(Error::failed(format!("git ended with {status}")))
+            }
+            _ => Err(Error::failed(
+                complaint.split_whitespace().collect::<Vec<_>>().join(" "),
+            )),
+        }
+    }
+}
+
+/// Ends git and its helpers when the build is cancelled.
+struct Group(Option<Pid>);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            // They may have ended just now.
+            let _ = kill_process_group(leader, Signal::KILL);
+        }
+    }
+}
+
+async fn text(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(mut pipe) = pipe {
+        (&mut pipe).take(MAX_OUTPUT).read_to_end(&mut bytes).await?;
+        tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
+    }
+    Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+}
+
+/// From the address, or from the secrets that Docker has for it.
+async fn authorization(url: &Url, session: &Arc<dyn Session>) -> Result<Option<String>> {
+    let basic = |user: &[u8], password: &[u8]| {
+        format!(
+            "Basic {}",
+            BASE64_STANDARD.encode([user, password].join(&b':'))
+        )
+    };
+    if !url.username().is_empty() || url.password().is_some() {
+        return Ok(Some(basic(
+            &unescape(url.username()),
+            &unescape(url.password().unwrap_or_default()),
+        )));
+    }
+    for suffix in [format!(".{}", url.authority()), String::new()] {
+        if let Some(header) = session.secret(&format!("GIT_AUTH_HEADER{suffix}")).await? {
+            return Ok(Some(
+                String::from_utf8_lossy(header.trim_ascii()).into_owned(),
+            ));
+        }
+        if let Some(token) = session.secret(&format!("GIT_AUTH_TOKEN{suffix}")).await? {
+            return Ok(Some(basic(b"x-access-token", token.trim_ascii())));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,144 @@
+//! The contexts of the last builds, from which the next take what has not changed.
+//!
+//! A context is added when it is whole and never changes, so builds need not wait for each other, and one that is cancelled
+//! spoils nothing. None outlives the daemon: what was never synchronised is not trusted after a crash.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::SystemTime;
+
+use images::Digest;
+
+use super::{Context, Selection};
+use crate::usage::{Keeper, Record, RecordKind};
+
+/// Contexts that are kept: each Dockerfile of a project may ask for another part of it.
+const MAX_MIRRORS: usize = 64;
+/// Bytes of memory that the lists beside the newest may take: some 200,000 files.
+const MAX_MEMORY: usize = 64 << 20;
+
+/// The newest first.
+#[derive(Default)]
+pub(super) struct Mirrors(Mutex<VecDeque<Mirror>>);
+
+struct Mirror {
+    /// The same for all of one key: they share their files.
+    id: String,
+    selection: Selection,
+    context: Context,
+    /// The sizes of its packs by their addresses, once somebody has asked.
+    packs: OnceLock<BTreeMap<usize, u64>>,
+    created: SystemTime,
+    last_used: SystemTime,
+    uses: u64,
+}
+
+impl Mirror {
+    fn in_use(&self) -> bool {
+        Arc::strong_count(&self.context.0) > 1
+    }
+}
+
+impl Mirrors {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Mirror>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What came under `key`, the newest first.
+    pub(super) fn of(&self, key: &str) -> Vec<Context> {
+        let id = id_of(key);
+        self.lock()
+            .iter()
+            .filter(|mirror| mirror.id == id)
+            .map(|mirror| mirror.context.clone())
+            .collect()
+    }
+
+    pub(super) fn keep(&self, key: String, selection: Selection, context: Context) {
+        if key.is_empty() {
+            return;
+        }
+        let (id, now) = (id_of(&key), SystemTime::now());
+        let mut mirrors = self.lock();
+        let last = mirrors.iter().find(|mirror| mirror.id == id);
+        let (created, uses) = last.map_or((now, 1), |last| (last.created, last.uses + 1));
+        let (mut memory, mut gone) = (0, Vec::new());
+        for mirror in std::mem::take(&mut *mirrors) {
+            let with_it = memory + mirror.context.0.memory();
+            let replaced = mirror.id == id && mirror.selection == selection;
+            if replaced || with_it > MAX_MEMORY || mirrors.len() + 1 >= MAX_MIRRORS {
+                gone.push(mirror);
+            } else {
+                memory = with_it;
+                mirrors.push_back(mirror);
+            }
+        }
+        mirrors.push_front(Mirror {
+            id,
+            selection,
+            context,
+            packs: OnceLock::new(),
+            created,
+            last_used: now,
+            uses,
+        });
+        // Freeing a long list takes milliseconds.
+        tokio::task::spawn_blocking(move || drop(gone));
+    }
+}
+
+impl Keeper for Mirrors {
+    fn records(&self) -> Vec<Record> {
+        let mirrors = self.lock();
+        let mut records = BTreeMap::new();
+        for mirror in mirrors.iter() {
+            let (record, packs) = records.entry(&mirror.id).or_insert_with(|| {
+                let record = Record {
+                    id: mirror.id.clone(),
+                    kind: RecordKind::Context,
+                    parent: None,
+                    description: "local source for context".to_owned(),
+                    size: 0,
+                    in_use: false,
+                    shared: false,
+                    created: mirror.created,
+                    last_used: mirror.last_used,
+                    uses: mirror.uses,
+                };
+                (record, BTreeSet::new())
+            });
+            record.in_use |= mirror.in_use();
+            let own = mirror.packs.get_or_init(|| {
+                let stored = mirror.context.0.nodes().filter_map(|node| node.stored());
+                stored
+                    .map(|stored| (Arc::as_ptr(&stored.pack).addr(), stored.pack.size()))
+                    .collect()
+            });
+            record.size += own
+                .iter()
+                .filter(|(pack, _)| packs.insert(**pack))
+                .map(|(_, size)| size)
+                .sum::<u64>();
+        }
+        records.into_values().map(|(record, _)| record).collect()
+    }
+
+    fn remove(&self, id: &str) -> io::Result<bool> {
+        let mut mirrors = self.lock();
+        if mirrors
+            .iter()
+            .any(|mirror| mirror.id == id && mirror.in_use())
+        {
+            return Ok(false);
+        }
+        let before = mirrors.len();
+        mirrors.retain(|mirror| mirror.id != id);
+        Ok(mirrors.len() < before)
+    }
+}
+
+/// A record's ID, as long as Docker's.
+pub(super) fn id_of(key: &str) -> String {
+    Digest::of(key.as_bytes()).hex().chars().take(25).collect()
+}

@@ -1,0 +1,239 @@
+//! A context as a build meets it: first its Dockerfile and ignore file, then the files that the plan names.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use dockerfile::Patterns;
+use tokio::io::AsyncReadExt;
+
+use super::receive::{Meter, Pieces, pieces};
+use super::{ClientDirectory, Context, Contexts, DOCKERFILE, GitSource, Selection};
+use crate::cancel::blocking;
+use crate::error::{Error, Result};
+use crate::files::spool::BUFFER;
+use crate::progress::Vertex;
+use crate::request::ContextSource;
+use crate::session::{Reader, Session};
+
+const IGNORE_FILE: &str = ".dockerignore";
+/// What clients show while files come.
+const TRANSFERRING: &str = "transferring context:";
+
+/// A Dockerfile.
+pub(crate) struct Definition {
+    /// Its path in its directory.
+    pub(crate) name: String,
+    pub(crate) text: Vec<u8>,
+    /// The ignore file of its own, which replaces the context's.
+    pub(crate) ignore: Option<Vec<u8>>,
+}
+
+/// A context from which files can be had.
+pub(crate) enum Opened {
+    /// Nothing is here before it is asked for.
+    Directory(Contexts, Box<dyn ClientDirectory>),
+    /// The client has left out what is ignored.
+    Upload(Context),
+    /// No ignore file applies.
+    Remote(Context),
+}
+
+impl Contexts {
+    /// Fetches all of `source`, unless it is a client's directory.
+    pub(crate) async fn source(
+        &self,
+        source: &ContextSource,
+        keep_git_dir: bool,
+        session: &Arc<dyn Session>,
+        vertex: &Vertex,
+    ) -> Result<Opened> {
+        let scratch = self.scratch.clone();
+        Ok(match source {
+            ContextSource::Empty => Opened::Remote(Context::default()),
+            ContextSource::Directory(name) => {
+                Opened::Directory(self.clone(), session.directory(name)?)
+            }
+            ContextSource::Upload(name) => {
+                Opened::Upload(self.upload(session.upload(name).await?, vertex).await?)
+            }
+            ContextSource::Remote(url) if GitSource::is_meant(url) => {
+                let source = GitSource::parse(url, None, keep_git_dir)?;
+                let tar = self.checkout(&source, session, vertex).await?.tar;
+                Opened::Remote(
+                    blocking(move |cancel| Context::of_tar(tar.open()?, &scratch, cancel)).await?,
+                )
+            }
+            ContextSource::Remote(url) => {
+                let file = self.download(url, None, vertex).await?;
+                Opened::Remote(
+                    blocking(move |cancel| Context::of_stream(file.open()?, &scratch, cancel))
+                        .await?,
+                )
+            }
+        })
+    }
+
+    async fn upload(&self, mut reader: Reader, vertex: &Vertex) -> Result<Context> {
+        let (sender, pieces) = pieces();
+        let scratch = self.scratch.clone();
+        let unpack = blocking(move |cancel| {
+            Context::of_stream(Stream(pieces, Bytes::new()), &scratch, cancel)
+        });
+        let read = async move {
+            let mut meter = Meter::start(vertex, TRANSFERRING, None);
+            loop {
+                let mut piece = Vec::with_capacity(BUFFER);
+                let count = reader
+                    .read_buf(&mut piece)
+                    .await
+                    .map_err(Error::because("cannot receive the build context"))?;
+                meter.add(count);
+                if count == 0 || sender.send(piece.into()).await.is_err() {
+                    return Ok(());
+                }
+            }
+        };
+        Ok(tokio::try_join!(read, unpack)?.1)
+    }
+}
+
+/// Pieces, and what is left of the last one.
+struct Stream(Pieces<Bytes>, Bytes);
+
+impl Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_empty() {
+            self.1 = self.0.blocking_recv().unwrap_or_default();
+        }
+        (&mut self.1).reader().read(buffer)
+    }
+}
+
+impl Opened {
+    /// Reads the Dockerfile; an empty `filename` is the usual one.
+    pub(crate) async fn definition(&self, filename: &str, vertex: &Vertex) -> Result<Definition> {
+        let filename = if filename.is_empty() {
+            DOCKERFILE
+        } else {
+            filename
+        }
+        .to_owned();
+        let path = dockerfile::path::absolute("/", &filename);
+        let lower = path
+            .strip_suffix("/Dockerfile")
+            .map(|directory| format!("{directory}/dockerfile"));
+        let names: Vec<_> = [path]
+            .into_iter()
+            .chain(lower)
+            .map(|path| path.trim_start_matches('/').to_owned())
+            .collect();
+        let wanted = names
+            .iter()
+            .flat_map(|name| [name.clone(), format!("{name}{IGNORE_FILE}")])
+            .collect();
+        let context = self.few(wanted, "transferring dockerfile:", vertex).await?;
+        let missing = match self {
+            Self::Upload(_) => format!("Cannot locate specified Dockerfile: {filename}"),
+            _ => format!("failed to read dockerfile: open {filename}: no such file or directory"),
+        };
+        let filtered = !matches!(self, Self::Remote(_));
+        blocking(move |_| {
+            for name in names {
+                if let Some(text) = context.text(&name)? {
+                    let ignore = context
+                        .text(&format!("{name}{IGNORE_FILE}"))?
+                        .filter(|_| filtered);
+                    return Ok(Definition { name, text, ignore });
+                }
+            }
+            Err(Error::not_found(missing))
+        })
+        .await
+    }
+
+    /// The context's own ignore file, if it has one that applies.
+    pub(crate) async fn ignore_file(&self, vertex: &Vertex) -> Result<Option<Vec<u8>>> {
+        if matches!(self, Self::Remote(_)) {
+            return Ok(None);
+        }
+        let context = self
+            .few(vec![IGNORE_FILE.to_owned()], TRANSFERRING, vertex)
+            .await?;
+        blocking(move |_| context.text(IGNORE_FILE)).await
+    }
+
+    /// A context with at least these files, as they are now.
+    async fn few(
+        &self,
+        follow: Vec<String>,
+        doing: &'static str,
+        vertex: &Vertex,
+    ) -> Result<Context> {
+        match self {
+            Self::Upload(context) | Self::Remote(context) => Ok(context.clone()),
+            Self::Directory(contexts, directory) => {
+                let selection = Selection {
+                    follow,
+                    exclude: Vec::new(),
+                };
+                contexts
+                    .receive(
+                        &**directory,
+                        &selection,
+                        Vec::new(),
+                        Meter::start(vertex, doing, None),
+                    )
+                    .await
+            }
+        }
+    }
+
+    /// A context with at least `paths`, without what is ignored. `dockerfile` is the path of the one that is built.
+    pub(crate) async fn load(
+        &self,
+        paths: &BTreeSet<String>,
+        ignore: &Patterns,
+        dockerfile: &str,
+        vertex: &Vertex,
+    ) -> Result<Context> {
+        match self {
+            _ if paths.is_empty() => Ok(Context::default()),
+            Self::Remote(context) => Ok(context.clone()),
+            Self::Upload(context) => {
+                // These two are sent even when they are ignored.
+                let ignored = [dockerfile, IGNORE_FILE]
+                    .into_iter()
+                    .filter(|path| ignore.matches(path));
+                let (mut context, ignored): (_, Vec<_>) =
+                    (context.clone(), ignored.map(str::to_owned).collect());
+                blocking(move |_| {
+                    for path in ignored {
+                        Arc::make_mut(&mut context.0).remove(path.as_bytes());
+                    }
+                    Ok(context)
+                })
+                .await
+            }
+            Self::Directory(contexts, directory) => {
+                let follow = if paths.contains(".") {
+                    Vec::new()
+                } else {
+                    paths.iter().cloned().collect()
+                };
+                let selection = Selection {
+                    follow,
+                    exclude: ignore.texts(),
+                };
+                let key = directory.key();
+                let meter = Meter::start(vertex, TRANSFERRING, None);
+                let context = contexts
+                    .receive(&**directory, &selection, contexts.mirrors.of(&key), meter)
+                    .await?;
+                contexts.mirrors.keep(key, selection, context.clone());
+                Ok(context)
+            }
+        }
+    }
+}

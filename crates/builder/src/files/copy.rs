@@ -1,0 +1,190 @@
+//! Where the files of a COPY or an ADD go, and what they look like there.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+
+use dockerfile::{CopyFiles, Patterns};
+use images::tarball::EntryKind;
+
+use super::archive::{Unpack, is_archive};
+use super::hash::{Hashed, Hashing};
+use super::layer::Layer;
+use super::select::{Chooser, Chosen};
+use super::spool::{Scratch, serial};
+use super::tree::{Listed, Node, Owner, Tree, split};
+use crate::cancel::Cancel;
+use crate::context::{Checkout, Context};
+use crate::error::{Error, Result};
+
+/// A source of a step, after what is elsewhere was fetched.
+pub(super) enum Part {
+    /// In the step's tree.
+    Path {
+        path: String,
+        unpack: bool,
+    },
+    /// A heredoc or a download.
+    File {
+        node: Arc<Node>,
+        unpack: bool,
+    },
+    Git(Checkout),
+}
+
+/// A COPY or an ADD with all that it needs from elsewhere.
+pub(super) struct Copying {
+    pub(super) step: CopyFiles,
+    pub(super) parts: Vec<Part>,
+    pub(super) exclude: Patterns,
+    pub(super) scratch: Scratch,
+}
+
+impl Copying {
+    pub(super) fn hash(&self, tree: &dyn Listed, cancel: &Cancel) -> Result<Hashed> {
+        let chooser = Chooser {
+            tree,
+            exclude: &self.exclude,
+            cancel,
+        };
+        let mut hashing = Hashing::default();
+        for part in &self.parts {
+            match part {
+                Part::Path { path, .. } => {
+                    hashing.add(&chooser.choose(path, self.step.parents)?, cancel)?
+                }
+                Part::File { node, .. } => hashing.node(node.path(), node, cancel)?,
+                Part::Git(checkout) => hashing.bytes(checkout.commit.as_bytes()),
+            }
+        }
+        Ok(hashing.finish())
+    }
+
+    /// Puts the files into `layer`. `owner` is that of `--chown`.
+    pub(super) fn run(
+        &self,
+        tree: &dyn Listed,
+        layer: &mut Layer<'_>,
+        owner: Option<Owner>,
+        cancel: &Cancel,
+    ) -> Result<()> {
+        let exclude = &self.exclude;
+        for part in &self.parts {
+            let (all, unpack) = match part {
+                Part::Path { path, unpack } => (
+                    Chooser {
+                        tree,
+                        exclude,
+                        cancel,
+                    }
+                    .choose(path, self.step.parents)?,
+                    *unpack,
+                ),
+                Part::File { node, unpack } => (
+                    vec![Chosen {
+                        name: node.name().to_vec(),
+                        top: node.clone(),
+                        below: Vec::new(),
+                    }],
+                    *unpack,
+                ),
+                Part::Git(checkout) => {
+                    let context = Context::of_tar(checkout.tar.open()?, &self.scratch, cancel)?;
+                    (
+                        vec![
+                            Chooser {
+                                tree: &*context.0,
+                                exclude,
+                                cancel,
+                            }
+                            .exactly(b"")?,
+                        ],
+                        false,
+                    )
+                }
+            };
+            for chosen in &all {
+                if unpack && is_archive(&chosen.top)? {
+                    let unpack = Unpack {
+                        into: self.step.dest.as_bytes(),
+                        owner,
+                        exclude,
+                        scratch: &self.scratch,
+                        cancel,
+                    };
+                    let failed = Error::because(format!(
+                        "cannot unpack {}",
+                        chosen.top.entry.display_name()
+                    ));
+                    unpack.run(chosen.top.open()?, layer).map_err(failed)?;
+                } else if chosen.top.is_directory() {
+                    self.directory(chosen, layer, owner, cancel)?;
+                } else {
+                    self.file(chosen, layer, owner)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn file(&self, chosen: &Chosen, layer: &mut Layer<'_>, owner: Option<Owner>) -> io::Result<()> {
+        let mut path = layer.resolve(self.step.dest.as_bytes())?;
+        if self.step.dest.ends_with('/') || layer.leads_to_directory(&path)? {
+            path = rooted::join(&path, &chosen.name);
+        }
+        layer.enter(split(&path).0, owner)?;
+        layer.put(
+            &path,
+            Node {
+                inode: None,
+                ..self.changed(&chosen.top, owner)
+            },
+        )
+    }
+
+    fn directory(
+        &self,
+        chosen: &Chosen,
+        layer: &mut Layer<'_>,
+        owner: Option<Owner>,
+        cancel: &Cancel,
+    ) -> io::Result<()> {
+        let into = layer.resolve(self.step.dest.as_bytes())?;
+        if !layer.leads_to_directory(&into)? {
+            layer.enter(split(&into).0, owner)?;
+            let mut made = self.changed(&Node::directory(b""), owner);
+            made.entry.mtime = chosen.top.entry.mtime;
+            layer.put(&into, made)?;
+        }
+        // Names are linked within one source: a file that is copied twice becomes two.
+        let mut inodes = HashMap::new();
+        for member in &chosen.below {
+            cancel.check()?;
+            let path = rooted::join(&into, &member.path);
+            if member.on_the_way && layer.leads_to_directory(&path)? {
+                continue;
+            }
+            let mut node = self.changed(&member.node, owner);
+            node.inode = node
+                .inode
+                .map(|inode| (0, *inodes.entry(inode).or_insert_with(serial)));
+            layer.put(&path, node)?;
+        }
+        Ok(())
+    }
+
+    /// After `--chown` and `--chmod`.
+    fn changed(&self, node: &Node, owner: Option<Owner>) -> Node {
+        let mut node = node.clone().owned_by(owner);
+        if let Some(chmod) = &self.step.chmod
+            && node.entry.kind != EntryKind::Symlink
+        {
+            node.entry.mode = chmod.apply(node.entry.mode, node.is_directory());
+            // The list has the old mode in it, and would bring it back.
+            node.entry
+                .xattrs
+                .retain(|(name, _)| name != b"system.posix_acl_access");
+        }
+        node
+    }
+}

@@ -1,0 +1,207 @@
+//! Which files a source of COPY means: wildcards, `--parents`, `--exclude`.
+
+use std::io;
+use std::sync::Arc;
+
+use dockerfile::{Patterns, Wildcard};
+
+use super::tree::{Listed, Node, parts, shown, split};
+use crate::cancel::Cancel;
+use crate::error::{Error, Result};
+
+/// One thing that a source names.
+pub(super) struct Chosen {
+    /// Its name in a destination that is a directory: that of the link, if one led to it.
+    pub(super) name: Vec<u8>,
+    pub(super) top: Arc<Node>,
+    /// What is taken of a directory; each directory before its contents.
+    pub(super) below: Vec<Member>,
+}
+
+/// Something in a directory that is copied.
+pub(super) struct Member {
+    /// From that directory on.
+    pub(super) path: Vec<u8>,
+    pub(super) node: Arc<Node>,
+    /// It is taken only because it leads to something.
+    pub(super) on_the_way: bool,
+}
+
+/// Chooses files of one tree.
+pub(super) struct Chooser<'a> {
+    pub(super) tree: &'a dyn Listed,
+    pub(super) exclude: &'a Patterns,
+    pub(super) cancel: &'a Cancel,
+}
+
+impl Chooser<'_> {
+    /// What `source` names. A wildcard may match nothing; a plain path must exist.
+    pub(super) fn choose(&self, source: &str, parents: bool) -> Result<Vec<Chosen>> {
+        let (base, kept) = match parents {
+            true => source.split_once("/./").unwrap_or(("", source)),
+            false => (source, ""),
+        };
+        let kept = kept.trim_matches('/');
+        let only = (!matches!(kept, "" | ".")).then(|| Wildcard::new(kept));
+        let only = only.transpose().map_err(Error::invalid)?;
+        let plain = !Wildcard::is_in(source);
+        let mut all = Vec::new();
+        for path in self.expand(base)? {
+            // A match that leads nowhere is copied as the link that it is.
+            let top = match self.tree.follow(&path)? {
+                None if !plain => self.unfollowed(&path)?,
+                top => top,
+            };
+            let name = split(&path).1;
+            match top {
+                Some(top) if top.is_directory() && plain && only.is_some() => {
+                    all.push(self.with_parents(top, kept)?)
+                }
+                Some(top) if top.is_directory() => all.push(self.take(name, top, only.as_ref())?),
+                Some(top) if only.is_none() => {
+                    if !self.exclude.matches(&String::from_utf8_lossy(name)) {
+                        all.push(self.take(name, top, None)?);
+                    }
+                }
+                _ if plain => return Err(not_found(source.as_bytes())),
+                _ => {}
+            }
+        }
+        Ok(all)
+    }
+
+    /// What `path` leads to, whatever characters it has.
+    pub(super) fn exactly(&self, path: &[u8]) -> Result<Chosen> {
+        let top = self.tree.follow(path)?.ok_or_else(|| not_found(path))?;
+        Ok(self.take(split(path).1, top, None)?)
+    }
+
+    fn unfollowed(&self, path: &[u8]) -> io::Result<Option<Arc<Node>>> {
+        let (directory, name) = split(path);
+        self.tree
+            .get(&rooted::join(&self.tree.resolve(directory)?, name))
+    }
+
+    /// The paths that a source may mean. A wildcard stands for one name, `**` too.
+    fn expand(&self, source: &str) -> Result<Vec<Vec<u8>>> {
+        let mut paths = vec![Vec::new()];
+        for part in source.split('/').filter(|part| !matches!(*part, "" | ".")) {
+            if !Wildcard::is_in(part) {
+                paths
+                    .iter_mut()
+                    .for_each(|path| *path = rooted::join(path, part.as_bytes()));
+                continue;
+            }
+            let wildcard = Wildcard::new(part).map_err(Error::invalid)?;
+            // Each directory once: links in a circle would multiply the paths.
+            let mut seen = std::collections::HashSet::new();
+            for path in std::mem::take(&mut paths) {
+                self.cancel.check()?;
+                let directory = self.tree.follow(&path)?;
+                if let Some(directory) = directory
+                    .filter(|node| node.is_directory() && seen.insert(node.path().to_vec()))
+                {
+                    let children = self.tree.children(directory.path())?;
+                    let matches = children
+                        .iter()
+                        .filter(|node| wildcard.matches(&String::from_utf8_lossy(node.name())));
+                    paths.extend(matches.map(|node| node.path().to_vec()));
+                }
+            }
+        }
+        Ok(paths)
+    }
+
+    /// The plain path `kept` below `top`, with the directories that lead to it. A link at its end stays one.
+    fn with_parents(&self, top: Arc<Node>, kept: &str) -> Result<Chosen> {
+        let whole = rooted::join(top.path(), kept.as_bytes());
+        let node = self.unfollowed(&whole)?.ok_or_else(|| not_found(&whole))?;
+        let mut members = Members::new(self.exclude, None);
+        let mut path = Vec::new();
+        for part in parts(split(kept.as_bytes()).0) {
+            path = rooted::join(&path, part);
+            let node = self.tree.follow(&rooted::join(top.path(), &path))?;
+            members.waiting.extend(node.map(|node| Member {
+                path: path.clone(),
+                node,
+                on_the_way: true,
+            }));
+        }
+        if members.offer(kept.into(), &node) {
+            self.gather(&node, kept.as_bytes(), &mut members)?;
+        }
+        Ok(Chosen {
+            name: Vec::new(),
+            top,
+            below: members.taken,
+        })
+    }
+
+    fn take(&self, name: &[u8], top: Arc<Node>, only: Option<&Wildcard>) -> io::Result<Chosen> {
+        let mut members = Members::new(self.exclude, only);
+        if top.is_directory() {
+            self.gather(&top, b"", &mut members)?;
+        }
+        Ok(Chosen {
+            name: name.to_vec(),
+            top,
+            below: members.taken,
+        })
+    }
+
+    /// Offers all that is in `directory`, as if that were at `prefix`.
+    fn gather(&self, directory: &Node, prefix: &[u8], members: &mut Members<'_>) -> io::Result<()> {
+        let skipped = rooted::join(directory.path(), b"").len();
+        self.tree.walk(directory.path(), &mut |node| {
+            self.cancel.check()?;
+            Ok(members.offer(rooted::join(prefix, &node.path()[skipped..]), node))
+        })
+    }
+}
+
+/// What the patterns leave of a walk.
+struct Members<'a> {
+    exclude: &'a Patterns,
+    only: Option<&'a Wildcard>,
+    taken: Vec<Member>,
+    /// Directories around the walk that are taken as soon as something in them is.
+    waiting: Vec<Member>,
+}
+
+impl<'a> Members<'a> {
+    fn new(exclude: &'a Patterns, only: Option<&'a Wildcard>) -> Self {
+        Self {
+            exclude,
+            only,
+            taken: Vec::new(),
+            waiting: Vec::new(),
+        }
+    }
+
+    /// Says whether something in `node` could be wanted.
+    fn offer(&mut self, path: Vec<u8>, node: &Arc<Node>) -> bool {
+        self.waiting.retain(|above| {
+            path.strip_prefix(&above.path[..])
+                .is_some_and(|rest| rest.starts_with(b"/"))
+        });
+        let text = String::from_utf8_lossy(&path);
+        let named = self.only.is_none_or(|only| only.covers(&text));
+        let wanted = named && !self.exclude.matches(&text);
+        let enter = node.is_directory()
+            && !self.exclude.may_skip(&text)
+            && (named || self.only.is_some_and(|only| only.may_match_below(&text)));
+        self.waiting.push(Member {
+            path,
+            node: node.clone(),
+            on_the_way: !wanted,
+        });
+        if wanted {
+            self.taken.append(&mut self.waiting);
+        }
+        enter
+    }
+}
+
+fn not_found(path: &[u8]) -> Error {
+    Error::not_found(format!("{:?}: not found", shown(path)))
+}

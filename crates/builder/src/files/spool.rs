@@ -1,0 +1,273 @@
+//! The bytes of files that were received. They are hashed on their way, and small ones share a file: ten thousand of them cost
+//! the disk a few inodes. What is written never changes, and goes with the last tree that has it.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::cancel::Cancel;
+
+/// Bytes up to which a file shares its pack; it is in memory until its end.
+const SMALL: usize = 256 << 10;
+/// Bytes after which a shared pack is full: one file that lives on keeps the whole.
+const FULL: u64 = 8 << 20;
+/// Bytes that are read or written at once.
+pub(crate) const BUFFER: usize = 128 << 10;
+/// Bytes of a `#!` line that the kernel reads.
+const SHEBANG: usize = 256;
+
+/// A number that nothing else in this process has.
+pub(crate) fn serial() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+/// A private directory for what does not outlive the daemon. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Scratch(Arc<Path>);
+
+impl Scratch {
+    /// Removes what an earlier daemon left.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        if path.exists()
+            && let Err(error) = fs::remove_dir_all(path)
+        {
+            tracing::warn!(%error, "cannot remove the build contexts of an earlier run");
+        }
+        // A name of its own: the git of a killed daemon may still be writing.
+        let started = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let path = std::path::absolute(path.join(started.as_nanos().to_string()))?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path)?;
+        Ok(Self(path.into()))
+    }
+
+    /// A free name.
+    pub(crate) fn place(&self) -> Place {
+        Place(self.0.join(serial().to_string()))
+    }
+}
+
+/// The name of a file or a directory that is removed with it.
+pub(crate) struct Place(pub(crate) PathBuf);
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.0);
+        // What stays goes at the next start.
+        let remove = move || drop(fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)));
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) => drop(runtime.spawn_blocking(remove)),
+            Err(_) => remove(),
+        }
+    }
+}
+
+/// A file with the bytes of one or more.
+pub(crate) struct Pack {
+    place: Place,
+    size: AtomicU64,
+}
+
+impl Pack {
+    pub(crate) fn path(&self) -> &Path {
+        &self.place.0
+    }
+
+    pub(crate) fn size(&self) -> u64 {
+        self.size.load(Ordering::Relaxed)
+    }
+}
+
+/// What is known of a file's bytes without reading them again.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Sum {
+    pub(crate) sha256: [u8; 32],
+    /// It begins with a `#!` line that ends as on Windows.
+    pub(crate) crlf: bool,
+}
+
+/// Makes a [`Sum`] of what is written to it.
+#[derive(Default)]
+pub(crate) struct Summing {
+    hasher: Sha256,
+    head: Vec<u8>,
+}
+
+impl Summing {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.hasher.update(bytes);
+        self.head
+            .extend_from_slice(&bytes[..bytes.len().min(SHEBANG - self.head.len())]);
+    }
+
+    pub(crate) fn finish(self) -> Sum {
+        let line = self
+            .head
+            .split(|byte| *byte == b'\n')
+            .next()
+            .unwrap_or_default();
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+        // `#![` begins a file of Rust.
+        let script = line.starts_with(b"#!") && !line.starts_with(b"#![");
+        Sum {
+            sha256: self.hasher.finalize().into(),
+            crlf: script && line.ends_with(b"\r"),
+        }
+    }
+}
+
+/// The bytes of one file.
+#[derive(Clone)]
+pub(crate) struct Stored {
+    pub(crate) pack: Arc<Pack>,
+    offset: u64,
+    pub(crate) size: u64,
+    pub(crate) sum: Sum,
+}
+
+impl Stored {
+    /// The first `size` bytes of the file at `place`.
+    pub(crate) fn alone(place: Place, size: u64, sum: Sum) -> Self {
+        Self {
+            pack: Arc::new(Pack {
+                place,
+                size: size.into(),
+            }),
+            offset: 0,
+            size,
+            sum,
+        }
+    }
+
+    pub(crate) fn open(&self) -> io::Result<io::Take<File>> {
+        let mut file = File::open(self.pack.path())?;
+        file.seek(SeekFrom::Start(self.offset))?;
+        Ok(file.take(self.size))
+    }
+}
+
+/// A file that is being received.
+pub(crate) struct Incoming {
+    scratch: Scratch,
+    summing: Summing,
+    size: u64,
+    buffer: Vec<u8>,
+    own: Option<(Place, File)>,
+}
+
+impl Incoming {
+    pub(crate) fn new(scratch: &Scratch) -> Self {
+        Self {
+            scratch: scratch.clone(),
+            summing: Summing::default(),
+            size: 0,
+            buffer: Vec::new(),
+            own: None,
+        }
+    }
+
+    /// Ends it in a pack of its own.
+    pub(crate) fn alone(mut self) -> io::Result<Stored> {
+        let (place, _) = self.spill()?;
+        Ok(Stored::alone(place, self.size, self.summing.finish()))
+    }
+
+    fn spill(&mut self) -> io::Result<(Place, File)> {
+        let (place, mut file) = self.own.take().map_or_else(|| create(&self.scratch), Ok)?;
+        file.write_all(&self.buffer)?;
+        self.buffer.clear();
+        Ok((place, file))
+    }
+}
+
+impl Write for Incoming {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.summing.update(bytes);
+        self.size += bytes.len() as u64;
+        self.buffer.extend_from_slice(bytes);
+        if self.buffer.len() > SMALL {
+            self.own = Some(self.spill()?);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn create(scratch: &Scratch) -> io::Result<(Place, File)> {
+    let place = scratch.place();
+    File::create_new(&place.0).map(|file| (place, file))
+}
+
+/// Gathers files in packs. They can be read after [`Spool::close`].
+#[derive(Default)]
+pub(crate) struct Spool(Option<(Arc<Pack>, BufWriter<File>)>);
+
+impl Spool {
+    pub(crate) fn add(&mut self, file: Incoming) -> io::Result<Stored> {
+        if file.own.is_some() {
+            return file.alone();
+        }
+        let (pack, writer) = match &mut self.0 {
+            Some(open) => open,
+            none => {
+                let (place, file) = create(&file.scratch)?;
+                none.insert((
+                    Arc::new(Pack {
+                        place,
+                        size: 0.into(),
+                    }),
+                    BufWriter::with_capacity(BUFFER, file),
+                ))
+            }
+        };
+        writer.write_all(&file.buffer)?;
+        let offset = pack.size.fetch_add(file.size, Ordering::Relaxed);
+        let stored = Stored {
+            pack: pack.clone(),
+            offset,
+            size: file.size,
+            sum: file.summing.finish(),
+        };
+        if offset >= FULL {
+            self.close()?;
+        }
+        Ok(stored)
+    }
+
+    pub(crate) fn close(&mut self) -> io::Result<()> {
+        self.0
+            .take()
+            .map_or(Ok(()), |(_pack, mut writer)| writer.flush())
+    }
+}
+
+/// Passes exactly `size` bytes on, unless the build is cancelled.
+pub(crate) fn pass(
+    mut from: impl Read,
+    mut size: u64,
+    cancel: &Cancel,
+    mut to: impl FnMut(&[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let piece = |size: u64| size.min(BUFFER as u64) as usize;
+    let mut buffer = vec![0; piece(size)];
+    while size > 0 {
+        cancel.check()?;
+        buffer.truncate(piece(size));
+        from.read_exact(&mut buffer)?;
+        to(&buffer)?;
+        size -= buffer.len() as u64;
+    }
+    Ok(())
+}
