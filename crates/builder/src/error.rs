@@ -101,8 +101,7 @@ impl Error {
     /// Adds what to do about a full disk, if that is the cause.
     pub(crate) fn advised(mut self) -> Self {
         if self.message.contains(NO_SPACE) {
-            self.message +=
-                "; free some with `starling builder prune --all` or `starling system prune`";
+            self.message += "; `starling builder prune` frees what earlier builds have left";
         }
         self
     }

@@ -1,9 +1,10 @@
 //! What a build tells while it runs. A vertex is a piece of work with a line of its own on the client's screen.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 
 use crate::error::{Location, Result};
 
@@ -112,14 +113,17 @@ impl Progress {
 
     /// Begins a vertex.
     pub(crate) fn start(&self, name: impl Into<String>) -> Vertex {
+        let vertex = self.expect(name);
+        vertex.begin();
+        vertex
+    }
+
+    /// A vertex that begins when it first has something to tell.
+    pub(crate) fn expect(&self, name: impl Into<String>) -> Vertex {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        self.send(Event::Started {
-            vertex: id,
-            name: name.into(),
-        });
         Vertex {
-            id,
+            id: NEXT.fetch_add(1, Ordering::Relaxed),
+            start: Arc::new((Once::new(), name.into())),
             progress: self.clone(),
         }
     }
@@ -129,12 +133,62 @@ impl Progress {
 #[derive(Clone)]
 pub(crate) struct Vertex {
     id: VertexId,
+    /// Whether it has begun, and its name.
+    start: Arc<(Once, String)>,
     progress: Progress,
 }
 
+/// Ends the vertex of work that is dropped, in the words for which clients show `CANCELED`.
+struct Unfinished<'a>(Option<&'a Vertex>);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        if let Some(vertex) = self.0 {
+            vertex.end(false, Some("context canceled".to_owned()));
+        }
+    }
+}
+
 impl Vertex {
+    fn begin(&self) {
+        let (once, name) = &*self.start;
+        once.call_once(|| {
+            self.progress.send(Event::Started {
+                vertex: self.id,
+                name: name.clone(),
+            })
+        });
+    }
+
+    fn send(&self, event: Event) {
+        self.begin();
+        self.progress.send(event);
+    }
+
+    /// Lasts as long as `work`, and ends as that does.
+    pub(crate) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.during_cached(Box::pin(work.map_ok(|result| (result, false))))
+            .await
+    }
+
+    /// The same, for work that also says whether a cache had its result.
+    pub(crate) async fn during_cached<T>(
+        &self,
+        work: impl Future<Output = Result<(T, bool)>>,
+    ) -> Result<T> {
+        self.begin();
+        let mut unfinished = Unfinished(Some(self));
+        let result = work.await;
+        unfinished.0.take();
+        self.end(
+            matches!(result, Ok((_, true))),
+            result.as_ref().err().map(ToString::to_string),
+        );
+        result.map(|(result, _)| result)
+    }
+
     pub(crate) fn log(&self, stderr: bool, data: impl Into<Bytes>) {
-        self.progress.send(Event::Log {
+        self.send(Event::Log {
             vertex: self.id,
             stderr,
             data: data.into(),
@@ -143,7 +197,7 @@ impl Vertex {
 
     /// See [`Event::Status`].
     pub(crate) fn status(&self, id: &str, current: u64, total: Option<u64>, done: bool) {
-        self.progress.send(Event::Status {
+        self.send(Event::Status {
             vertex: self.id,
             id: id.to_owned(),
             current,
@@ -160,7 +214,7 @@ impl Vertex {
     }
 
     pub(crate) fn warning(&self, warning: Warning) {
-        self.progress.send(Event::Warning {
+        self.send(Event::Warning {
             vertex: self.id,
             warning,
         });
@@ -168,10 +222,10 @@ impl Vertex {
 
     /// For a pull or a push.
     pub(crate) fn transfers(&self) -> images::Progress {
-        let Self { id, progress } = self.clone();
+        let own = self.clone();
         images::Progress::new(move |message| {
-            progress.send(Event::Transfer {
-                vertex: id,
+            own.send(Event::Transfer {
+                vertex: own.id,
                 message,
             })
         })
@@ -184,7 +238,7 @@ impl Vertex {
     }
 
     pub(crate) fn end(&self, cached: bool, error: Option<String>) {
-        self.progress.send(Event::Finished {
+        self.send(Event::Finished {
             vertex: self.id,
             cached,
             error,

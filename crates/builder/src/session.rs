@@ -64,3 +64,21 @@ pub(crate) fn not_offered(what: &str) -> io::Error {
         format!("this client cannot {what}: use `starling build` or `docker buildx build`");
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
+
+/// For the registry of the image `name`. A client that fails to tell, as with a locked key ring, may not need any.
+pub(crate) async fn credentials(
+    session: &dyn Session,
+    name: &str,
+    vertex: &crate::progress::Vertex,
+) -> Option<images::Auth> {
+    let reference = images::Reference::parse_normalized(name).ok()?;
+    let found = session.credentials(reference.domain()).await;
+    found
+        .inspect_err(|error| {
+            vertex.warn(format!(
+                "no credentials for {}: {error}",
+                reference.domain()
+            ))
+        })
+        .ok()?
+}

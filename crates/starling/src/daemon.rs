@@ -22,6 +22,7 @@ use crate::tcp::TcpSockets;
 use anyhow::{Context, bail};
 use api::events::EventHub;
 use api::{Api, Peer};
+use builder::Builder;
 use engine::{Engine, EngineConfig};
 use futures_util::StreamExt;
 use images::Images;
@@ -135,6 +136,13 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let engine = Engine::open(engine_config(&config)?, images.clone())
         .await
         .context("cannot open the engine")?;
+    let builder = Builder::open(
+        config.data_root.join("builder"),
+        engine.clone(),
+        config.build_cache,
+    );
+    // Containers must be served even where the disk is too full for its directories.
+    let builder = builder.await.inspect_err(|error| tracing::error!(%error, "nothing can be built until the daemon is started again")).ok();
     let collector = images.clone();
     tokio::task::spawn_blocking(move || {
         if let Err(error) = collector.gc() {
@@ -179,7 +187,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
             agent_runs,
         )),
         engine: Some(engine.clone()),
-        builds: None,
+        builds: builder.clone().map(api::Builds::new),
         volumes: Arc::new(EngineVolumes(engine.clone())),
         host,
         images,
@@ -219,6 +227,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     }
     members.await.context("the agent ended badly")?;
     swarm.shutdown().await;
+    if let Some(builder) = builder {
+        builder.close().await;
+    }
     for path in &config.sockets {
         // It may have been replaced or removed by others; then it is not ours to complain about.
         let _ = std::fs::remove_file(path);

@@ -1,5 +1,6 @@
 //! Settings of the daemon: flags, and a JSON file with the same names, as dockerd has them.
 
+mod builder;
 mod foreign;
 mod given;
 mod networks;
@@ -58,6 +59,7 @@ pub(crate) struct Config {
     pub(crate) insecure_registries: Vec<String>,
     pub(crate) registry_mirrors: Vec<images::Mirror>,
     pub(crate) unused_images_limit: UnusedLimit,
+    pub(crate) build_cache: ::builder::Budget,
     /// What this host has of resources that only their users know, such as GPUs.
     pub(crate) generic_resources: Vec<GenericResource>,
     /// Services may ask for devices of this host and for privileges.
@@ -92,6 +94,7 @@ struct Raw {
     insecure_registries: Vec<String>,
     registry_mirrors: Vec<String>,
     unused_images_limit: String,
+    builder: Given,
     node_generic_resources: Vec<String>,
     allow_privileged_services: bool,
     swarm_default_advertise_addr: String,
@@ -267,6 +270,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             .map(|text| text.parse())
             .collect::<Result<_, _>>()?,
         unused_images_limit: raw.unused_images_limit.parse()?,
+        build_cache: builder::budget(&raw.builder, &mut warnings),
         generic_resources: values::generic_resources(&raw.node_generic_resources)?,
         allow_privileged_services: raw.allow_privileged_services,
         advertise_addr: raw.swarm_default_advertise_addr,

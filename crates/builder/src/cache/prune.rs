@@ -1,0 +1,226 @@
+//! What is kept, and what of it goes: when the user says so, or the budget.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::filter::Filter;
+use super::{Cache, Slot, layers, lock, now, record_id, time};
+use crate::usage::Keeper;
+use crate::{Error, Prune, Record, RecordKind, Result, Space};
+
+/// A Dockerfile that was not built for so long is taken for gone, or those of yesterday's directories would fill the disk.
+const FORGOTTEN: Duration = Duration::from_secs(30 * 24 * 3600);
+/// What no build has used for so long goes even within the budget, as in Docker.
+const MAX_AGE: Duration = Duration::from_secs(60 * 24 * 3600);
+/// Records, however small: each is in memory and is read when the daemon starts.
+const MAX_RECORDS: usize = 5000;
+/// Keepers may round their times by so much.
+const ROUNDING: Duration = Duration::from_secs(1);
+
+struct Item<'a> {
+    record: Record,
+    owner: Owner<'a>,
+    /// The last build of a Dockerfile has used it.
+    spared: bool,
+}
+
+enum Owner<'a> {
+    Index(Slot),
+    Keeper(&'a dyn Keeper),
+}
+
+impl Item<'_> {
+    /// Bytes that are on the disk for it alone.
+    fn cost(&self) -> u64 {
+        if self.record.shared {
+            0
+        } else {
+            self.record.size
+        }
+    }
+}
+
+impl Cache {
+    /// All that is kept, in the order in which it should go.
+    fn items(&self) -> Vec<Item<'_>> {
+        let mut items = self.steps();
+        let builds: Vec<_> = {
+            let index = lock(&self.index);
+            index
+                .last_builds
+                .values()
+                .map(|build| time(build.began) - ROUNDING..=time(build.ended))
+                .collect()
+        };
+        for keeper in &self.keepers {
+            items.extend(keeper.records().into_iter().map(|record| Item {
+                spared: builds.iter().any(|build| build.contains(&record.last_used)),
+                owner: Owner::Keeper(&**keeper),
+                record,
+            }));
+        }
+        items.sort_by_key(|item| (item.spared, item.record.last_used));
+        items
+    }
+
+    /// A step holds all layers below it. Each is counted for the step that goes last, whose removal frees it.
+    fn steps(&self) -> Vec<Item<'_>> {
+        let of_images = self.images.layers_in_use();
+        let index = lock(&self.index);
+        let spared: BTreeSet<_> = index
+            .last_builds
+            .values()
+            .flat_map(|build| &build.steps)
+            .collect();
+        let mut entries: Vec<_> = index.entries.iter().collect();
+        // A step is as recent as the last that was used on top of it.
+        entries.sort_by_cached_key(|(_, entry)| Reverse(entry.cached.snapshot.depth()));
+        let mut used: BTreeMap<_, _> = entries
+            .iter()
+            .map(|(_, entry)| (&entry.id, entry.notes.last_used))
+            .collect();
+        for (_, entry) in &entries {
+            let own = used[&entry.id];
+            if let Some(below) = used.get_mut(&record_id(&entry.cached.made.parent)) {
+                *below = own.max(*below);
+            }
+        }
+        entries.sort_by_cached_key(|(_, entry)| (spared.contains(&entry.id), used[&entry.id]));
+        let (mut items, mut counted) = (Vec::new(), BTreeSet::new());
+        for (slot, entry) in entries.into_iter().rev() {
+            let (made, top) = (&entry.cached.made, &entry.cached.snapshot);
+            let shared = top.id().is_some_and(|id| of_images.contains(id));
+            let own = layers(top).take_while(|layer| {
+                layer
+                    .id()
+                    .is_some_and(|id| !of_images.contains(id) && counted.insert(id.clone()))
+            });
+            let record = Record {
+                id: entry.id.clone(),
+                kind: RecordKind::Step,
+                parent: Some(record_id(&made.parent)).filter(|id| used.contains_key(id)),
+                description: entry.notes.description.clone(),
+                size: if shared {
+                    top.size()
+                } else {
+                    own.map(|layer| layer.disk_size()).sum()
+                },
+                in_use: Arc::strong_count(&entry.cached) > 1,
+                shared,
+                created: time(made.created),
+                last_used: time(used[&entry.id]),
+                uses: entry.notes.uses,
+            };
+            items.push(Item {
+                record,
+                owner: Owner::Index(slot.clone()),
+                spared: spared.contains(&entry.id),
+            });
+        }
+        items.reverse();
+        items
+    }
+
+    /// Says whether it went: a build may have taken it since it was listed.
+    fn remove(&self, item: &Item) -> Result<bool> {
+        let Record {
+            id, uses, in_use, ..
+        } = &item.record;
+        match &item.owner {
+            _ if *in_use => Ok(false),
+            Owner::Keeper(keeper) => keeper
+                .remove(id)
+                .map_err(Error::because(format!("cannot remove {id}"))),
+            Owner::Index(slot) => {
+                let mut index = lock(&self.index);
+                let same = index
+                    .entries
+                    .get(slot)
+                    .is_some_and(|entry| entry.notes.uses == *uses);
+                if same {
+                    index.entries.remove(slot);
+                    (index.changed, index.released) = (true, true);
+                }
+                Ok(same)
+            }
+        }
+    }
+
+    /// The disk's size, and what is free of it.
+    fn disk(&self) -> Result<(u64, u64)> {
+        let disk = rustix::fs::statvfs(&lock(&self.journal).directory)
+            .map_err(Error::because("cannot measure the disk"))?;
+        Ok((disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize))
+    }
+
+    /// Blocks.
+    pub(crate) fn usage(&self, filters: &[String]) -> Result<Vec<Record>> {
+        let filter = Filter::parse(filters, now())?;
+        Ok(self
+            .items()
+            .into_iter()
+            .map(|item| item.record)
+            .filter(|record| filter.passes(record))
+            .collect())
+    }
+
+    /// Blocks.
+    pub(crate) fn prune(&self, prune: &Prune) -> Result<Vec<Record>> {
+        let filter = Filter::parse(&prune.filters, now())?;
+        let items = self.items();
+        let limited = prune.space != Space::default();
+        let mut excess = prune
+            .space
+            .excess(items.iter().map(Item::cost).sum(), self.disk()?.1);
+        let mut removed = Vec::new();
+        for item in items {
+            let record = &item.record;
+            let chosen = filter.passes(record)
+                && (prune.all || !record.shared)
+                && age(record) >= prune.unused_for;
+            if chosen && (!limited || excess > 0) && self.remove(&item)? {
+                excess = excess.saturating_sub(item.cost());
+                removed.push(Record {
+                    size: item.cost(),
+                    ..item.record
+                });
+            }
+        }
+        // Builds may have held layers when their steps were replaced.
+        lock(&self.index).released = true;
+        self.tidy();
+        Ok(removed)
+    }
+
+    /// Removes what is beyond the budget. Blocks.
+    pub(super) fn collect(&self) -> Result<()> {
+        lock(&self.index)
+            .last_builds
+            .retain(|_, build| time(build.ended).elapsed().unwrap_or_default() < FORGOTTEN);
+        if self.budget.off {
+            return Ok(());
+        }
+        let (items, (size, free)) = (self.items(), self.disk()?);
+        let mut excess = self
+            .budget
+            .on(size)
+            .excess(items.iter().map(Item::cost).sum(), free);
+        let mut count = items.len();
+        for item in items.iter().filter(|item| !item.spared) {
+            let goes = (excess > 0 && !item.record.shared)
+                || count > MAX_RECORDS
+                || age(&item.record) > MAX_AGE;
+            if goes && self.remove(item)? {
+                excess = excess.saturating_sub(item.cost());
+                count -= 1;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn age(record: &Record) -> Duration {
+    record.last_used.elapsed().unwrap_or_default()
+}

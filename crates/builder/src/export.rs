@@ -1,0 +1,182 @@
+//! Where the result of a build goes: images, files for the client, caches.
+
+mod caches;
+mod document;
+
+use std::io::{BufWriter, Write};
+
+use futures_util::TryStreamExt;
+use images::{Bundle, Reference};
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::SyncIoBridge;
+
+use crate::attributes::tag;
+use crate::builder::Shared;
+use crate::cache::{FIELD, hash, layers};
+use crate::cancel::blocking;
+use crate::progress::Vertex;
+use crate::session::credentials;
+use crate::solve::Outcome;
+use crate::{CachePlace, Error, Export, Exported, Output, Progress, Result, Session, snapshot};
+pub(crate) use document::document;
+
+/// Bytes of a tar that go to the client at once.
+const BUFFER: usize = 256 << 10;
+
+pub(crate) struct Exporter<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) outcome: &'a Outcome,
+    pub(crate) session: &'a dyn Session,
+    pub(crate) progress: &'a Progress,
+}
+
+impl Exporter<'_> {
+    pub(crate) async fn export(&self, export: &Export) -> Result<Exported> {
+        export.check()?;
+        let inline = self.outcome.inline
+            || export
+                .caches
+                .iter()
+                .any(|cache| cache.place == CachePlace::Inline);
+        let (image, mut exported) = (self.image(inline), Exported::default());
+        for (number, output) in export.outputs.iter().enumerate() {
+            let vertex = self.progress.expect(match output {
+                Output::Image { .. } => "exporting to image",
+                Output::Local => "exporting to client directory",
+                Output::Tar => "exporting to client tarball",
+                Output::Archive { .. } => "exporting to oci image format",
+                Output::CacheOnly => continue,
+            });
+            vertex
+                .during(self.output(number, output, &image, &vertex, &mut exported))
+                .await?;
+        }
+        // Unlike its text, the repository that a Dockerfile is built for stays the same.
+        if let (Some(guess), Some(name)) = (&self.outcome.guessed_name, exported.names.first()) {
+            self.shared
+                .cache
+                .rename_build(guess, hash(&[&name.name(), &self.outcome.stage]));
+        }
+        for cache in &export.caches {
+            Box::pin(self.cache(cache)).await?;
+        }
+        Ok(exported)
+    }
+
+    fn image(&self, inline: bool) -> Bundle {
+        let mut document = self.outcome.document.clone();
+        if inline {
+            document[FIELD] = caches::listed(&self.own_steps());
+        }
+        let mut layers: Vec<_> = layers(&self.outcome.root).collect();
+        layers.reverse();
+        Bundle {
+            config: document.to_string().into_bytes(),
+            layers,
+        }
+    }
+
+    async fn output(
+        &self,
+        number: usize,
+        output: &Output,
+        image: &Bundle,
+        vertex: &Vertex,
+        exported: &mut Exported,
+    ) -> Result<()> {
+        let names = match output {
+            Output::CacheOnly => return Ok(()),
+            Output::Local => return self.directory(number).await,
+            Output::Tar => return self.tar(number).await,
+            Output::Image { names, .. } | Output::Archive { names } => names,
+        };
+        let names = names
+            .iter()
+            .map(|name| tag(name))
+            .collect::<Result<Vec<_>>>()?;
+        self.keep(image).await?;
+        vertex.status("exporting layers", 0, None, true);
+        exported.image = Some(image.id());
+        add_new(&mut exported.names, &names);
+        let Output::Image { push, .. } = output else {
+            return self.archive(number, image.clone(), &names).await;
+        };
+        let (images, bundle, tags) = (self.shared.images.clone(), image.clone(), names.clone());
+        let id = blocking(move |_| images.create(&bundle, &tags).map_err(Error::failed)).await?;
+        vertex.status(&format!("writing image {id}"), 0, None, true);
+        add_new(&mut exported.tagged, &names);
+        for name in names {
+            vertex.status(&format!("naming to {name}"), 0, None, true);
+            if *push {
+                let digest = Box::pin(self.push(image, &name, vertex)).await?;
+                exported.pushed.push((name, digest));
+            }
+        }
+        Ok(())
+    }
+
+    /// Mostly the build has done that; but not with what was pruned meanwhile, or fetched since.
+    async fn keep(&self, bundle: &Bundle) -> Result<()> {
+        let (images, layers) = (self.shared.images.clone(), bundle.layers.clone());
+        blocking(move |_| images.keep(&layers).map_err(Error::failed)).await
+    }
+
+    /// Not by its name here, which another build may have taken by now.
+    async fn push(
+        &self,
+        bundle: &Bundle,
+        name: &Reference,
+        vertex: &Vertex,
+    ) -> Result<images::Digest> {
+        let auth = credentials(self.session, &name.to_string(), vertex).await;
+        let pushed = self
+            .shared
+            .images
+            .push_bundle(bundle, name.clone(), auth, vertex.transfers())
+            .await;
+        Ok(pushed
+            .map_err(Error::because(format!(
+                "failed to push {}",
+                name.familiar()
+            )))?
+            .digest)
+    }
+
+    async fn archive(&self, number: usize, bundle: Bundle, names: &[Reference]) -> Result<()> {
+        let mut file = self.session.write_file(number).await?;
+        let mut chunks = self.shared.images.save_bundle(bundle, names);
+        while let Some(chunk) = chunks.try_next().await? {
+            file.write_all(&chunk).await?;
+        }
+        Ok(file.shutdown().await?)
+    }
+
+    async fn directory(&self, number: usize) -> Result<()> {
+        let (images, root) = (self.shared.images.clone(), self.outcome.root.clone());
+        let view = blocking(move |_| Ok(snapshot::view(&images, &root)?)).await?;
+        Ok(self
+            .session
+            .write_directory(number, &rooted::proc_path(view.root(), b"."))
+            .await?)
+    }
+
+    async fn tar(&self, number: usize) -> Result<()> {
+        let file = SyncIoBridge::new(self.session.write_file(number).await?);
+        let (files, root) = (self.shared.files.clone(), self.outcome.root.clone());
+        blocking(move |cancel| {
+            let mut file = BufWriter::with_capacity(BUFFER, file);
+            files.write_tar(&root, &mut file, cancel)?;
+            file.flush()?;
+            Ok(file.get_mut().shutdown()?)
+        })
+        .await
+    }
+}
+
+fn add_new(list: &mut Vec<Reference>, names: &[Reference]) {
+    for name in names {
+        if !list.contains(name) {
+            list.push(name.clone());
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! `--cache-to`: an image that cannot run, of the layers of steps in any order. Those of base images are not among them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use images::Bundle;
+use serde_json::{Value, json};
+
+use super::Exporter;
+use crate::attributes::tag;
+use crate::cache::{Cached, FIELD};
+use crate::progress::Vertex;
+use crate::{CachePlace, CacheTarget, Result};
+
+/// The value of [`FIELD`].
+pub(super) fn listed(steps: &[Arc<Cached>]) -> Value {
+    steps.iter().map(|step| json!(step.made)).collect()
+}
+
+impl Exporter<'_> {
+    pub(super) async fn cache(&self, target: &CacheTarget) -> Result<()> {
+        match &target.place {
+            CachePlace::Inline => Ok(()),
+            CachePlace::File(number) => {
+                let vertex = self.progress.expect("exporting cache to client directory");
+                let write = async {
+                    self.archive(*number, self.bundle(target, &vertex).await?, &[])
+                        .await
+                };
+                vertex.during(write).await
+            }
+            CachePlace::Registry(name) => {
+                let vertex = self.progress.expect("exporting cache to registry");
+                let push = async {
+                    self.push(&self.bundle(target, &vertex).await?, &tag(name)?, &vertex)
+                        .await
+                };
+                vertex.during(push).await.map(drop)
+            }
+        }
+    }
+
+    /// The steps whose layers the result has.
+    pub(super) fn own_steps(&self) -> Vec<Arc<Cached>> {
+        let layers = self.outcome.root.diff_ids();
+        let steps = self
+            .outcome
+            .steps
+            .iter()
+            .filter_map(|done| done.cached.clone());
+        steps
+            .filter(|step| layers.starts_with(&step.snapshot.diff_ids()))
+            .collect()
+    }
+
+    /// With those that an imported cache has and the build did not need, or a cache would shrink whenever it is of use.
+    async fn all_steps(&self, vertex: &Vertex) -> Vec<Arc<Cached>> {
+        let (mut steps, mut states) = (Vec::new(), BTreeMap::from([("", Default::default())]));
+        for done in &self.outcome.steps {
+            let Some(offer) = &done.elsewhere else {
+                states.insert(done.state.as_str(), done.snapshot.clone());
+                steps.extend(done.cached.clone());
+                continue;
+            };
+            let Some(parent) = states.get(offer.made.parent.as_str()) else {
+                continue;
+            };
+            match offer.fetch(&self.shared.images, parent, vertex).await {
+                Ok(snapshot) => {
+                    states.insert(&done.state, snapshot.clone());
+                    steps.push(self.shared.cache.put(
+                        offer.made.clone(),
+                        snapshot,
+                        "a step of --cache-from",
+                    ));
+                }
+                Err(error) => vertex.warn(format!("a layer of --cache-from is left out: {error}")),
+            }
+        }
+        steps
+    }
+
+    async fn bundle(&self, target: &CacheTarget, vertex: &Vertex) -> Result<Bundle> {
+        let steps = if target.all_stages {
+            self.all_steps(vertex).await
+        } else {
+            self.own_steps()
+        };
+        let layers: BTreeMap<_, _> = steps
+            .iter()
+            .map(|step| (&step.made.layer, step.snapshot.clone()))
+            .collect();
+        let config = json!({
+            "architecture": "unknown",
+            "os": "unknown",
+            "rootfs": { "type": "layers", "diff_ids": layers.keys().collect::<Vec<_>>() },
+            FIELD: listed(&steps),
+        });
+        let bundle = Bundle {
+            config: config.to_string().into_bytes(),
+            layers: layers.into_values().collect(),
+        };
+        self.keep(&bundle).await?;
+        Ok(bundle)
+    }
+}

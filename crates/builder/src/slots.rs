@@ -1,0 +1,113 @@
+//! How many commands of builds run at the same time.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::cache::lock;
+use crate::progress::Vertex;
+
+/// Commands that may run together however few CPUs there are: many wait for the network.
+const MIN_SLOTS: usize = 2;
+/// Bytes that must be available before a command starts beside another: what a compiler soon takes.
+const MEMORY_FOR_ONE: u64 = 512 << 20;
+/// The kernel does not tell when memory has become free.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const WAITING: &str = "waiting for other steps to leave CPUs and memory";
+
+pub(crate) struct Slots {
+    cpus: usize,
+    /// The build of each command that runs.
+    running: Mutex<Vec<i64>>,
+    freed: Notify,
+}
+
+/// The right to run a command.
+pub(crate) struct Slot<'a> {
+    slots: &'a Slots,
+    build: i64,
+}
+
+impl Slots {
+    pub(crate) fn new() -> Self {
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            cpus: cpus.max(MIN_SLOTS),
+            running: Mutex::default(),
+            freed: Notify::new(),
+        }
+    }
+
+    pub(crate) async fn take(&self, build: i64, vertex: &Vertex) -> Slot<'_> {
+        let mut waited = false;
+        loop {
+            let freed = self.freed.notified();
+            if let Some(slot) = self.try_take(build, available_memory) {
+                if waited {
+                    vertex.status(WAITING, 0, None, true);
+                }
+                return slot;
+            }
+            if !std::mem::replace(&mut waited, true) {
+                vertex.status(WAITING, 0, None, false);
+            }
+            let _ = tokio::time::timeout(LOOK_AGAIN, freed).await;
+        }
+    }
+
+    /// CPUs can be shared, so no build waits for another's sake unless memory is short.
+    fn try_take(&self, build: i64, memory: fn() -> Option<u64>) -> Option<Slot<'_>> {
+        let mut running = lock(&self.running);
+        let has_cpu = running.len() < self.cpus || !running.contains(&build);
+        let may =
+            running.is_empty() || (has_cpu && memory().is_none_or(|bytes| bytes >= MEMORY_FOR_ONE));
+        may.then(|| {
+            running.push(build);
+            Slot { slots: self, build }
+        })
+    }
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        let mut running = lock(&self.slots.running);
+        if let Some(place) = running.iter().position(|build| *build == self.build) {
+            running.swap_remove(place);
+        }
+        self.slots.freed.notify_waiters();
+    }
+}
+
+fn available_memory() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    line.split_whitespace()
+        .next()?
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_always_runs_and_more_need_cpus_and_memory() {
+        let slots = Slots {
+            cpus: 2,
+            ..Slots::new()
+        };
+        let (little, much) = (|| Some(1), || Some(MEMORY_FOR_ONE));
+        let first = slots.try_take(1, little).unwrap();
+        assert!(slots.try_take(2, little).is_none());
+        let _second = slots.try_take(1, much).unwrap();
+        assert!(slots.try_take(1, much).is_none());
+        assert!(slots.try_take(2, much).is_some());
+        drop(first);
+        assert!(slots.try_take(1, much).is_some());
+    }
+}

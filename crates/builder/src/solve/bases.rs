@@ -1,0 +1,181 @@
+//! The images that a build starts from. One that is here wins, so a build needs no registry unless it is told to ask.
+
+use std::sync::Arc;
+
+use dockerfile::{ImageRef, Platform};
+use images::{Digest, ImageId, ImageRecord, PullError, WantedPlatform};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::Build;
+use crate::cancel::blocking;
+use crate::progress::Vertex;
+use crate::session::credentials;
+use crate::snapshot::Snapshot;
+use crate::{Error, NamedContext, Result};
+
+/// Hex digits from which a name may be the beginning of an ID: `FROM db` means no image that happens to begin so.
+const SHORT_ID: usize = 12;
+
+/// An image, whose layers stay even if it is removed.
+#[derive(Clone)]
+pub(crate) struct Base {
+    pub(crate) id: Digest,
+    pub(crate) document: Value,
+    pub(crate) snapshot: Snapshot,
+}
+
+impl Base {
+    fn new(document: &[u8], snapshot: Snapshot) -> Result<Self> {
+        Ok(Self {
+            id: Digest::of(document),
+            document: serde_json::from_slice(document).map_err(Error::failed)?,
+            snapshot,
+        })
+    }
+
+    pub(super) fn for_planner(&self) -> Result<dockerfile::Base> {
+        let text = |key| self.document[key].as_str().unwrap_or_default().to_owned();
+        let platform = Platform {
+            os: text("os"),
+            architecture: text("architecture"),
+            variant: text("variant"),
+        };
+        Ok(dockerfile::Base {
+            config: Option::deserialize(&self.document["config"])
+                .map_err(Error::failed)?
+                .unwrap_or_default(),
+            platform: Platform::parse(&platform.to_string()).or_else(|_| host_platform())?,
+            digest: String::new(),
+        })
+    }
+}
+
+pub(super) fn host_platform() -> Result<Platform> {
+    Platform::parse(&WantedPlatform::host().to_string()).map_err(Error::failed)
+}
+
+pub(super) fn wanted(platform: &Platform) -> Result<WantedPlatform> {
+    WantedPlatform::parse(&platform.to_string()).map_err(Error::invalid)
+}
+
+impl Build<'_> {
+    pub(super) async fn base(&self, image: &ImageRef, vertex: &Vertex) -> Result<Base> {
+        for context in self.request.contexts.values() {
+            if let NamedContext::Solved(solved) = context
+                && Digest::of(&solved.config()).as_str() == image.name
+            {
+                return Base::new(&solved.config(), solved.0.root.clone());
+            }
+        }
+        let (images, name, platform) = (&self.shared.images, &image.name, wanted(&image.platform)?);
+        let is_word = name.len() < SHORT_ID && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let named = images
+            .inspect(&if is_word {
+                format!("{name}:latest")
+            } else {
+                name.clone()
+            })
+            .ok();
+        let by_id = named.as_ref().is_some_and(|found| {
+            !is_word
+                && found
+                    .id
+                    .hex()
+                    .starts_with(name.trim_start_matches("sha256:"))
+        });
+        let fitting = named
+            .clone()
+            .filter(|found| by_id || platform.fits(found))
+            .or_else(|| self.foreign(image));
+        let id = match fitting {
+            Some(here) if by_id || !self.request.pull => here.id.clone(),
+            _ if self.checks_only => {
+                let peeked = images
+                    .peek(
+                        name,
+                        credentials(&*self.session, name, vertex).await,
+                        &platform,
+                    )
+                    .await;
+                return Base::new(
+                    &peeked.map_err(|error| unresolved(name, &error))?.config,
+                    Snapshot::default(),
+                );
+            }
+            fitting => match (self.pull(image, &platform, vertex).await, fitting, named) {
+                (Ok(id), ..) => id,
+                (Err(PullError::Registry(why)), Some(here), _) => {
+                    vertex.warn(format!(
+                        "{name} is used as it is here, for its registry does not answer: {why}"
+                    ));
+                    here.id.clone()
+                }
+                // Nobody has asked for a platform; the planner warns.
+                (Err(_), None, Some(here))
+                    if self.request.platforms.is_empty() && platform == WantedPlatform::host() =>
+                {
+                    here.id.clone()
+                }
+                (Err(error), ..) => return Err(unresolved(name, &error)),
+            },
+        };
+        let (images, gone) = (
+            images.clone(),
+            format!("{name} was removed just now; build again"),
+        );
+        blocking(move |_| {
+            let snapshot = images.chain_of(&id).map_err(Error::because(&gone))?;
+            Base::new(&images.document(&id).map_err(Error::failed)?, snapshot)
+        })
+        .await
+    }
+
+    fn foreign(&self, image: &ImageRef) -> Option<Arc<ImageRecord>> {
+        let id = self.shared.cache.foreign(&foreign_name(image))?;
+        self.shared.images.inspect(id.as_str()).ok()
+    }
+
+    async fn pull(
+        &self,
+        image: &ImageRef,
+        platform: &WantedPlatform,
+        vertex: &Vertex,
+    ) -> Result<ImageId, PullError> {
+        let (images, mut name) = (&self.shared.images, image.name.clone());
+        let auth = credentials(&*self.session, &name, vertex).await;
+        if *platform == WantedPlatform::host() {
+            return Ok(images.pull(&name, auth, None, vertex.transfers()).await?.id);
+        }
+        // By digest: the tag goes on to mean what runs here.
+        if !name.contains('@') {
+            let digest = images.distribution(&name, auth.clone()).await?.digest;
+            name = format!("{name}@{digest}");
+        }
+        let id = images
+            .pull(&name, auth, Some(&platform.to_string()), vertex.transfers())
+            .await?
+            .id;
+        self.shared
+            .cache
+            .put_foreign(foreign_name(image), id.clone());
+        Ok(id)
+    }
+}
+
+fn foreign_name(image: &ImageRef) -> String {
+    format!("{} {}", image.name, image.platform)
+}
+
+fn unresolved(name: &str, error: &PullError) -> Error {
+    let message = format!("failed to resolve source metadata for {name}: {error}");
+    match error {
+        PullError::NotFound(_) | PullError::Denied(_) | PullError::Platform(_) => {
+            Error::not_found(message)
+        }
+        PullError::Registry(_) => Error::failed(format!(
+            "{message}; the image is not on this host: pull, load or build it first"
+        )),
+        _ => Error::failed(message),
+    }
+}

@@ -1,0 +1,60 @@
+//! `builder`: the budget of the build cache, under Docker's names. Version 0.1.0 starts whatever this says, so its successors do.
+
+use ::builder::Budget;
+use serde_json::{Map, Value};
+
+use super::given::show;
+
+pub(super) fn budget(given: &Map<String, Value>, told: &mut Vec<String>) -> Budget {
+    let mut budget = Budget::default();
+    for (name, value) in given {
+        // The flag has `gc.enabled=false` for what the file nests.
+        let settings = match value {
+            Value::Object(inner) => inner
+                .iter()
+                .map(|(key, value)| (format!("{name}.{key}"), value))
+                .collect(),
+            _ => vec![(name.clone(), value)],
+        };
+        for (name, value) in settings {
+            if let Err(why) = set(&mut budget, &name, &show(value)) {
+                told.push(format!("builder.{name} has no effect: {why}"));
+            }
+        }
+    }
+    budget
+}
+
+fn set(budget: &mut Budget, name: &str, value: &str) -> Result<(), String> {
+    // Go does not look at the case of letters.
+    match name.to_lowercase().as_str() {
+        "gc.enabled" => budget.off = !value.parse::<bool>().map_err(|_| "write true or false")?,
+        "gc.defaultkeepstorage" | "gc.defaultreservedspace" => budget.reserved = Some(value.parse()?),
+        "gc.defaultmaxusedspace" => budget.max_used = Some(value.parse()?),
+        "gc.defaultminfreespace" => budget.min_free = Some(value.parse()?),
+        _ => return Err("there are gc.enabled, gc.defaultMaxUsedSpace, gc.defaultMinFreeSpace and gc.defaultReservedSpace".into()),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ::builder::Amount;
+
+    #[test]
+    fn what_is_not_understood_is_named() {
+        let given = serde_json::json!({"gc": {"enabled": true, "defaultKeepStorage": "2GB", "policy": []}, "gc.defaultMinFreeSpace": "5%"});
+        let mut told = Vec::new();
+        let budget = budget(given.as_object().unwrap(), &mut told);
+        assert_eq!(
+            (budget.off, budget.reserved, budget.min_free),
+            (
+                false,
+                Some(Amount::Bytes(2 << 30)),
+                Some(Amount::Percent(5))
+            )
+        );
+        assert!(matches!(&told[..], [one] if one.starts_with("builder.gc.policy has no effect")));
+    }
+}
