@@ -186,6 +186,9 @@ fn guards(manager: &Host, worker: &Host) -> Result<()> {
         (Method::GET, format!("containers/{task}/json"), 200),
         (Method::POST, format!("containers/{task}/kill"), 403),
         (Method::POST, "containers/create".into(), 403),
+        (Method::POST, "build".into(), 403),
+        (Method::POST, "grpc".into(), 403),
+        (Method::POST, "session".into(), 403),
         (Method::GET, "containers/json".into(), 403),
         (Method::GET, "nodes/m1/engine/_ping".into(), 403),
         (

@@ -1,0 +1,225 @@
+//! The plugins buildx and Compose.
+
+use anyhow::Result;
+use cluster_tests::hosts::{Host, IMAGE};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::support::sh;
+use crate::{host_with_app, interrupt, private_registry, says, write};
+
+const PLUGINS: &str = "STARLING_DOCKER_PLUGINS";
+
+fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+    let Ok(plugins) = std::env::var(PLUGINS) else {
+        println!("SKIPPED: {PLUGINS} names no directory with docker-buildx and docker-compose");
+        return Ok(());
+    };
+    let cluster = host_with_app()?;
+    let config = json!({ "cliPluginsExtraDirs": [plugins] }).to_string();
+    write(cluster.host("m1"), &[("client/config.json", &config)])?;
+    story(cluster.host("m1"))?;
+    cluster.take_down()
+}
+
+#[test]
+fn an_image_is_built_changed_and_pruned() -> Result<()> {
+    with_plugins(|host| {
+        let build = "docker buildx build -t a -t b:1 --build-arg WORD=x --iidfile id --metadata-file meta app";
+        says(
+            host,
+            build,
+            &[
+                "using docker driver",
+                "[3/3] RUN echo",
+                " made-x\n",
+                "naming to docker.io/library/b:1",
+            ],
+        )?;
+        assert_eq!(sh(host, "docker run --rm b:1")?, "one\nmade-x");
+        let (id, meta) = (
+            sh(host, "cat id")?,
+            serde_json::from_str::<Value>(&sh(host, "cat meta")?)?,
+        );
+        assert_eq!(host.api().get("/images/a/json")?["Id"], id);
+        assert_eq!(meta["containerimage.digest"], id);
+        assert_eq!(
+            meta["image.name"],
+            "docker.io/library/a:latest,docker.io/library/b:1"
+        );
+        says(host, build, &["CACHED", &id])?;
+        assert_eq!(
+            sh(
+                host,
+                &format!("echo two >app/src/a; {build}; docker run --rm a")
+            )?,
+            "two\nmade-x"
+        );
+        says(host, "docker buildx ls", &["running", "linux/"])?;
+        says(
+            host,
+            "docker buildx du --verbose",
+            &["regular", "source.local"],
+        )?;
+        says(host, "docker buildx prune -af", &["RECLAIMABLE"])?;
+        assert_eq!(host.api().get("/system/df")?["BuildCache"], json!([]));
+        Ok(())
+    })
+}
+
+#[test]
+fn the_session_gives_and_takes() -> Result<()> {
+    with_plugins(|host| {
+        let outputs = "docker buildx build --secret id=s,src=password -f app/secret -o out -o type=tar,dest=out.tar app";
+        assert_eq!(
+            sh(
+                host,
+                &format!("{outputs}; cat out/link; tar -xOf out.tar d/s")
+            )?,
+            "hello\nhello"
+        );
+        says(
+            host,
+            "tar -czC app . | docker buildx build -",
+            &[" made-none\n"],
+        )?;
+        write(
+            host,
+            &[
+                ("key", &rcgen::KeyPair::generate()?.serialize_pem()),
+                ("tools/keys.c", include_str!("../../clients/ssh_keys.c")),
+                (
+                    "named",
+                    "FROM other\nCOPY --from=tools keys /\nRUN --mount=type=ssh,required /keys && grep -o 'gate.*' /etc/hosts\n",
+                ),
+            ],
+        )?;
+        let named = format!(
+            "docker buildx build --build-context tools=tools --build-context other=docker-image://{IMAGE} --add-host gateway=host-gateway"
+        );
+        says(
+            host,
+            &format!("cc -static -o tools/keys tools/keys.c; ! {named} - <named"),
+            &["--ssh"],
+        )?;
+        says(
+            host,
+            &format!("{named} --ssh default=key - <named"),
+            &["keys: 1", " gateway\n"],
+        )
+    })
+}
+
+#[test]
+fn a_pushed_image_is_a_cache() -> Result<()> {
+    with_plugins(|host| {
+        let _registry = private_registry(host)?;
+        write(
+            host,
+            &[(
+                "app/Dockerfile",
+                "FROM BASE\nRUN cat /proc/sys/kernel/random/uuid >/made\n",
+            )],
+        )?;
+        let made = |flags| {
+            sh(
+                host,
+                &format!("docker buildx build -t $R/a {flags} app; docker run --rm $R/a cat /made"),
+            )
+        };
+        let first = made("--push --cache-to type=inline")?;
+        sh(host, "docker rmi $R/a; docker buildx prune -af")?;
+        assert_eq!(made("--cache-from $R/a")?, first);
+        assert_ne!(made("--no-cache")?, first);
+        Ok(())
+    })
+}
+
+#[test]
+fn what_goes_wrong_is_shown() -> Result<()> {
+    with_plugins(|host| {
+        says(
+            host,
+            "! docker buildx build -f app/failing app",
+            &[
+                " 42\n",
+                "failing:2\n",
+                "2 | >>> RUN echo",
+                "failed to solve: process",
+                "exit code: 7",
+            ],
+        )?;
+        write(host, &[("doubtful", "FROM BASE as a\n")])?;
+        says(
+            host,
+            "docker buildx build - <doubtful",
+            &["1 warning found", "FromAsCasing: ", "(line 1)"],
+        )?;
+        says(
+            host,
+            "! docker buildx build --check - <doubtful",
+            &["WARNING: FromAsCasing", "1 | >>> FROM"],
+        )?;
+        says(
+            host,
+            "docker buildx build --check -f app/failing app",
+            &["no warnings found"],
+        )?;
+        says(
+            host,
+            "! echo FORM x | docker buildx build --check -",
+            &["unknown instruction", "1 | >>> FORM"],
+        )?;
+        for (flags, words) in [
+            (
+                "--build-arg BUILDKIT_SYNTAX=other/frontend",
+                "other/frontend",
+            ),
+            ("--cache-from type=other", "type other is not supported"),
+            ("-o type=image,odd=1", "odd=1 is not supported"),
+            ("--call outline", "--call=outline is not supported"),
+        ] {
+            says(
+                host,
+                &format!("! docker buildx build {flags} app"),
+                &[words],
+            )?;
+        }
+        interrupt(
+            host,
+            &format!("\"${PLUGINS}/docker-buildx\" build"),
+            Signal::SIGINT,
+        )
+    })
+}
+
+#[test]
+fn bake_and_compose_build_one_target_on_another() -> Result<()> {
+    with_plugins(|host| {
+        let bake = json!({"target": {
+            "base": {"args": {"WORD": "baked"}},
+            "default": {"dockerfile": "top", "contexts": {"below": "target:base"}, "tags": ["baked"]},
+        }});
+        let compose = json!({"services": {
+            "base": {"build": {"context": ".", "args": {"WORD": "composed"}}},
+            "top": {"build": {"context": ".", "dockerfile": "top", "additional_contexts": {"below": "service:base"}}},
+        }});
+        write(
+            host,
+            &[
+                ("app/top", "FROM below\nCOPY src/a /src/z\n"),
+                ("app/bake.json", &bake.to_string()),
+                ("app/compose.yaml", &compose.to_string()),
+            ],
+        )?;
+        sh(host, "cd app; docker buildx bake -f bake.json")?;
+        assert_eq!(sh(host, "docker run --rm baked")?, "one\nmade-baked\none");
+        sh(host, "cd app; docker compose build")?;
+        assert_eq!(
+            sh(host, "docker run --rm app-top")?,
+            "one\nmade-composed\none"
+        );
+        assert_eq!(sh(host, "docker run --rm app-base")?, "one\nmade-composed");
+        Ok(())
+    })
+}
