@@ -1,10 +1,11 @@
 //! The client of a build, as the builder asks things of it.
 
 use super::Builds;
+use super::directory::Directory;
 use super::session::Link;
 use api_types::StringMap;
 use async_trait::async_trait;
-use builder::{Error, Reader, Session, Writer};
+use builder::{ClientDirectory, Error, Reader, Session, Writer};
 use buildkit::grpc::{Input, Output};
 use buildkit::proto::{BytesMessage, CredentialsResponse, Empty, IdRequest};
 use buildkit::transfer::{self, Selection};
@@ -145,6 +146,16 @@ pub(super) fn failed(status: Status) -> io::Error {
 
 #[async_trait]
 impl Session for Client {
+    fn directory(&self, name: &str) -> io::Result<Box<dyn ClientDirectory>> {
+        let link = self.shared.get(name).map_or_else(|| self.link(), Ok)?;
+        let key = self.keys.get(name).unwrap_or(&link.key);
+        Ok(Box::new(Directory {
+            channel: link.channel.clone(),
+            name: name.to_owned(),
+            key: key.clone(),
+        }))
+    }
+
     async fn secret(&self, id: &str) -> io::Result<Option<Vec<u8>>> {
         let secret = self.ask::<BytesMessage>(names::GET_SECRET, id).await?;
         Ok(secret.map(|secret| secret.data.into()))

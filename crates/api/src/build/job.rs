@@ -6,7 +6,7 @@ use super::client::Client;
 use super::control::Door;
 use super::feed::Feed;
 use super::report::{self, status};
-use super::{attributes, bridge, options};
+use super::{attributes, bridge};
 use api_types::StringMap;
 use builder::{CacheSource, CacheTarget, Error, Export, Output, Request, Result, Solved};
 use buildkit::Status;
@@ -163,7 +163,7 @@ impl Job {
             .map(Arc::new)
     }
 
-    async fn whole(&self, door: &Door, mut export: Export) -> Result<StringMap> {
+    async fn whole(&self, door: &Door, export: Export) -> Result<StringMap> {
         let call = BridgeSolveRequest {
             frontend: self.asked.frontend.clone(),
             frontend_opt: self.asked.frontend_attrs.clone(),
@@ -182,7 +182,6 @@ impl Job {
                 .take()
                 .map_or_else(|| Ok(report::checked(&checked)), Err);
         }
-        options::add_inline_cache(&request, &mut export);
         let solved = client
             .attends(builder.solve(request, client.clone(), &progress))
             .await?;

@@ -8,6 +8,7 @@ pub(crate) mod cache;
 pub(crate) mod classic;
 mod client;
 pub(crate) mod control;
+mod directory;
 mod feed;
 mod job;
 mod options;

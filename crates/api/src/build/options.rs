@@ -2,7 +2,7 @@
 
 use crate::container::{extra_host, resources};
 use api_types::container::HostConfig;
-use builder::{CachePlace, CacheTarget, Error, Export, Request, Result};
+use builder::{Error, Result};
 use engine::{ResourceConfig, UlimitConfig};
 use std::str::FromStr;
 
@@ -52,22 +52,4 @@ pub(super) fn ulimit(name: &str, soft: i64, hard: i64) -> Result<UlimitConfig> {
         soft,
         hard,
     })
-}
-
-/// Clients without `--cache-to` ask for an inline cache by a build argument.
-pub(super) fn add_inline_cache(request: &Request, export: &mut Export) {
-    let value = request.args.get("BUILDKIT_INLINE_CACHE");
-    let is_wanted = value
-        .is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "1" | "t" | "true"));
-    if is_wanted
-        && export
-            .caches
-            .iter()
-            .all(|cache| cache.place != CachePlace::Inline)
-    {
-        export.caches.push(CacheTarget {
-            place: CachePlace::Inline,
-            all_stages: false,
-        });
-    }
 }

@@ -65,11 +65,10 @@ pub(super) fn read(query: &Query) -> Result<(Request, Export)> {
         sequential,
         ..Request::default()
     };
-    let mut export = Export {
+    let export = Export {
         outputs: outputs(query)?,
         caches: Vec::new(),
     };
-    options::add_inline_cache(&request, &mut export);
     export.check()?;
     Ok((request, export))
 }
@@ -144,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_query_is_read() {
-        let text = r#"t=a&t=b:1&buildargs={"A":"1","B":null,"BUILDKIT_INLINE_CACHE":"1"}&labels=null&nocache=True&pull=False&memory=9&shmsize=0&extrahosts=db:::1"#;
+        let text = r#"t=a&t=b:1&buildargs={"A":"1","B":null}&labels=null&nocache=True&pull=False&memory=9&shmsize=0&extrahosts=db:::1"#;
         let (request, export) = read(&Query::parse(text)).unwrap();
         assert!(request.args["A"] == "1" && !request.args.contains_key("B"));
         assert!(request.no_cache == NoCache::All && !request.pull && request.sequential);
@@ -160,7 +159,6 @@ mod tests {
                 push: false
             }]
         );
-        assert_eq!(export.caches.len(), 1);
     }
 
     #[test]

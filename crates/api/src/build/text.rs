@@ -91,12 +91,21 @@ pub(super) fn success(exported: &Exported, unused_args: &[String]) -> Vec<Progre
 pub(super) fn reworded(mut error: Error) -> Error {
     if let ErrorKind::Exited { command, code, .. } = &error.kind {
         error.message = format!("The command '{command}' returned a non-zero code: {code}");
+    } else if let Some(path) = missing_in_context(&error.message) {
+        error.message = format!(
+            "COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"
+        );
     } else if let Some(at) = &error.location
         && !error.message.contains(&format!("line {}", at.first))
     {
         error.message += &format!(" (line {})", at.first);
     }
     error
+}
+
+fn missing_in_context(message: &str) -> Option<&str> {
+    let (_, rest) = message.split_once("checksum of ref context: \"/")?;
+    Some(rest.rsplit_once("\": not found")?.0)
 }
 
 #[cfg(test)]

@@ -1,0 +1,109 @@
+//! A directory of a client, from the protocol's words into the builder's.
+
+use super::client::failed;
+use async_trait::async_trait;
+use builder::{ClientDirectory, Selection, Transfer};
+use buildkit::grpc::Channel;
+use buildkit::names;
+use buildkit::proto::Stat;
+use buildkit::transfer::{self, Kind, Receiver};
+use bytes::Bytes;
+use images::tarball::{Entry, EntryKind};
+use std::io;
+
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
+
+/// What a session has under a name.
+pub(super) struct Directory {
+    pub(super) channel: Channel,
+    pub(super) name: String,
+    /// By which the client tells it from those of other projects; may be empty.
+    pub(super) key: String,
+}
+
+#[async_trait]
+impl ClientDirectory for Directory {
+    fn key(&self) -> String {
+        match self.key.as_str() {
+            "" => String::new(),
+            key => format!("{key}:{}", self.name),
+        }
+    }
+
+    async fn open(&self, selection: &Selection) -> io::Result<Box<dyn Transfer>> {
+        let selection = transfer::Selection {
+            name: self.name.clone(),
+            include: Vec::new(),
+            exclude: selection.exclude.clone(),
+            follow: selection.follow.clone(),
+        };
+        let (output, input) = self.channel.open(names::FILE_SYNC, selection.metadata());
+        Ok(Box::new(Reading(Receiver::new(output, input))))
+    }
+}
+
+struct Reading(Receiver);
+
+#[async_trait]
+impl Transfer for Reading {
+    async fn list(&mut self) -> io::Result<Vec<Entry>> {
+        let list = self.0.list().await.map_err(failed)?;
+        Ok(list.into_iter().map(entry).collect())
+    }
+
+    fn request(&mut self, files: Vec<usize>) {
+        // The receiver takes no list that is too long for this.
+        self.0
+            .request(files.into_iter().map(|place| place as u32).collect());
+    }
+
+    async fn next(&mut self) -> io::Result<(usize, Bytes)> {
+        let (place, piece) = self
+            .0
+            .next()
+            .await
+            .map_err(failed)?
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
+        Ok((place as usize, piece))
+    }
+
+    async fn finish(&mut self) -> io::Result<()> {
+        self.0.finish().await.map_err(failed)
+    }
+}
+
+fn entry(stat: Stat) -> Entry {
+    let kind = match stat.kind() {
+        Kind::File => EntryKind::File,
+        Kind::HardLink => EntryKind::HardLink,
+        Kind::Directory => EntryKind::Directory,
+        Kind::Symlink => EntryKind::Symlink,
+        Kind::Fifo => EntryKind::Fifo,
+        Kind::CharDevice => EntryKind::CharDevice,
+        Kind::BlockDevice => EntryKind::BlockDevice,
+    };
+    Entry {
+        name: stat.path.to_vec(),
+        size: if kind == EntryKind::File {
+            stat.size.try_into().unwrap_or(0)
+        } else {
+            0
+        },
+        kind,
+        link: stat.linkname.to_vec(),
+        mode: stat.permissions(),
+        uid: stat.uid.into(),
+        gid: stat.gid.into(),
+        mtime: (
+            stat.mod_time.div_euclid(NANOS_PER_SECOND),
+            stat.mod_time.rem_euclid(NANOS_PER_SECOND) as u32,
+        ),
+        device: (stat.devmajor as u32, stat.devminor as u32),
+        xattrs: stat
+            .xattrs
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect(),
+        sparse: None,
+    }
+}
