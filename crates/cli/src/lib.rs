@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod board;
+pub mod build;
 pub mod client;
 pub mod completion;
 mod confirm;
@@ -80,6 +81,8 @@ Containers:
               export, commit, port)
 
 This host:
+  build       Build an image from a Dockerfile
+  builder     The build cache (du, prune)
   image       Images (also: images, rmi, pull, push, search, load, save, import, tag, history)
   manifest    Images for several platforms in a registry
   network     Networks
@@ -188,6 +191,16 @@ pub enum TopCommand {
         /// The verb
         #[command(subcommand)]
         command: system::SystemCommand,
+    },
+    /// `build`
+    #[command(flatten)]
+    Build(build::Verb),
+    /// Builds and their cache
+    #[command(alias = "buildx")]
+    Builder {
+        /// The verb
+        #[command(subcommand)]
+        command: build::BuilderCommand,
     },
     /// List images
     Images(image::ListArgs),
@@ -328,6 +341,12 @@ pub fn read(args: &[OsString]) -> std::result::Result<ArgMatches, clap::Error> {
     {
         return Ok(matches);
     }
+    if verb.is_some_and(build::Verb::has_subcommand)
+        && let Ok(matches) =
+            read_as_docker(Cli::<build::Verb>::command()).try_get_matches_from(args)
+    {
+        return Ok(matches);
+    }
     command().try_get_matches_from(args).or_else(|err| {
         if !words().any(|word| word.starts_with('-') && word.contains('=')) {
             return Err(err);
@@ -447,6 +466,8 @@ async fn execute(
         TopCommand::Container { command } => container::run(session, command).await,
         TopCommand::Network { command } => network::run(session, command).await,
         TopCommand::System { command } => system::run(session, command).await,
+        TopCommand::Build(verb) => build::run(session, verb).await,
+        TopCommand::Builder { command } => build::builder(session, command).await,
         TopCommand::Info(args) => system::info(session, args).await,
         TopCommand::Events(args) => system::events(session, args).await,
         TopCommand::Verb(verb) => container::run_verb(session, verb).await,

@@ -7,9 +7,8 @@ use std::io::Write;
 
 /// Commands of Docker that come later; naming one is no typing error.
 const NOT_YET: &[&str] = &[
-    "build",
-    "builder",
-    "buildx",
+    "bake",
+    "imagetools",
     "checkpoint",
     "compose",
     "export",
@@ -233,7 +232,7 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["build nginx", "swarm ca", "image build"] {
+        for typed in ["trust nginx", "swarm ca", "builder bake"] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));

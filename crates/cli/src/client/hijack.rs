@@ -1,9 +1,9 @@
 //! Requests that are more than JSON for JSON: connections that are kept, headers as answers, and other hosts' engines.
 
-use super::{Client, Query, empty, refusal, request, transport};
+use super::{Body, Client, Query, empty, refusal, request, transport};
 use crate::error::{Error, Result};
 use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -45,6 +45,28 @@ impl Client {
         request
             .headers_mut()
             .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        self.upgrade(request, "tcp").await
+    }
+
+    /// A connection for HTTP/2. These paths have no version.
+    pub(crate) async fn http2(
+        &self,
+        path: &str,
+        headers: &[(&'static str, &str)],
+    ) -> Result<Hijacked> {
+        let mut request = request(Method::POST, path, empty())?;
+        for (name, value) in [("connection", "Upgrade"), ("upgrade", "h2c")]
+            .iter()
+            .chain(headers)
+        {
+            let value =
+                HeaderValue::from_str(value).map_err(|err| Error::Transport(err.to_string()))?;
+            request.headers_mut().append(*name, value);
+        }
+        self.upgrade(request, "h2c").await
+    }
+
+    async fn upgrade(&self, request: Request<Body>, protocol: &str) -> Result<Hijacked> {
         let mut sender = self.connect().await?;
         let response = sender.send_request(request).await.map_err(transport)?;
         match response.status() {
@@ -53,7 +75,7 @@ impl Client {
                 .map(TokioIo::new)
                 .map_err(transport),
             status if status.is_success() => Err(Error::Failed(format!(
-                "unable to upgrade to tcp, received {status}: a proxy before the daemon must pass the header Upgrade on"
+                "unable to upgrade to {protocol}, received {status}: a proxy before the daemon must pass the header Upgrade on"
             ))),
             _ => Err(refusal(response).await),
         }

@@ -28,6 +28,9 @@ use std::path::PathBuf;
 /// The verbs of images.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ImageCommand {
+    /// `build`
+    #[command(flatten)]
+    Build(crate::build::Verb),
     /// List images
     #[command(visible_alias = "list")]
     Ls(ListArgs),
@@ -204,6 +207,7 @@ pub struct HistoryArgs {
 /// Does one of them.
 pub async fn run(session: &mut Session, command: &ImageCommand) -> Result<()> {
     match command {
+        ImageCommand::Build(verb) => Box::pin(crate::build::run(session, verb)).await,
         ImageCommand::Ls(args) => list::list(session, args).await,
         ImageCommand::Inspect(args) => {
             inspect(session, &args.images, &args.format, inspect_one).await

@@ -68,6 +68,15 @@ pub fn flag(text: &str) -> Result<bool, String> {
     boolean(text).ok_or_else(|| format!("{text:?} is neither true nor false"))
 }
 
+/// A size, or -1 for any.
+pub fn bytes_or_unlimited(text: &str) -> Result<i64, String> {
+    if text == "-1" {
+        Ok(-1)
+    } else {
+        crate::units::parse_bytes(text)
+    }
+}
+
 /// A number as Go's ParseUint with base 0 reads it: decimal, 0x hexadecimal, 0 or 0o octal, 0b binary.
 pub fn unsigned(text: &str) -> Result<u64, String> {
     let wrong = || format!("{text:?} is not a whole number of zero or more");

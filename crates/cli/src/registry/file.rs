@@ -113,6 +113,20 @@ impl ConfigFile {
         self.root.get("detachKeys").and_then(Value::as_str)
     }
 
+    /// Variables such as `http_proxy` for builds by a daemon.
+    pub(crate) fn proxies(&self, daemon: &str) -> Vec<(String, String)> {
+        let all = self.root.get("proxies");
+        let chosen = all.and_then(|all| all.get(daemon).or(all.get("default")));
+        let variable = |kind| {
+            let value = chosen?.get(format!("{kind}Proxy"))?.as_str()?;
+            (!value.is_empty()).then(|| (format!("{kind}_proxy"), value.to_owned()))
+        };
+        ["http", "https", "ftp", "no", "all"]
+            .into_iter()
+            .filter_map(variable)
+            .collect()
+    }
+
     /// The registries that the file knows of.
     pub(crate) fn registries(&self) -> Vec<String> {
         let keys = |name: &str| self.root.get(name).and_then(Value::as_object).into_iter();

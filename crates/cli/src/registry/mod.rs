@@ -107,6 +107,19 @@ pub fn header(directory: Option<&Path>, reference: &Reference) -> Result<String>
     Ok(URL_SAFE.encode(json))
 }
 
+/// A user's name and password for a host that a build calls; an identity token has no name.
+pub(crate) fn for_build(directory: Option<&Path>, host: &str) -> Result<(String, String)> {
+    let Some(directory) = directory else {
+        return Ok(Default::default());
+    };
+    let registry = key(Some(host).filter(|host| *host != "registry-1.docker.io"));
+    let found = find(&ConfigFile::read(directory)?, registry)?;
+    Ok(match found.identity_token.is_empty() {
+        true => (found.username, found.password),
+        false => (String::new(), found.identity_token),
+    })
+}
+
 /// The registries that one may be logged in to, for completion.
 pub(crate) fn known(directory: &Path) -> Vec<String> {
     let Ok(file) = ConfigFile::read(directory) else {

@@ -1,5 +1,6 @@
 //! `system df`.
 
+use crate::build::cache;
 use crate::container::{self, container_row};
 use crate::error::Result;
 use crate::listing::{Format, Layout, Row, row};
@@ -100,11 +101,14 @@ pub(crate) async fn df(session: &mut Session, args: &DfArgs) -> Result<()> {
             .console
             .line(format!("{kind} space usage:\n\n{table}"))?;
     }
-    Ok(())
+    match usage.build_cache.as_deref() {
+        None | Some([]) => Ok(()),
+        Some(records) => session.console.line(cache::table(records)?),
+    }
 }
 
 /// The daemon says -1 for what it does not know.
-fn size(bytes: i64) -> String {
+pub(crate) fn size(bytes: i64) -> String {
     if bytes < 0 {
         "N/A".to_owned()
     } else {
@@ -134,7 +138,7 @@ fn totals(usage: &DiskUsage) -> Vec<Row> {
         .build_cache
         .iter()
         .flatten()
-        .map(|one| (one["InUse"] == true, one["Size"].as_i64().unwrap_or(0)));
+        .map(|one| (one["InUse"] == true, cache::own_bytes(one)));
     vec![
         total("Images", Some(usage.layers_size), images),
         total("Containers", None, containers),

@@ -1,6 +1,6 @@
 //! The engine as a whole: `info`, `version`, `events`, and `inspect` for anything.
 
-mod df;
+pub(crate) mod df;
 mod dial;
 mod events;
 mod info;

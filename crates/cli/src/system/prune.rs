@@ -46,7 +46,7 @@ pub(crate) async fn containers(session: &mut Session, flags: &PruneFlags) -> Res
 }
 
 pub(crate) async fn system(session: &mut Session, args: &PruneArgs) -> Result<()> {
-    let mut wanted = filters(&args.flags.filter)?;
+    let wanted = filters(&args.flags.filter)?;
     if args.volumes && wanted.contains("until") {
         return Err(Error::usage(
             r#"ERROR: The "until" filter is not supported with "--volumes""#,
@@ -64,8 +64,9 @@ pub(crate) async fn system(session: &mut Session, args: &PruneArgs) -> Result<()
         deleted(session, "Volumes", report.volumes_deleted)?;
         bytes += report.space_reclaimed;
     }
-    wanted.add("dangling", (!args.all).to_string());
-    let report: image::PruneReport = ask(session, "/images/prune", &wanted).await?;
+    let mut images = wanted.clone();
+    images.add("dangling", (!args.all).to_string());
+    let report: image::PruneReport = ask(session, "/images/prune", &images).await?;
     let lines = report
         .images_deleted
         .iter()
@@ -75,6 +76,14 @@ pub(crate) async fn system(session: &mut Session, args: &PruneArgs) -> Result<()
             name => format!("untagged: {name}"),
         });
     deleted(session, "Images", Some(lines.collect()))?;
+    // Nothing in the cache has a label.
+    if !wanted.contains("label") {
+        let mut old = Filters::new();
+        for until in wanted.values("until") {
+            old.add("until", until);
+        }
+        bytes += crate::build::cache::remove(session, args.all, &old, &[]).await?;
+    }
     total(session, bytes + report.space_reclaimed)
 }
 
@@ -91,6 +100,10 @@ fn warning(args: &PruneArgs) -> String {
     what.push(match args.all {
         true => "all images without at least one container associated to them",
         false => "all dangling images",
+    });
+    what.push(match args.all {
+        true => "all build cache",
+        false => "unused build cache",
     });
     let mut text = what.join("\n  - ") + "\n";
     if !args.flags.filter.is_empty() {
@@ -115,7 +128,7 @@ async fn ask<T: DeserializeOwned>(session: &Session, path: &str, wanted: &Filter
         .await
 }
 
-fn deleted(session: &mut Session, kind: &str, lines: Option<Vec<String>>) -> Result<()> {
+pub(crate) fn deleted(session: &mut Session, kind: &str, lines: Option<Vec<String>>) -> Result<()> {
     match lines.filter(|lines| !lines.is_empty()) {
         Some(lines) => session
             .console
@@ -124,7 +137,7 @@ fn deleted(session: &mut Session, kind: &str, lines: Option<Vec<String>>) -> Res
     }
 }
 
-fn total(session: &mut Session, bytes: u64) -> Result<()> {
+pub(crate) fn total(session: &mut Session, bytes: u64) -> Result<()> {
     let size = human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS);
     session
         .console

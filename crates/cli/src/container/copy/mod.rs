@@ -1,7 +1,7 @@
 //! `cp`: what goes where, by the rules of `cp -a`.
 
 mod pack;
-mod unpack;
+pub(crate) mod unpack;
 
 use super::{given, on, path};
 use crate::client::{Client, Download, Query};

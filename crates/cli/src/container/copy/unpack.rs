@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use tar::{Archive, Entry, EntryType, Header};
 
 /// Where a copy goes.
-pub(super) struct Target {
+pub(crate) struct Target {
     directory: OwnedFd,
     /// All goes below this name in the directory; it may be empty.
     name: Vec<u8>,
@@ -20,7 +20,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn open(directory: &Path, name: &Path, keep_owners: bool) -> io::Result<Target> {
+    pub(crate) fn open(directory: &Path, name: &Path, keep_owners: bool) -> io::Result<Target> {
         Ok(Target {
             directory: fs::open(
                 directory,
@@ -34,7 +34,7 @@ impl Target {
     }
 
     /// Returns the devices, which are left out: here they would be this host's. With `has_top`, each name begins with the source's.
-    pub(super) fn unpack(&self, archive: impl Read, has_top: bool) -> io::Result<Vec<PathBuf>> {
+    pub(crate) fn unpack(&self, archive: impl Read, has_top: bool) -> io::Result<Vec<PathBuf>> {
         let (mut directories, mut devices) = (Vec::new(), Vec::new());
         if !has_top && !self.name.is_empty() {
             fs::mkdirat(&self.directory, &self.name[..], Mode::from_raw_mode(0o755))?;
@@ -173,6 +173,10 @@ impl Target {
 }
 
 fn owner(header: &Header) -> io::Result<(u32, u32)> {
+    // The archives of images leave these fields empty.
+    if (header.as_old().uid, header.as_old().gid) == ([0; 8], [0; 8]) {
+        return Ok((0, 0));
+    }
     let id = |id: u64| {
         u32::try_from(id)
             .ok()

@@ -1,6 +1,7 @@
 //! What a container may use.
 
 use super::{Parsed, list, set};
+use crate::parse::bytes_or_unlimited;
 use crate::units::{parse_bytes, parse_cpus};
 use api_types::container::{HostConfig, RestartPolicy, ThrottleDevice, WeightDevice};
 use clap::Args;
@@ -92,14 +93,6 @@ fn restart(text: &str) -> Parsed<RestartPolicy> {
         name: name.to_owned(),
         maximum_retry_count: times,
     })
-}
-
-fn bytes_or_unlimited(text: &str) -> Parsed<i64> {
-    if text == "-1" {
-        Ok(-1)
-    } else {
-        parse_bytes(text)
-    }
 }
 
 fn rate(text: &str) -> Parsed<ThrottleDevice> {

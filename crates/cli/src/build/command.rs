@@ -1,0 +1,98 @@
+//! `build` and `builder`.
+
+use super::destination::Destination;
+use super::{BuildArgs, Built, Progress, cache, outputs};
+use crate::error::{Error, Result};
+use crate::session::Session;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::Subcommand;
+use serde_json::Value;
+use std::path::PathBuf;
+
+/// The verb that stands alone, and behind `image` and `builder`.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// Build an image from a Dockerfile
+    Build(Box<BuildArgs>),
+}
+
+/// The verbs of the builder.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BuilderCommand {
+    /// `build`
+    #[command(flatten)]
+    Build(Verb),
+    /// Show what is in the build cache
+    Du(cache::DuArgs),
+    /// Remove from the build cache
+    Prune(cache::PruneArgs),
+}
+
+/// Runs a verb of the builder.
+pub async fn builder(session: &mut Session, command: &BuilderCommand) -> Result<()> {
+    match command {
+        BuilderCommand::Build(verb) => run(session, verb).await,
+        BuilderCommand::Du(args) => cache::du(session, args).await,
+        BuilderCommand::Prune(args) => cache::prune(session, args).await,
+    }
+}
+
+/// Runs `build`.
+pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> {
+    let options = args.options()?;
+    let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
+    let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);
+    // After a failure no script may take the last build's id for this one's.
+    if let Some(path) = &args.iidfile
+        && path.is_file()
+        && !path.is_symlink()
+    {
+        std::fs::remove_file(path)
+            .map_err(Error::file(format!("cannot remove {}", path.display())))?;
+    }
+    let progress = if args.quiet {
+        Progress::Quiet
+    } else {
+        args.progress
+    };
+    let prints_id = progress == Progress::Quiet
+        && !options
+            .outputs
+            .iter()
+            .any(|text| outputs::takes_stdout(text));
+    let built = Box::pin(super::build(session, vec![options], progress))
+        .await?
+        .pop()
+        .unwrap_or_default();
+    if let Some(file) = metadata_file {
+        file.write(&format!("{:#}\n", metadata(&built)))?;
+    }
+    match id_file {
+        Some(_) if built.id.is_empty() => session
+            .console
+            .complain("WARNING: no output is an image, so there is no ID for --iidfile"),
+        Some(file) => file.write(&built.id)?,
+        None => {}
+    }
+    if prints_id && !built.id.is_empty() {
+        session.console.line(&built.id)?;
+    }
+    Ok(())
+}
+
+/// Objects come as base64.
+fn metadata(built: &Built) -> Value {
+    let value = |text: &str| {
+        let json = STANDARD
+            .decode(text)
+            .ok()
+            .and_then(|json| serde_json::from_slice(&json).ok());
+        json.filter(Value::is_object).unwrap_or_else(|| text.into())
+    };
+    built
+        .metadata
+        .iter()
+        .map(|(key, text)| (key.clone(), value(text)))
+        .collect()
+}

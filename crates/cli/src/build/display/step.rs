@@ -1,0 +1,167 @@
+//! What is known of one step.
+
+use crate::units::human_size;
+use buildkit::proto::{Timestamp, Vertex, VertexLog, VertexStatus};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// Lines of output that are kept for a failure: enough for a compiler's last error.
+const TAIL: usize = 20;
+/// Bytes after which output without a line feed is a line anyway.
+const MAX_LINE: usize = 64 << 10;
+/// How often a log hears of a transfer that goes on.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
+const SIZE_DIGITS: usize = 3;
+
+#[derive(Default, PartialEq)]
+pub(super) enum State {
+    #[default]
+    Waiting,
+    Running,
+    Done,
+    Cached,
+    Canceled,
+    Failed(String),
+}
+
+#[derive(Default)]
+pub(super) struct Step {
+    pub(super) name: String,
+    pub(super) state: State,
+    /// By the daemon's clock.
+    started: Option<Timestamp>,
+    /// The same by ours, which may be another host's.
+    pub(super) seen: Option<Instant>,
+    took: f64,
+    /// Its parts, and when each was last written of.
+    pub(super) parts: Vec<(VertexStatus, Instant)>,
+    /// The last lines of its output, each behind its time.
+    pub(super) tail: VecDeque<String>,
+    /// Output behind the last line feed.
+    pub(super) partial: Vec<u8>,
+    /// Lines that are not written yet.
+    pub(super) untold: Vec<String>,
+    /// Its state is not written yet.
+    pub(super) changed: bool,
+}
+
+fn between(from: Option<Timestamp>, to: Option<Timestamp>) -> f64 {
+    let seconds = |time: Timestamp| time.seconds as f64 + f64::from(time.nanos) / 1e9;
+    from.zip(to)
+        .map_or(0.0, |(from, to)| (seconds(to) - seconds(from)).max(0.0))
+}
+
+impl Step {
+    pub(super) fn update(&mut self, build: &str, vertex: Vertex) {
+        let name = printable(vertex.name.as_bytes());
+        self.name = match name.strip_prefix('[') {
+            _ if build.is_empty() => name,
+            Some(rest) => format!("[{build} {rest}"),
+            None => format!("[{build}] {name}"),
+        };
+        let state = match vertex.error {
+            error if error.ends_with("context canceled") => State::Canceled,
+            error if !error.is_empty() => State::Failed(error),
+            _ if vertex.cached => State::Cached,
+            _ if vertex.completed.is_some() => State::Done,
+            _ if vertex.started.is_some() => State::Running,
+            _ => return,
+        };
+        self.seen.get_or_insert_with(Instant::now);
+        self.started = vertex.started;
+        self.took = between(vertex.started, vertex.completed);
+        self.changed |= self.state != state;
+        self.state = state;
+    }
+
+    pub(super) fn cancel(&mut self) {
+        if self.state == State::Running {
+            (self.took, self.state, self.changed) = (self.seconds(), State::Canceled, true);
+        }
+    }
+
+    pub(super) fn seconds(&self) -> f64 {
+        match (&self.state, self.seen) {
+            (State::Running, Some(seen)) => seen.elapsed().as_secs_f64(),
+            _ => self.took,
+        }
+    }
+
+    pub(super) fn status(&mut self, status: VertexStatus) {
+        let place = self
+            .parts
+            .iter()
+            .position(|(part, _)| part.id == status.id)
+            .unwrap_or_else(|| {
+                self.parts.push((VertexStatus::default(), Instant::now()));
+                self.parts.len() - 1
+            });
+        let (part, told) = &mut self.parts[place];
+        if status.completed.is_some() && part.completed.is_none() {
+            self.untold.push(describe(&status).0 + " done");
+        } else if told.elapsed() > SIGN_OF_LIFE {
+            self.untold.push(describe(&status).0);
+            *told = Instant::now();
+        }
+        *part = status;
+    }
+
+    pub(super) fn log(&mut self, log: &VertexLog) {
+        for piece in log.msg.split_inclusive(|byte| *byte == b'\n') {
+            self.partial.extend_from_slice(piece);
+            if piece.ends_with(b"\n") || self.partial.len() > MAX_LINE {
+                self.end_line(between(self.started, log.timestamp));
+            }
+        }
+    }
+
+    pub(super) fn end_line(&mut self, time: f64) {
+        let bytes = std::mem::take(&mut self.partial);
+        let text = String::from_utf8_lossy(&bytes);
+        // Of a bar that was drawn over and over, the last picture.
+        let text = text
+            .trim_end_matches(['\r', '\n'])
+            .rsplit('\r')
+            .next()
+            .unwrap_or_default();
+        let digits = 1 + usize::from(time < 100.0) + usize::from(time < 10.0);
+        let line = format!("{time:.digits$} {text}");
+        if self.tail.len() == TAIL {
+            self.tail.pop_front();
+        }
+        self.tail.push_back(line.clone());
+        self.untold.push(line);
+    }
+}
+
+/// A part of a step in words, and its seconds.
+pub(super) fn describe(part: &VertexStatus) -> (String, f64) {
+    let id = printable(part.id.as_bytes());
+    let [current, total] = [part.current, part.total].map(|bytes| human_size(bytes, SIZE_DIGITS));
+    let text = match (part.current, part.total) {
+        (0, 0) => id,
+        (_, 0) => format!("{id} {current}"),
+        _ => format!("{id} {current} / {total}"),
+    };
+    (
+        text,
+        between(part.started, part.completed.or(part.timestamp)),
+    )
+}
+
+/// One line that gives a terminal no orders.
+pub(in crate::build) fn printable(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let (mut chars, mut line) = (text.chars(), String::new());
+    while let Some(c) = chars.next() {
+        match c {
+            '\x1b' if chars.next() == Some('[') => {
+                chars.find(|c| ('@'..='~').contains(c));
+            }
+            '\t' | '\n' => line.push(' '),
+            c if c.is_control() => {}
+            c => line.push(c),
+        }
+    }
+    line
+}

@@ -1,0 +1,146 @@
+//! What the daemon may ask for during a build: only what the user has named.
+
+use super::destination::Destination;
+use super::ssh::Agent;
+use buildkit::grpc::{Call, Handler};
+use buildkit::proto::{BytesMessage, CredentialsResponse, Empty, HealthResponse, IdRequest};
+use buildkit::transfer::{self, Selection, Source};
+use buildkit::{Status, names};
+use bytes::Bytes;
+use ring::digest::{SHA256, digest};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::io::AsyncReadExt;
+
+pub(super) const METHODS: [&str; 8] = [
+    names::HEALTH,
+    names::FILE_SYNC,
+    names::FILE_SEND,
+    names::UPLOAD,
+    names::CREDENTIALS,
+    names::GET_SECRET,
+    names::CHECK_AGENT,
+    names::FORWARD_AGENT,
+];
+/// What the directory with the Dockerfile is called.
+pub(super) const DOCKERFILE: &str = "dockerfile";
+/// What the main context is called. Without a directory it is empty.
+pub(super) const CONTEXT: &str = "context";
+
+#[derive(Default)]
+pub(super) struct Offer {
+    /// Contexts, by their paths without links.
+    pub(super) directories: BTreeMap<String, PathBuf>,
+    /// The Dockerfile and its ignore file, without what lies beside them.
+    pub(super) definition: BTreeMap<String, Bytes>,
+    /// Archives: what was read of each already, and the rest.
+    pub(super) uploads: BTreeMap<String, (Vec<u8>, File)>,
+    pub(super) secrets: BTreeMap<String, Bytes>,
+    pub(super) agents: BTreeMap<String, Agent>,
+    /// By the numbers of the outputs.
+    pub(super) destinations: BTreeMap<String, Destination>,
+    /// Where credentials are.
+    pub(super) config: Option<PathBuf>,
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn named<'a, T>(all: &'a BTreeMap<String, T>, what: &str, name: &str) -> Result<&'a T, Status> {
+    all.get(name)
+        .ok_or_else(|| Status::not_found(format!("{what} {name} not found")))
+}
+
+impl Offer {
+    /// Under this the daemon keeps what it has fetched. It compares only sizes and times, so no other directory may have it.
+    pub(super) fn shared_key(&self) -> String {
+        let machine = std::fs::read("/etc/machine-id").ok();
+        let whose = (machine, nix::unistd::gethostname(), nix::unistd::getuid());
+        "starling:".to_owned()
+            + &hex(digest(
+                &SHA256,
+                format!("{whose:?}{:?}", self.directories).as_bytes(),
+            )
+            .as_ref())
+    }
+
+    pub(super) fn handler(self: Arc<Self>) -> Handler {
+        Arc::new(move |call| Box::pin(Arc::clone(&self).answer(call)))
+    }
+
+    async fn answer(self: Arc<Self>, mut call: Call) -> Result<(), Status> {
+        match call.method.as_str() {
+            names::HEALTH => {
+                call.input.end().await?;
+                call.output.send(&HealthResponse { status: 1 }).await
+            }
+            names::FILE_SYNC => {
+                let selection = Selection::of(&call.metadata);
+                let source = match selection.name.as_str() {
+                    DOCKERFILE => Source::Files(self.definition.clone()),
+                    CONTEXT if !self.directories.contains_key(CONTEXT) => {
+                        Source::Files(BTreeMap::new())
+                    }
+                    name => Source::Directory(
+                        File::open(named(&self.directories, "directory", name)?)?.into(),
+                    ),
+                };
+                transfer::send(source, selection, &call.output, &mut call.input).await
+            }
+            names::FILE_SEND => {
+                let number = call.get(names::EXPORTER_ID).unwrap_or("0");
+                named(&self.destinations, "output", number)?
+                    .receive(&mut call.input)
+                    .await
+            }
+            names::UPLOAD => {
+                let name = call.get(names::URL_PATH).unwrap_or_default();
+                let (head, rest) = named(&self.uploads, "archive", name.trim_start_matches('/'))?;
+                let rest = tokio::fs::File::from_std(rest.try_clone()?);
+                call.output
+                    .copy_from(&mut head.as_slice().chain(rest))
+                    .await
+            }
+            names::CREDENTIALS => {
+                let IdRequest { id } = call.input.only().await?;
+                // A helper may ask its user.
+                let found = tokio::task::spawn_blocking(move || {
+                    crate::registry::for_build(self.config.as_deref(), &id)
+                });
+                let found = found.await.map_err(io::Error::from)?;
+                let (username, secret) =
+                    found.map_err(|error| Status::unknown(error.to_string()))?;
+                call.output
+                    .send(&CredentialsResponse { username, secret })
+                    .await
+            }
+            names::GET_SECRET => {
+                let IdRequest { id } = call.input.only().await?;
+                let data = named(&self.secrets, "secret", &id)?.clone();
+                call.output.send(&BytesMessage { data }).await
+            }
+            names::CHECK_AGENT => {
+                let IdRequest { id } = call.input.only().await?;
+                self.agent(&id)?;
+                call.output.send(&Empty {}).await
+            }
+            names::FORWARD_AGENT => {
+                let agent = self.agent(call.get(names::SSH_ID).unwrap_or_default())?;
+                agent.forward(call).await
+            }
+            other => Err(Status::unimplemented(format!("unknown method {other}"))),
+        }
+    }
+
+    fn agent(&self, id: &str) -> Result<&Agent, Status> {
+        named(
+            &self.agents,
+            "SSH agent",
+            if id.is_empty() { "default" } else { id },
+        )
+    }
+}

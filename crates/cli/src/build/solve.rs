@@ -1,0 +1,150 @@
+//! The calls of builds.
+
+use super::display::Display;
+use super::request::Request;
+use super::{Built, Options};
+use crate::client::Client;
+use crate::error::Error;
+use buildkit::grpc::{self, Channel};
+use buildkit::proto::{SolveResponse, StatusRequest};
+use buildkit::{Status, names};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+
+/// How long progress may be silent after the answer: that of a build which was refused never ends.
+const LAST_PROGRESS: Duration = Duration::from_secs(2);
+
+pub(super) enum Failure {
+    Here(Error),
+    /// Which build, and what the daemon says.
+    Daemon(usize, Status),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Failure::Here(error)
+    }
+}
+
+/// Refuses builds that wait for one another.
+pub(super) fn check_order(requests: &[Request], builds: &[Options]) -> Result<(), Error> {
+    let mut left: Vec<usize> = (0..requests.len()).collect();
+    while let Some(free) = left.iter().position(|at| {
+        requests[*at]
+            .needs
+            .iter()
+            .all(|(_, other)| !left.contains(other))
+    }) {
+        left.remove(free);
+    }
+    let names: Vec<&str> = left.iter().map(|at| builds[*at].name.as_str()).collect();
+    match names.is_empty() {
+        true => Ok(()),
+        false => Err(Error::usage(format!(
+            "the builds of {} wait for one another: break the circle of their contexts",
+            names.join(", ")
+        ))),
+    }
+}
+
+/// Begins each build as soon as those are done whose images it needs.
+pub(super) async fn all(
+    client: &Client,
+    requests: Vec<Request>,
+    display: &RefCell<Display>,
+) -> Result<Vec<Built>, Failure> {
+    let io = client.http2("/grpc", &[]).await?;
+    let connected = grpc::connect(Box::new(io)).await;
+    let (channel, connection) =
+        connected.map_err(|status| Error::Transport(status.message().to_owned()))?;
+    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let mut results: Vec<Option<Built>> = vec![None; requests.len()];
+    let mut waiting: Vec<_> = requests.into_iter().enumerate().collect();
+    let mut running = FuturesUnordered::new();
+    loop {
+        let ready = waiting.extract_if(.., |(_, request)| {
+            request
+                .needs
+                .iter()
+                .all(|(_, other)| results[*other].is_some())
+        });
+        for (at, mut request) in ready {
+            for (key, other) in &request.needs {
+                // By its id: the name may be another image's by now, or be pulled.
+                let image = results[*other]
+                    .iter()
+                    .map(|built| (key.clone(), format!("docker-image://{}", built.id)));
+                request.solve.frontend_attrs.extend(image);
+            }
+            running.push(one(client, &channel, at, request, display));
+        }
+        match running.next().await.transpose()? {
+            Some((at, built)) => results[at] = Some(built),
+            None => return Ok(results.into_iter().flatten().collect()),
+        }
+    }
+}
+
+async fn one(
+    client: &Client,
+    channel: &Channel,
+    at: usize,
+    request: Request,
+    display: &RefCell<Display>,
+) -> Result<(usize, Built), Failure> {
+    let (solve, offer) = (request.solve, Arc::new(request.offer));
+    let key = offer.shared_key();
+    let mut headers = vec![
+        (names::SESSION_ID, solve.session.as_str()),
+        (names::SESSION_KEY, key.as_str()),
+    ];
+    headers.extend(super::offer::METHODS.map(|method| (names::SESSION_METHOD, method)));
+    let io = client.http2("/session", &headers).await?;
+    let serving = grpc::serve(Box::new(io), Arc::clone(&offer).handler());
+    let _session = AbortOnDropHandle::new(tokio::spawn(serving));
+
+    let mut answer = channel.ask(names::SOLVE, &solve).await;
+    let mut answer = std::pin::pin!(answer.only::<SolveResponse>());
+    let mut progress = channel
+        .ask(
+            names::STATUS,
+            &StatusRequest {
+                reference: solve.reference,
+            },
+        )
+        .await;
+    let answer = loop {
+        tokio::select! {
+            Ok(Some(news)) = progress.next() => display.borrow_mut().show(at, news),
+            answer = &mut answer => break answer,
+        }
+    };
+    while let Ok(Ok(Some(news))) = tokio::time::timeout(LAST_PROGRESS, progress.next()).await {
+        display.borrow_mut().show(at, news);
+    }
+    let metadata = answer
+        .map_err(|status| Failure::Daemon(at, status))?
+        .exporter_response;
+    for destination in offer.destinations.values() {
+        for device in destination.publish()? {
+            display.borrow_mut().warn(format!(
+                "the device {} was left out of the output",
+                device.display()
+            ));
+        }
+    }
+    let id = ["containerimage.config.digest", "containerimage.digest"]
+        .iter()
+        .find_map(|key| metadata.get(*key));
+    Ok((
+        at,
+        Built {
+            id: id.cloned().unwrap_or_default(),
+            metadata,
+        },
+    ))
+}

@@ -1,0 +1,187 @@
+//! Where contexts and the Dockerfile come from.
+
+use super::offer::{CONTEXT, DOCKERFILE};
+use super::request::{Request, read_at_most};
+use super::{Dockerfile, Options};
+use crate::error::{Error, Result};
+use crate::reference::Reference;
+use buildkit::names::UPLOAD_URL;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+const DEFAULT_NAME: &str = "Dockerfile";
+/// Bytes of a Dockerfile or an ignore file: more is another file, named by mistake.
+const MAX_DEFINITION: u64 = 16 << 20;
+/// Bytes that tell an archive: one header of tar.
+const HEAD: u64 = 512;
+
+fn is_remote(text: &str) -> bool {
+    text.contains("://")
+        || (["git@", "github.com/"]
+            .iter()
+            .any(|start| text.starts_with(start))
+            && !Path::new(text).exists())
+}
+
+/// Tar, gzip, bzip2, xz or zstd.
+fn is_archive(head: &[u8]) -> bool {
+    let marks: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd"];
+    marks.iter().any(|mark| head.starts_with(mark)) || head.get(257..262) == Some(b"ustar")
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    match path.as_os_str() == "-" {
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    }
+}
+
+fn unusable(context: &str) -> impl FnOnce(io::Error) -> Error {
+    move |error| {
+        Error::usage(match error.kind() {
+            io::ErrorKind::NotFound => {
+                format!("unable to prepare context: path {context:?} not found")
+            }
+            _ => format!("unable to prepare context {context:?}: {error}"),
+        })
+    }
+}
+
+impl Request {
+    pub(super) fn context(&mut self, options: &Options) -> Result<()> {
+        let (context, path) = (options.context.as_str(), Path::new(&options.context));
+        let from_stdin =
+            matches!(&options.dockerfile, Dockerfile::Path(file) if file.as_os_str() == "-");
+        let is_directory = context != "-" && path.is_dir();
+        if is_directory {
+            self.directory(CONTEXT, context)?;
+        } else if is_remote(context) {
+            self.set(CONTEXT, context);
+        } else if context == "-" && from_stdin {
+            return Err(Error::usage(
+                "invalid argument: can't use stdin for both build context and dockerfile",
+            ));
+        } else {
+            self.stream(options)?;
+        }
+        match &options.dockerfile {
+            Dockerfile::Inline(text) => self.define(DEFAULT_NAME, text.clone().into()),
+            Dockerfile::Path(file) if is_directory || from_stdin || file.is_absolute() => {
+                self.dockerfile(file)?
+            }
+            Dockerfile::Path(file) => self.set("filename", file.to_string_lossy()),
+            Dockerfile::Default if is_directory => {
+                let (usual, small) = (path.join(DEFAULT_NAME), path.join("dockerfile"));
+                self.dockerfile(if !usual.exists() && small.exists() {
+                    &small
+                } else {
+                    &usual
+                })?;
+            }
+            Dockerfile::Default => {}
+        }
+        Ok(())
+    }
+
+    /// An archive; or, on standard input, a Dockerfile whose context is empty.
+    fn stream(&mut self, options: &Options) -> Result<()> {
+        let context = options.context.as_str();
+        let file = open(Path::new(context)).map_err(unusable(context))?;
+        let mut head = Vec::new();
+        (&file)
+            .take(HEAD)
+            .read_to_end(&mut head)
+            .map_err(unusable(context))?;
+        if is_archive(&head) {
+            self.offer.uploads.insert(CONTEXT.to_owned(), (head, file));
+            self.set(CONTEXT, format!("{UPLOAD_URL}{CONTEXT}"));
+            return Ok(());
+        }
+        if context != "-" {
+            return Err(Error::usage(format!(
+                "unable to prepare context: {context:?} is neither a directory nor a tar archive; a Dockerfile is named with -f"
+            )));
+        }
+        if !matches!(options.dockerfile, Dockerfile::Default) {
+            return Err(Error::usage(
+                "ambiguous Dockerfile source: both stdin and flag correspond to Dockerfiles",
+            ));
+        }
+        let text = read_at_most(head.as_slice().chain(file), MAX_DEFINITION);
+        self.define(DEFAULT_NAME, text.map_err(unusable(context))?);
+        Ok(())
+    }
+
+    fn dockerfile(&mut self, path: &Path) -> Result<()> {
+        let read = |path: &Path| {
+            let text = open(path).and_then(|file| read_at_most(file, MAX_DEFINITION));
+            text.map_err(Error::file(format!(
+                "failed to read dockerfile: open {}",
+                path.display()
+            )))
+        };
+        let name = path.file_name().filter(|name| *name != "-");
+        let name = name.map_or(DEFAULT_NAME.into(), |name| name.to_string_lossy());
+        self.define(&name, read(path)?);
+        let ignore_name = format!("{name}.dockerignore");
+        let ignore = path.with_file_name(&ignore_name);
+        if path.as_os_str() != "-" && ignore.exists() {
+            self.offer
+                .definition
+                .insert(ignore_name, read(&ignore)?.into());
+        }
+        Ok(())
+    }
+
+    fn define(&mut self, name: &str, text: Vec<u8>) {
+        self.set("filename", name);
+        self.set("dockerfilekey", DOCKERFILE);
+        self.offer.definition.insert(name.to_owned(), text.into());
+    }
+
+    fn directory(&mut self, name: &str, path: &str) -> Result<()> {
+        let real = std::fs::read_dir(path).and_then(|_| std::fs::canonicalize(path));
+        self.offer
+            .directories
+            .insert(name.to_owned(), real.map_err(unusable(path))?);
+        Ok(())
+    }
+
+    pub(super) fn named_contexts(&mut self, options: &Options, all: &[Options]) -> Result<()> {
+        for (name, value) in &options.contexts {
+            let reference = Reference::parse(name)
+                .map_err(|why| Error::usage(format!("invalid context name {name}: {why}")))?;
+            let key = format!(
+                "context:{}",
+                reference.to_string().trim_end_matches(":latest")
+            );
+            if let Some(other) = value.strip_prefix("service:") {
+                let place = all.iter().position(|one| one.name == other);
+                let place = place.ok_or_else(|| {
+                    Error::usage(format!(
+                        "the context {name} is the image of {other}, which is not built along"
+                    ))
+                })?;
+                match all[place].tags.first() {
+                    // A check makes no image: that of an earlier build stands in.
+                    Some(tag) if options.check => self.set(key, format!("docker-image://{tag}")),
+                    _ => self.needs.push((key, place)),
+                }
+            } else if is_remote(value) {
+                self.set(key, value);
+            } else {
+                // No name of a context begins with `_`.
+                let mark = if name == CONTEXT || name == DOCKERFILE {
+                    "_"
+                } else {
+                    ""
+                };
+                self.directory(&format!("{mark}{name}"), value)?;
+                self.set(key, format!("local:{mark}{name}"));
+            }
+        }
+        Ok(())
+    }
+}

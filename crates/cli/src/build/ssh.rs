@@ -1,0 +1,112 @@
+//! `--ssh`: an agent that steps may use. Keys never leave this host.
+
+use crate::error::{Error, Result};
+use buildkit::Status;
+use buildkit::grpc::Call;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::FileTypeExt;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use tokio::io::AsyncWriteExt;
+
+const SOCKET: &str = "SSH_AUTH_SOCK";
+/// Ends an agent when our end of a pipe is closed, and so also when we are killed.
+const KEEPER: &str = r#"echo "$SSH_AUTH_SOCK"; read -r line; kill "$SSH_AGENT_PID""#;
+
+pub(super) struct Agent {
+    socket: PathBuf,
+    /// Of an agent that was started for files with keys.
+    keeper: Option<Child>,
+}
+
+impl Agent {
+    /// Reads `ID`, `ID=SOCKET` or `ID=KEY[,KEY]`.
+    pub(super) fn parse(text: &str) -> Result<(String, Agent)> {
+        let (id, paths) = text.split_once('=').unwrap_or((text, ""));
+        let paths: Vec<PathBuf> = match (paths, std::env::var_os(SOCKET)) {
+            ("", Some(socket)) if !socket.is_empty() => vec![socket.into()],
+            ("", _) => {
+                return Err(Error::usage(format!(
+                    "invalid empty ssh agent socket: make sure {SOCKET} is set, or name a key with --ssh {id}=FILE"
+                )));
+            }
+            _ => paths.split(',').map(PathBuf::from).collect(),
+        };
+        let mut has_socket = false;
+        for path in &paths {
+            let found = path.metadata().map_err(Error::file(format!(
+                "--ssh {id}: cannot use {}",
+                path.display()
+            )))?;
+            has_socket |= found.file_type().is_socket();
+        }
+        let agent = match (&paths[..], has_socket) {
+            ([socket], true) => Agent {
+                socket: socket.clone(),
+                keeper: None,
+            },
+            (_, true) => {
+                return Err(Error::usage(format!(
+                    "--ssh {id}: name one socket, or only keys"
+                )));
+            }
+            (keys, false) => Agent::start(keys).map_err(Error::file(format!(
+                "--ssh {id}: cannot load the keys with OpenSSH's ssh-agent and ssh-add"
+            )))?,
+        };
+        Ok((id.to_owned(), agent))
+    }
+
+    fn start(keys: &[PathBuf]) -> io::Result<Agent> {
+        let mut keeper = Command::new("ssh-agent")
+            .args(["sh", "-c", KEEPER])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let said = keeper
+            .stdout
+            .take()
+            .and_then(|out| BufReader::new(out).lines().next()?.ok());
+        let agent = Agent {
+            socket: said.unwrap_or_default().into(),
+            keeper: Some(keeper),
+        };
+        let added = Command::new("ssh-add")
+            .args(["-q", "--"])
+            .args(keys)
+            .env(SOCKET, &agent.socket)
+            .stdin(Stdio::inherit())
+            .output()?;
+        match added.status.success() {
+            true => Ok(agent),
+            false => Err(io::Error::other(
+                String::from_utf8_lossy(&added.stderr).trim(),
+            )),
+        }
+    }
+
+    pub(super) async fn forward(&self, mut call: Call) -> std::result::Result<(), Status> {
+        let (mut from, mut to) = tokio::net::UnixStream::connect(&self.socket)
+            .await?
+            .into_split();
+        let asking = async {
+            call.input.copy_to(&mut to).await?;
+            Ok::<(), Status>(to.shutdown().await?)
+        };
+        tokio::select! {
+            Err(status) = asking => Err(status),
+            done = call.output.copy_from(&mut from) => done,
+        }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        if let Some(keeper) = &mut self.keeper {
+            // This closes the pipe first.
+            let _ = keeper.wait();
+        }
+    }
+}
