@@ -14,6 +14,8 @@ mod git;
 mod mirrors;
 mod opened;
 mod receive;
+#[cfg(test)]
+mod tests;
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};

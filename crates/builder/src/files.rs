@@ -10,6 +10,8 @@ mod hash;
 pub(crate) mod layer;
 mod select;
 pub(crate) mod spool;
+#[cfg(test)]
+mod tests;
 pub(crate) mod tree;
 
 use std::collections::HashMap;

@@ -1,0 +1,93 @@
+//! Files from the client and from other stages.
+
+use anyhow::{Result, ensure};
+
+use super::{IMAGE, Project};
+
+#[test]
+fn copy_and_add_with_their_flags() -> Result<()> {
+    let project = Project::new()?;
+    project.shell(
+        "mkdir -p src/deep; echo a > src/a; ln src/a src/b; echo c > src/deep/c.md; ln -s /src/a link; chown -R 44 src
+        tar -czf packed --owner 3 --group 4 -C src deep; echo plain | gzip > no.tar.gz",
+    )?;
+    project.steps(&format!(
+        "RUN mkdir /out && echo o > /out/o && ln /out/o /out/p && chown 7:8 /out/o && chmod 4750 /out/o && touch /out/gone
+        RUN rm /out/gone
+        FROM {IMAGE}
+        RUN echo me:x:5:6::/: >> /etc/passwd && echo us:x:9: >> /etc/group && ln -s tmp /t
+        COPY --from=0 /out /t/from
+        COPY --chown=me link /t/own/
+        COPY --chown=me:us --chmod=u+x,o= src/a /t/mode
+        COPY --chown=5 --exclude=deep src /t/src
+        COPY --parents src/./*/*.md /t/parents/
+        ADD packed no.tar.gz /t/add/
+        COPY --link --chown=1:2 src/a /linked
+        USER me
+        WORKDIR /t/work
+        COPY --chmod=700 <<END .
+        text
+        END"
+    ))?.shell("build .")?;
+    project.shows(
+        "cd /tmp; stat -c '%n %a %u:%g' /linked $(find . | sort); cat own/link work/END; stat -c %h from/p src/b",
+        "/linked 644 1:2
+        . 1777 0:0
+        ./add 755 0:0
+        ./add/deep 755 3:4
+        ./add/deep/c.md 644 3:4
+        ./add/no.tar.gz 644 0:0
+        ./from 755 0:0
+        ./from/o 4750 7:8
+        ./from/p 4750 7:8
+        ./mode 740 5:9
+        ./own 755 5:6
+        ./own/link 644 5:6
+        ./parents 755 0:0
+        ./parents/deep 755 0:0
+        ./parents/deep/c.md 644 0:0
+        ./src 755 5:5
+        ./src/a 644 5:5
+        ./src/b 644 5:5
+        ./work 755 5:6
+        ./work/END 700 0:0
+        a\ntext\n2\n2",
+    )?;
+    project.shell("echo beside > ../beside; ln -s ../beside out")?;
+    for (step, words) in [
+        ("COPY ../beside /", "\"/beside\": not found"),
+        ("COPY out /", "\"/out\": not found"),
+        ("COPY --chown=nobody src /", "unable to find user nobody"),
+        (
+            "WORKDIR /etc/passwd/x",
+            "mkdir /etc/passwd: not a directory",
+        ),
+    ] {
+        project.steps(step)?.says("! build .", words)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_cache_follows_contents_however_they_come() -> Result<()> {
+    let project = Project::new()?;
+    project.shell(r"printf '#!/bin/sh\r\n' > start.sh; echo one > a; echo s > secret; printf 'secret\nDockerfile\n.dockerignore\n' > .dockerignore")?;
+    project
+        .steps("COPY . /app\nRUN cat /proc/sys/kernel/random/uuid > /once")?
+        .shell("build .")?;
+    project.shows("ls -A /app", "a\nstart.sh")?;
+    let first = project.layers()?;
+    project.host().kill_daemon()?;
+    project.host().start()?;
+    for script in [
+        "touch a; echo t > secret; build .",
+        "DOCKER_BUILDKIT=0 docker build -t app .",
+        "tar -cz --exclude secret . | build -",
+        "tar -c --exclude secret . | busybox bzip2 | DOCKER_BUILDKIT=0 docker build -t app -",
+    ] {
+        project.says(script, "the #! line of \"start.sh\"")?;
+        ensure!(project.layers()? == first, "{script} missed the cache");
+    }
+    project.shell("echo two > a; rm start.sh; : > .dockerignore; build .")?;
+    project.shows("cd /app; echo *; cat a", "Dockerfile a secret\ntwo")
+}

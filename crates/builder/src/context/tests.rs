@@ -1,0 +1,209 @@
+//! What is fetched of a client's directory, and what is kept.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Mutex;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use images::tarball::Entry;
+
+use super::*;
+use crate::progress::Progress;
+
+/// Files with their contents and the nanoseconds of their times.
+#[derive(Clone, Default)]
+struct Client {
+    key: &'static str,
+    files: BTreeMap<String, (String, u32)>,
+    asked: Arc<Mutex<Vec<String>>>,
+    pieces: VecDeque<(usize, Bytes)>,
+    breaks: bool,
+}
+
+#[async_trait]
+impl ClientDirectory for Client {
+    fn key(&self) -> String {
+        self.key.into()
+    }
+
+    async fn open(&self, selection: &Selection) -> io::Result<Box<dyn Transfer>> {
+        let mut transfer = self.clone();
+        transfer
+            .files
+            .retain(|name, _| selection.follow.is_empty() || selection.follow.contains(name));
+        Ok(Box::new(transfer))
+    }
+}
+
+#[async_trait]
+impl Transfer for Client {
+    async fn list(&mut self) -> io::Result<Vec<Entry>> {
+        let entries = self.files.iter().map(|(name, (text, time))| Entry {
+            size: text.len() as u64,
+            mtime: (1, *time),
+            ..Node::new(name.as_bytes(), EntryKind::File, 0o644).entry
+        });
+        Ok(entries.collect())
+    }
+
+    fn request(&mut self, files: Vec<usize>) {
+        for at in files {
+            let (name, (text, _)) = self.files.iter().nth(at).unwrap();
+            self.asked.lock().unwrap().push(name.clone());
+            let (first, rest) = text.split_at(1);
+            self.pieces.push_front((at, first.to_owned().into()));
+            self.pieces
+                .extend([(at, rest.to_owned().into()), (at, Bytes::new())]);
+        }
+        if self.breaks {
+            self.pieces.pop_back();
+        }
+    }
+
+    async fn next(&mut self) -> io::Result<(usize, Bytes)> {
+        Ok(self.pieces.pop_front().ok_or(io::ErrorKind::BrokenPipe)?)
+    }
+
+    async fn finish(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Story {
+    client: Client,
+    contexts: Contexts,
+    _directory: tempfile::TempDir,
+}
+
+impl Story {
+    fn new(key: &'static str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        Self {
+            client: Client {
+                key,
+                ..Client::default()
+            },
+            contexts: Contexts::open(directory.path()).unwrap(),
+            _directory: directory,
+        }
+    }
+
+    fn save(&mut self, name: &str, text: &str, time: u32) {
+        self.client.files.insert(name.into(), (text.into(), time));
+    }
+
+    async fn load(&self, path: &str) -> Result<Context> {
+        let opened = Opened::Directory(self.contexts.clone(), Box::new(self.client.clone()));
+        let (paths, vertex) = (BTreeSet::from([path.into()]), Progress::new(drop).start(""));
+        opened.load(&paths, &Patterns::default(), "", &vertex).await
+    }
+
+    /// Which files a build fetches; it must see all as the client has them.
+    async fn fetched(&self, path: &str) -> String {
+        self.client.asked.lock().unwrap().clear();
+        let context = self.load(path).await.unwrap();
+        let files = self
+            .client
+            .files
+            .iter()
+            .filter(|(name, _)| path == "." || *name == path);
+        assert_eq!(context.0.nodes().count(), files.clone().count());
+        for (name, (text, _)) in files {
+            assert!(
+                context.text(name).unwrap().unwrap() == text.as_bytes(),
+                "{name}"
+            );
+        }
+        self.client.asked.lock().unwrap().join(" ")
+    }
+}
+
+#[tokio::test]
+async fn only_what_has_changed_is_fetched_whatever_was_asked_between() {
+    let mut story = Story::new("starling:a");
+    story.save("a", "one", 1);
+    story.save("b", &"large".repeat(60_000), 1);
+    assert_eq!(story.fetched("a").await, "a");
+    assert_eq!(story.fetched(".").await, "b");
+    assert_eq!(story.fetched("a").await, "");
+    let running = story.load(".").await.unwrap();
+    story.save("a", "two", 2);
+    assert_eq!(story.fetched(".").await, "a");
+    story.client.files.remove("a");
+    assert_eq!(story.fetched(".").await, "");
+    assert_eq!(running.text("a").unwrap().unwrap(), b"one");
+}
+
+#[tokio::test]
+async fn size_and_time_are_not_believed_where_they_prove_little() {
+    for (key, time) in [("starling:a", 0), ("app", 1), ("", 1)] {
+        let mut story = Story::new(key);
+        for text in ["one", "two"] {
+            story.save("version", text, time);
+            assert_eq!(story.fetched(".").await, "version");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_transfer_that_breaks_spoils_nothing() {
+    let mut story = Story::new("starling:a");
+    story.save("a", "one", 1);
+    story.fetched(".").await;
+    story.save("b", "two", 1);
+    story.client.breaks = true;
+    assert!(story.load(".").await.is_err());
+    story.client.breaks = false;
+    assert_eq!(story.fetched(".").await, "b");
+}
+
+#[tokio::test]
+async fn outdated_bytes_go_and_prune_spares_what_is_in_use() {
+    let mut story = Story::new("starling:a");
+    story.save("a", "one", 1);
+    story.save("b", &"x".repeat(1000), 1);
+    story.fetched(".").await;
+    assert_eq!(story.contexts.records()[0].size, 1003);
+    story.save("b", "xx", 2);
+    let running = story.load(".").await.unwrap();
+    let record = story.contexts.records().remove(0);
+    assert_eq!((record.size, record.in_use, record.uses), (5, true, 2));
+    assert!(!story.contexts.remove(&record.id).unwrap());
+    drop(running);
+    assert!(story.contexts.remove(&record.id).unwrap());
+    assert_eq!(story.fetched(".").await, "a b");
+}
+
+#[tokio::test]
+async fn names_without_a_place_are_refused() {
+    for name in ["..", "../a", "/a", "a/b", ""] {
+        let mut story = Story::new("");
+        story.save(name, "one", 1);
+        let error = story.load(".").await.err().unwrap();
+        assert!(
+            error.message.ends_with("where it cannot be"),
+            "{name}: {error}"
+        );
+    }
+}
+
+#[test]
+fn a_text_is_a_dockerfile_and_a_zip_is_named() {
+    let story = Story::new("");
+    let read =
+        |bytes: &[u8]| Context::of_stream(bytes, &story.contexts.scratch, &Cancel::default());
+    for text in [
+        &b"FROM a\r\n# \xe4\n"[..],
+        b"\xff\xfeF\0R\0",
+        b"\xef\xbb\xbfFROM\ta",
+    ] {
+        assert_eq!(read(text).unwrap().text(DOCKERFILE).unwrap().unwrap(), text);
+    }
+    assert!(
+        read(b"PK\x03\x04")
+            .err()
+            .unwrap()
+            .message
+            .contains("it is a zip archive")
+    );
+}
