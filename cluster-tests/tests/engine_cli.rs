@@ -1,64 +1,12 @@
 //! Our own command line does each command of one host, as people type it into a shell. Needs root.
 
+#[path = "engine_cli/desk.rs"]
+mod desk;
 #[path = "engine_cli/terminal.rs"]
 mod terminal;
 
-use std::process::Command;
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
-use cluster_tests::hosts::{Cluster, IMAGE, eventually};
-
-/// Steps take a fraction of a second; a debug build on busy cores is given much more.
-const LIMIT: Duration = Duration::from_secs(60);
-
-/// A host, and a shell in an empty directory in which `$S` is our command line and `$I` the image.
-struct Desk {
-    cluster: Cluster,
-    dir: tempfile::TempDir,
-}
-
-impl Desk {
-    fn new() -> Result<Desk> {
-        Ok(Desk {
-            cluster: Cluster::builder().without_swarm().start()?,
-            dir: tempfile::tempdir()?,
-        })
-    }
-
-    fn command(&self, program: &str) -> Result<Command> {
-        let host = self.cluster.host("m1");
-        let mut command = Command::new(program);
-        command
-            .current_dir(&self.dir)
-            .env("S", host.binary()?)
-            .env("I", IMAGE)
-            .env("LC_ALL", "C");
-        command
-            .env("STARLING_HOST", host.docker_host())
-            .env("DOCKER_CONFIG", self.dir.path());
-        Ok(command)
-    }
-
-    /// The script succeeds and prints these words.
-    fn says(&self, script: &str, expected: &str) -> Result<()> {
-        let limit = LIMIT.as_secs().to_string();
-        let output = self
-            .command("timeout")?
-            .args(["-sKILL", &limit, "sh", "-ec", script])
-            .output()?;
-        let words = String::from_utf8_lossy(&output.stdout);
-        ensure!(
-            output.status.success() && words.split_whitespace().eq(expected.split_whitespace()),
-            "{script}\nshould say {expected:?}: {output:?}"
-        );
-        Ok(())
-    }
-
-    fn soon(&self, script: &str, expected: &str) -> Result<()> {
-        eventually(script, LIMIT, || self.says(script, expected))
-    }
-}
+use anyhow::Result;
+use desk::{Desk, LIMIT};
 
 #[test]
 fn run_passes_streams_signals_and_exit_codes() -> Result<()> {
