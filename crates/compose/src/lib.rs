@@ -3,6 +3,7 @@
 //! [`load`] makes one [`Project`] of a project's files, for `starling compose` and `starling stack` alike.
 #![forbid(unsafe_code)]
 
+pub mod containers;
 mod document;
 mod dotenv;
 mod interpolate;

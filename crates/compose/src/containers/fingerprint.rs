@@ -1,0 +1,147 @@
+//! In which keys a container differs from its service.
+//!
+//! Labels end up in logs and metrics, and a hash of a password can be guessed. So the values among which people put passwords
+//! are in no hash: they are compared with the container itself.
+
+use std::collections::BTreeSet;
+
+use api_types::container::{Config, StrSlice};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::{Existing, Template, labels};
+use crate::{Project, Service, Texts};
+
+/// Keys that the client obeys: no container differs by them.
+const OF_THE_CLIENT: [&str; 12] = [
+    "attach",
+    "build",
+    "depends_on",
+    "deploy",
+    "develop",
+    "post_start",
+    "pre_start",
+    "pre_stop",
+    "profiles",
+    "pull_policy",
+    "pull_refresh_after",
+    "scale",
+];
+/// Hexadecimal digits for each key: no change goes unseen by chance, and the label stays short.
+const DIGITS: usize = 12;
+
+/// The label `config-hash` of a service's containers. Values of variables, commands and secrets have no part in it.
+pub fn hash(project: &Project, name: &str) -> String {
+    let label = project
+        .services
+        .get(name)
+        .map(|service| label(project, service));
+    hex(&label.unwrap_or_default())
+}
+
+fn hex(text: &str) -> String {
+    Sha256::digest(text)
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+pub(super) fn label(project: &Project, service: &Service) -> String {
+    let mut service = service.clone();
+    let words = service
+        .command
+        .iter_mut()
+        .chain(&mut service.entrypoint)
+        .flatten();
+    words
+        .chain(service.environment.values_mut().flatten())
+        .chain(service.healthcheck.iter_mut().flat_map(|it| &mut it.test))
+        .chain(
+            service
+                .logging
+                .iter_mut()
+                .flat_map(|it| it.options.values_mut()),
+        )
+        .for_each(String::clear);
+    for mount in &mut service.volumes {
+        mount.source = super::mounts::source(project, mount);
+    }
+    for (uses, payloads) in [
+        (&mut service.secrets, &project.secrets),
+        (&mut service.configs, &project.configs),
+    ] {
+        for used in uses {
+            let file = payloads.get(&used.source).map_or("", |it| &it.file);
+            used.source = format!("{}:{file}", used.source);
+        }
+    }
+    let networks = std::mem::take(&mut service.networks).into_iter();
+    service.networks = networks
+        .map(|(key, how)| (super::networks::name(project, &key), how))
+        .collect();
+
+    let json = service.to_json();
+    let mut fields = json.as_object().cloned().unwrap_or_default();
+    fields.retain(|key, _| !OF_THE_CLIENT.contains(&key.as_str()) && !key.starts_with("x-"));
+    for key in ["resources", "restart_policy"] {
+        if let Some(value) = json
+            .pointer(&format!("/deploy/{key}"))
+            .filter(|it| **it != json!({}))
+        {
+            fields.insert(format!("deploy.{key}"), value.clone());
+        }
+    }
+    let one =
+        |(key, value): (&String, &Value)| format!("{key}:{:.DIGITS$}", hex(&value.to_string()));
+    Vec::from_iter(fields.iter().map(one)).join(" ")
+}
+
+fn fields(labels: &Texts) -> BTreeSet<(&str, &str)> {
+    let all = labels::get(labels, labels::FIELDS).split(' ');
+    all.filter_map(|field| field.split_once(':')).collect()
+}
+
+/// The keys, never their values.
+pub(super) fn changes(template: &Template, existing: &Existing) -> BTreeSet<String> {
+    let (wanted, has) = (&template.request.config, &existing.config);
+    let (new, old) = (fields(&wanted.labels), fields(&has.labels));
+    let mut keys: BTreeSet<String> = new
+        .symmetric_difference(&old)
+        .map(|(key, _)| (*key).to_owned())
+        .collect();
+    for variable in wanted.env.iter().flatten() {
+        if let Some((name, _)) = variable.split_once('=')
+            && !has.env.iter().flatten().any(|other| other == variable)
+        {
+            keys.remove("environment");
+            keys.insert(format!("environment.{name}"));
+        }
+    }
+    let test = |config: &Config| {
+        config
+            .healthcheck
+            .as_ref()
+            .map(|it| StrSlice(it.test.clone()))
+    };
+    // What is not given is the image's.
+    let differ = |wanted: &Option<StrSlice>, has: &Option<StrSlice>| {
+        wanted
+            .iter()
+            .flat_map(|it| &it.0)
+            .any(|word| !word.is_empty())
+            && wanted != has
+    };
+    let mut options = template.request.host_config.log_config.config.iter();
+    let compared = [
+        ("command", differ(&wanted.cmd, &has.cmd)),
+        ("entrypoint", differ(&wanted.entrypoint, &has.entrypoint)),
+        ("healthcheck", differ(&test(wanted), &test(has))),
+        (
+            "logging",
+            options.any(|(name, value)| existing.log_options.get(name) != Some(value)),
+        ),
+    ];
+    keys.extend(compared.iter().filter(|it| it.1).map(|it| it.0.to_owned()));
+    keys.extend(existing.other_files.iter().cloned());
+    keys
+}

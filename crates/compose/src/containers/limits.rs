@@ -1,0 +1,169 @@
+//! Limits, devices, restarts: what `deploy` and the older keys say together.
+
+use api_types::container::{self as api, DeviceMapping, HostConfig, ThrottleDevice};
+
+use super::{NOT_BUILT, ONLY_STACKS, given, list, signed};
+use crate::{
+    Blkio, Deploy, DeviceRate, Error, Remarks, Reservations, Restart, RestartPolicy, Service,
+    UpdateConfig,
+};
+
+pub(super) const NO_DRIVERS: &str =
+    "devices that a driver chooses are not built; name their paths under devices";
+
+pub(super) fn apply(
+    service: &Service,
+    host: &mut HostConfig,
+    remarks: &mut Remarks<'_>,
+) -> Result<(), Error> {
+    let Deploy {
+        mode,
+        replicas: _,
+        labels,
+        update_config,
+        rollback_config,
+        resources,
+        restart_policy,
+        placement,
+        endpoint_mode,
+    } = &service.deploy;
+    remarks.ignore("deploy.labels", labels, ONLY_STACKS);
+    remarks.ignore("deploy.rollback_config", rollback_config, ONLY_STACKS);
+    remarks.ignore("deploy.placement", placement, ONLY_STACKS);
+    remarks.ignore(
+        "deploy.endpoint_mode",
+        &(endpoint_mode == "vip"),
+        ONLY_STACKS,
+    );
+    if let Some(update) = update_config {
+        check_update(update, remarks);
+    }
+
+    let Reservations {
+        cpus,
+        memory,
+        devices,
+        generic_resources,
+    } = &resources.reservations;
+    remarks.refuse("deploy.resources.reservations.devices", devices, NO_DRIVERS)?;
+    remarks.ignore("deploy.resources.reservations.cpus", cpus, ONLY_STACKS);
+    remarks.ignore(
+        "deploy.resources.reservations.generic_resources",
+        generic_resources,
+        ONLY_STACKS,
+    );
+    host.memory_reservation = given(*memory).unwrap_or(service.mem_reservation);
+    host.memory = given(resources.limits.memory).unwrap_or(service.mem_limit);
+    host.nano_cpus = given(resources.limits.cpus).unwrap_or(service.cpus);
+    host.pids_limit = given(resources.limits.pids).or(given(service.pids_limit));
+    let ulimits = service.ulimits.iter();
+    host.ulimits = list(ulimits.map(|(name, it)| api::Ulimit {
+        name: name.clone(),
+        hard: it.hard,
+        soft: it.soft,
+    }));
+
+    let restart = restart_policy
+        .as_ref()
+        .map(|policy| restart(policy, mode.ends_with("-job"), remarks));
+    let (name, times) = match restart.or(service.restart) {
+        None | Some(Restart::No) => ("no", 0),
+        Some(Restart::Always) => ("always", 0),
+        Some(Restart::UnlessStopped) => ("unless-stopped", 0),
+        Some(Restart::OnFailure(times)) => ("on-failure", times),
+    };
+    host.restart_policy = api::RestartPolicy {
+        name: name.to_owned(),
+        maximum_retry_count: signed(times),
+    };
+
+    let by_name = service.devices.iter().any(|it| !it.source.starts_with('/'));
+    remarks.refuse("devices", &by_name, NO_DRIVERS)?;
+    host.devices = list(service.devices.iter().cloned().map(|it| DeviceMapping {
+        path_on_host: it.source,
+        path_in_container: it.target,
+        cgroup_permissions: it.permissions,
+    }));
+    disks(
+        service.blkio_config.clone().unwrap_or_default(),
+        host,
+        remarks,
+    )
+}
+
+fn check_update(update: &UpdateConfig, remarks: &mut Remarks<'_>) {
+    let UpdateConfig {
+        parallelism: _,
+        delay: _,
+        failure_action,
+        monitor,
+        max_failure_ratio,
+        order,
+    } = update;
+    let first_failure = "on one host an update ends at its first failure";
+    remarks.ignore(
+        "deploy.update_config.max_failure_ratio",
+        max_failure_ratio,
+        first_failure,
+    );
+    remarks.ignore(
+        "deploy.update_config.failure_action",
+        &(failure_action == "continue"),
+        first_failure,
+    );
+    if order != "start-first" {
+        let why = "on one host it needs order: start-first";
+        remarks.ignore(
+            "deploy.update_config.failure_action",
+            &(failure_action == "rollback"),
+            why,
+        );
+        remarks.ignore("deploy.update_config.monitor", monitor, why);
+    }
+}
+
+fn restart(policy: &RestartPolicy, is_job: bool, remarks: &mut Remarks<'_>) -> Restart {
+    let RestartPolicy {
+        condition,
+        delay,
+        max_attempts,
+        window,
+    } = policy;
+    remarks.ignore("deploy.restart_policy.delay", delay, ONLY_STACKS);
+    remarks.ignore("deploy.restart_policy.window", window, ONLY_STACKS);
+    if condition == "none" {
+        return Restart::No;
+    }
+    if condition == "on-failure" || is_job {
+        return Restart::OnFailure(max_attempts.unwrap_or(0));
+    }
+    remarks.ignore(
+        "deploy.restart_policy.max_attempts",
+        max_attempts,
+        "on one host it needs condition: on-failure",
+    );
+    Restart::Always
+}
+
+fn disks(limits: Blkio, host: &mut HostConfig, remarks: &Remarks<'_>) -> Result<(), Error> {
+    let Blkio {
+        weight,
+        weight_device,
+        device_read_bps,
+        device_read_iops,
+        device_write_bps,
+        device_write_iops,
+    } = limits;
+    let rates = |rates: Vec<DeviceRate>| {
+        list(rates.into_iter().map(|it| ThrottleDevice {
+            path: it.path,
+            rate: it.rate.unsigned_abs(),
+        }))
+    };
+    host.blkio_weight = weight;
+    host.blkio_device_read_bps = rates(device_read_bps);
+    host.blkio_device_read_iops = rates(device_read_iops);
+    host.blkio_device_write_bps = rates(device_write_bps);
+    host.blkio_device_write_iops = rates(device_write_iops);
+    remarks.refuse("blkio_config.weight_device", &weight_device, NOT_BUILT)
+}

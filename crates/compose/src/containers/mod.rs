@@ -1,0 +1,38 @@
+//! A project on one host: its services as requests for containers, and what `up` has to do to get there.
+
+mod files;
+mod fingerprint;
+mod instance;
+pub mod labels;
+mod limits;
+mod mounts;
+mod networks;
+mod plan;
+mod shared;
+mod show;
+mod slots;
+mod template;
+
+pub use files::File;
+pub use fingerprint::hash;
+pub use instance::{Peer, Peers, container_name, inherit_volumes, needs_peers};
+pub use mounts::source as mount_source;
+pub use plan::{Action, Existing, Found, Plan, Step, Wishes, is_one_shot, plan};
+pub use shared::NetworkStep;
+pub use template::{Template, Templates, entrypoint, templates, variables};
+
+const NOT_BUILT: &str = "the engine does not have this; leave it out";
+const ONLY_STACKS: &str = "it counts only in a stack";
+
+/// Go's nil for an empty list.
+fn list<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
+    Some(Vec::from_iter(items)).filter(|items| !items.is_empty())
+}
+
+fn given<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
+}
+
+fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,210 @@
+//! The networks and volumes of a project. They are compared by what they are, so that it does not matter which tool made them.
+
+use api_types::network::{self as api, CreateRequest, IpamConfig};
+use api_types::volume::VolumeCreateRequest;
+
+use super::{Found, Plan, given, labels, list};
+use crate::{Error, Ipam, Network, Pool, Project, Remarks, Texts, Volume};
+
+/// A network that is to be made.
+#[derive(Clone, Debug)]
+pub struct NetworkStep {
+    /// How.
+    pub request: CreateRequest,
+    /// The keys in which the one that is there differs; none if there is none.
+    pub changes: Vec<&'static str>,
+}
+
+fn network_request(project: &Project, key: &str, network: &Network) -> CreateRequest {
+    let Network {
+        name,
+        driver,
+        driver_opts,
+        ipam,
+        external: _,
+        internal,
+        attachable,
+        labels,
+        enable_ipv4,
+        enable_ipv6,
+    } = network.clone();
+    let pool = |Pool {
+                    subnet,
+                    gateway,
+                    ip_range,
+                    aux_addresses,
+                }| IpamConfig {
+        subnet,
+        gateway,
+        ip_range,
+        aux_address: aux_addresses,
+    };
+    CreateRequest {
+        // Containers have no other way onto an overlay.
+        attachable: attachable || driver == "overlay",
+        ipam: given(ipam).map(
+            |Ipam {
+                 driver,
+                 config,
+                 options,
+             }| api::Ipam {
+                driver,
+                options: given(options),
+                config: list(config.into_iter().map(pool)),
+            },
+        ),
+        options: driver_opts,
+        labels: labels::with(project, &labels, &[(labels::NETWORK, key)]),
+        name,
+        driver,
+        internal,
+        enable_ipv4,
+        enable_ipv6,
+        ..CreateRequest::default()
+    }
+}
+
+fn volume_request(project: &Project, key: &str, volume: &Volume) -> VolumeCreateRequest {
+    let Volume {
+        name,
+        driver,
+        driver_opts,
+        external: _,
+        labels,
+    } = volume.clone();
+    VolumeCreateRequest {
+        labels: labels::with(project, &labels, &[(labels::VOLUME, key)]),
+        name,
+        driver,
+        driver_opts,
+    }
+}
+
+pub(super) fn plan_networks(
+    project: &Project,
+    found: &Found,
+    plan: &mut Plan,
+) -> Result<(), Error> {
+    for (key, network) in &project.networks {
+        let name = &network.name;
+        let changes = match found.networks.get(name) {
+            // A worker does not see an overlay until a container is on it.
+            None if network.external && !found.is_worker => return Err(missing("network", name)),
+            _ if network.external => continue,
+            _ if plan.networks.iter().any(|step| step.request.name == *name) => continue,
+            None => Vec::new(),
+            Some(there) => {
+                let changes = network_changes(network, there);
+                if changes.is_empty() {
+                    continue;
+                }
+                let differs = format!(
+                    "network {name} differs from the file in {}",
+                    changes.join(", ")
+                );
+                if labels::get(&there.labels, labels::PROJECT) != project.name {
+                    return Err(Error::new(format!(
+                        "{differs}, and is not this project's: remove it, or set external: true"
+                    )));
+                }
+                let is_own = |id: &String| found.containers.iter().any(|it| it.summary.id == *id);
+                if let Some((_, other)) = there.containers.iter().find(|(id, _)| !is_own(id)) {
+                    return Err(Error::new(format!(
+                        "{differs}, and cannot be made anew while {} is on it: disconnect that first",
+                        other.name
+                    )));
+                }
+                changes
+            }
+        };
+        plan.networks.push(NetworkStep {
+            request: network_request(project, key, network),
+            changes,
+        });
+    }
+    Ok(())
+}
+
+fn network_changes(wanted: &Network, there: &api::Network) -> Vec<&'static str> {
+    let is_there = |pool: &Pool| {
+        there.ipam.config.iter().flatten().any(|has| {
+            fits(&pool.subnet, &has.subnet)
+                && fits(&pool.gateway, &has.gateway)
+                && fits(&pool.ip_range, &has.ip_range)
+                && within(&pool.aux_addresses, &has.aux_address)
+        })
+    };
+    unequal([
+        ("driver", fits(&wanted.driver, &there.driver)),
+        ("driver_opts", within(&wanted.driver_opts, &there.options)),
+        ("ipam", wanted.ipam.config.iter().all(is_there)),
+        ("internal", wanted.internal == there.internal),
+        (
+            "enable_ipv4",
+            wanted.enable_ipv4.is_none_or(|on| on == there.enable_ipv4),
+        ),
+        (
+            "enable_ipv6",
+            wanted.enable_ipv6.is_none_or(|on| on == there.enable_ipv6),
+        ),
+        ("labels", within(&wanted.labels, &there.labels)),
+    ])
+}
+
+pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut Plan) -> Result<(), Error> {
+    let mut remarks = Remarks::new("volumes", &mut plan.warnings);
+    for (key, volume) in &project.volumes {
+        let name = &volume.name;
+        match found.volumes.get(name) {
+            None if volume.external => return Err(missing("volume", name)),
+            None => plan.volumes.push(volume_request(project, key, volume)),
+            Some(_) if volume.external => {}
+            Some(there) => {
+                let labels = there.labels.clone().unwrap_or_default();
+                let changes = unequal([
+                    ("driver", fits(&volume.driver, &there.driver)),
+                    (
+                        "driver_opts",
+                        volume.driver_opts == there.options.clone().unwrap_or_default(),
+                    ),
+                    ("labels", within(&volume.labels, &labels)),
+                ]);
+                if labels::get(&labels, labels::PROJECT) != project.name {
+                    remarks.warn(key, format!("{name} was not made by this project and is used as it is; say so with external: true"));
+                } else if !changes.is_empty() {
+                    let changes = changes.join(", ");
+                    remarks.warn(key, format!("{name} differs from the file in {changes} and stays as it is, with its data; remove it to have it made anew"));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn missing(kind: &str, name: &str) -> Error {
+    Error::new(format!(
+        "{kind} {name} declared as external, but could not be found: make it with '{kind} create {name}'"
+    ))
+}
+
+fn unequal<const N: usize>(keys: [(&'static str, bool); N]) -> Vec<&'static str> {
+    keys.into_iter().filter(|it| !it.1).map(|it| it.0).collect()
+}
+
+/// What the file leaves open fits, and so does another spelling of an address.
+fn fits(wanted: &str, has: &str) -> bool {
+    let address = |text: &str| {
+        let (address, length) = text.split_once('/').unwrap_or((text, ""));
+        Some((
+            address.parse::<core::net::IpAddr>().ok()?,
+            length.to_owned(),
+        ))
+    };
+    wanted.is_empty() || wanted == has || address(wanted).is_some_and(|it| Some(it) == address(has))
+}
+
+fn within(wanted: &Texts, has: &Texts) -> bool {
+    wanted
+        .iter()
+        .all(|(name, value)| has.get(name) == Some(value))
+}
