@@ -7,6 +7,7 @@ pub mod board;
 pub mod build;
 pub mod client;
 pub mod completion;
+pub mod compose;
 mod confirm;
 pub mod console;
 pub mod container;
@@ -76,6 +77,7 @@ Containers:
   ps          List containers
   exec        Run a command in a running container
   logs        Show what a container wrote
+  compose     The services of a Compose file, on this host
   container   All verbs (also: create, start, stop, restart, kill, pause,
               unpause, wait, rm, rename, update, attach, top, stats, diff, cp,
               export, commit, port)
@@ -202,6 +204,8 @@ pub enum TopCommand {
         #[command(subcommand)]
         command: build::BuilderCommand,
     },
+    /// The services of a Compose file, on this host
+    Compose(Box<compose::ComposeArgs>),
     /// List images
     Images(image::ListArgs),
     /// Remove images
@@ -309,18 +313,13 @@ fn read_as_docker(command: Command) -> Command {
 /// that the binary runs itself, for help, completion and manual pages.
 pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     let called = program::called_as(args.first().map(OsString::as_os_str));
-    if called == program::COMPOSE {
-        eprintln!(
-            "{called} is not available yet. The tools for services are: {} service --help",
-            program::STARLING
-        );
-        return FAILURE;
-    }
     if let Some(code) = completion::answer(&args, || command_with(daemon.clone())) {
         return code;
     }
     // Help names the program later, as it was called.
-    let args = std::iter::once(OsString::from(program::STARLING)).chain(args.into_iter().skip(1));
+    let verb = (called == program::COMPOSE).then_some("compose");
+    let first = std::iter::once(program::STARLING).chain(verb);
+    let args = first.map(OsString::from).chain(args.into_iter().skip(1));
     match read(&args.collect::<Vec<_>>()) {
         Ok(matches) => match matches.subcommand() {
             Some((manual::NAME, args)) => manual::write(args, command_with(daemon)),
@@ -468,6 +467,7 @@ async fn execute(
         TopCommand::System { command } => system::run(session, command).await,
         TopCommand::Build(verb) => build::run(session, verb).await,
         TopCommand::Builder { command } => build::builder(session, command).await,
+        TopCommand::Compose(args) => Box::pin(compose::run(session, args)).await,
         TopCommand::Info(args) => system::info(session, args).await,
         TopCommand::Events(args) => system::events(session, args).await,
         TopCommand::Verb(verb) => container::run_verb(session, verb).await,

@@ -40,13 +40,17 @@ pub(crate) fn rename_to(text: &str, name: &str) -> String {
     if name == STARLING {
         return text.to_owned();
     }
+    if name == COMPOSE {
+        return text.replace("starling compose", name);
+    }
     text.replace("starling ", &format!("{name} "))
 }
 
 /// The version in the form that scripts take apart.
 pub(crate) fn docker_version() -> String {
     let version = env!("CARGO_PKG_VERSION");
-    format!("Docker version {version}, build {STARLING}\n")
+    let product = if name() == COMPOSE { COMPOSE } else { "Docker" };
+    format!("{product} version {version}, build {STARLING}\n")
 }
 
 #[cfg(test)]

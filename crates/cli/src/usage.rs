@@ -10,7 +10,6 @@ const NOT_YET: &[&str] = &[
     "bake",
     "imagetools",
     "checkpoint",
-    "compose",
     "export",
     "import",
     "plugin",

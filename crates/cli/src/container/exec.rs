@@ -43,15 +43,15 @@ pub struct ExecFlags {
     pub tty: bool,
     /// User and group, as <name|uid>[:<group|gid>]
     #[arg(short, long, value_name = "USER")]
-    user: Option<String>,
+    pub(crate) user: Option<String>,
     /// Working directory in the container
     #[arg(short, long, value_name = "DIR")]
-    workdir: Option<String>,
+    pub(crate) workdir: Option<String>,
     /// Give the command all capabilities
     #[arg(long)]
-    privileged: bool,
+    pub(crate) privileged: bool,
     #[command(flatten)]
-    env: EnvFlags,
+    pub(crate) env: EnvFlags,
     #[command(flatten)]
     pub(crate) keys: DetachFlag,
 }

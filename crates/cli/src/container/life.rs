@@ -199,10 +199,10 @@ pub(super) async fn wait(session: &mut Session, containers: &Containers) -> Resu
 }
 
 /// A wait that the daemon knows of.
-pub(super) struct Waiting(Download);
+pub(crate) struct Waiting(Download);
 
 impl Waiting {
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         client: &Client,
         container: &str,
         condition: &str,
@@ -224,7 +224,7 @@ impl Waiting {
     }
 
     /// The container's exit code.
-    pub(super) async fn code(self) -> Result<i32> {
+    pub(crate) async fn code(self) -> Result<i32> {
         let end = self.end().await?;
         match end.error.filter(|error| !error.message.is_empty()) {
             Some(error) => Err(Error::Failed(format!(

@@ -15,11 +15,17 @@ mod ports;
 mod relay;
 mod start;
 pub mod stats;
-mod terminal;
+pub(crate) mod terminal;
 pub mod top;
 
+pub(crate) use detach::DetachFlag;
+pub(crate) use life::Waiting;
 pub(crate) use list::{HEADINGS, container_row};
 pub use list::{ListArgs, list};
+pub(crate) use options::volume;
+pub(crate) use ports::place;
+pub(crate) use relay::Output;
+pub(crate) use start::Attached;
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -176,23 +182,25 @@ pub(crate) async fn inspect_one(
         .await
 }
 
-fn path(container: &str, rest: &str) -> Result<String> {
+pub(crate) fn path(container: &str, rest: &str) -> Result<String> {
     // `inspect` shows names with a slash before them, and scripts pass them on.
     object("/containers", container.trim_start_matches('/'), rest)
 }
 
-async fn look(client: &Client, container: &str) -> Result<Container> {
+pub(crate) async fn look(client: &Client, container: &str) -> Result<Container> {
     client.get(&path(container, "/json")?, &[]).await
 }
 
 /// The parameters of a query that have a value.
-fn given<'a, const N: usize>(all: [(&'a str, Option<&'a str>); N]) -> Vec<(&'a str, &'a str)> {
+pub(crate) fn given<'a, const N: usize>(
+    all: [(&'a str, Option<&'a str>); N],
+) -> Vec<(&'a str, &'a str)> {
     all.into_iter()
         .filter_map(|(name, value)| Some((name, value?)))
         .collect()
 }
 
-fn on(flag: bool) -> Option<&'static str> {
+pub(crate) fn on(flag: bool) -> Option<&'static str> {
     flag.then_some("1")
 }
 

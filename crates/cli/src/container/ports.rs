@@ -41,7 +41,7 @@ pub(super) async fn run(session: &mut Session, args: &PortArgs) -> Result<()> {
     lines.iter().try_for_each(|line| session.console.line(line))
 }
 
-fn place(address: &str, port: &str) -> String {
+pub(crate) fn place(address: &str, port: &str) -> String {
     match address.contains(':') {
         true => format!("[{address}]:{port}"),
         false => format!("{address}:{port}"),

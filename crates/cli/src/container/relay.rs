@@ -168,14 +168,14 @@ async fn show(console: &mut Console, mut from: impl AsyncRead + Unpin, tty: bool
 }
 
 /// A process's output: in frames, unless it has a terminal.
-pub(super) struct Output(Option<FrameDecoder>);
+pub(crate) struct Output(Option<FrameDecoder>);
 
 impl Output {
-    pub(super) fn new(tty: bool) -> Output {
+    pub(crate) fn new(tty: bool) -> Output {
         Output((!tty).then(FrameDecoder::default))
     }
 
-    pub(super) fn write(&mut self, console: &mut Console, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn write(&mut self, console: &mut Console, bytes: &[u8]) -> Result<()> {
         let Some(decoder) = &mut self.0 else {
             return console.write(bytes);
         };

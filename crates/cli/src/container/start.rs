@@ -132,16 +132,16 @@ pub(super) async fn start(session: &mut Session, args: &StartArgs) -> Result<()>
 }
 
 /// A start that stays with the container.
-struct Attached<'a> {
-    config: &'a Config,
-    keys: DetachFlag,
+pub(crate) struct Attached<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) keys: DetachFlag,
     /// The daemon removes it at its end.
-    removed: bool,
-    proxy: bool,
+    pub(crate) removed: bool,
+    pub(crate) proxy: bool,
 }
 
 impl Attached<'_> {
-    async fn start(&self, session: &mut Session, id: &str) -> Result<i32> {
+    pub(crate) async fn start(&self, session: &mut Session, id: &str) -> Result<i32> {
         let (client, config) = (&session.client, self.config);
         let keys = self.keys.parse()?;
         let outputs = [config.attach_stdout, config.attach_stderr];

@@ -26,13 +26,13 @@ impl Drop for Raw {
 }
 
 /// Rows and columns.
-pub(super) fn size() -> Option<[u32; 2]> {
+pub(crate) fn size() -> Option<[u32; 2]> {
     let size = tcgetwinsize(io::stdout()).ok()?;
     Some([size.ws_row.into(), size.ws_col.into()]).filter(|size| *size != [0, 0])
 }
 
 /// A terminal has no end of input: a container that reads a pipe through one would wait for ever.
-pub(super) fn check(stdin: bool, tty: bool) -> Result<()> {
+pub(crate) fn check(stdin: bool, tty: bool) -> Result<()> {
     if stdin && tty && !io::stdin().is_terminal() {
         return Err(Error::usage("the input device is not a TTY"));
     }

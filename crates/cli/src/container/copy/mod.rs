@@ -210,6 +210,21 @@ pub async fn copy_in(
     Ok(())
 }
 
+/// Copies local paths, each to its name below `directory`, for the container's user.
+pub(crate) async fn copy_list(
+    client: &Client,
+    container: &str,
+    directory: &str,
+    files: Vec<(PathBuf, PathBuf)>,
+) -> Result<()> {
+    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+    let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
+    let packing = aside(move || pack::pack_list(&files, to));
+    let query = [("path", directory), ("copyUIDGID", "1")];
+    put(client, &path(container, "/archive")?, &query, from).await?;
+    packing.await.map_err(Error::file("cannot copy"))
+}
+
 async fn put(
     client: &Client,
     archive: &str,

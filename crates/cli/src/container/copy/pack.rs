@@ -10,11 +10,7 @@ use tar::{Builder, EntryType, Header};
 
 /// Packs `source` under `name`, or only its content if that is empty: the bytes of the files.
 pub(super) fn pack(source: &Path, name: &Path, to: impl Write) -> io::Result<u64> {
-    let mut packer = Packer {
-        archive: Builder::new(to),
-        names: HashMap::new(),
-        bytes: 0,
-    };
+    let mut packer = Packer::new(to);
     let mut left = vec![(source.to_owned(), name.to_owned())];
     while let Some((path, name)) = left.pop() {
         let metadata = path.symlink_metadata().map_err(about(&path))?;
@@ -33,6 +29,24 @@ pub(super) fn pack(source: &Path, name: &Path, to: impl Write) -> io::Result<u64
     Ok(packer.bytes)
 }
 
+/// Packs each path under its name, a directory without its content. What has gone meanwhile is left out.
+pub(super) fn pack_list(files: &[(PathBuf, PathBuf)], to: impl Write) -> io::Result<()> {
+    let mut packer = Packer::new(to);
+    for (path, name) in files {
+        let added =
+            path.symlink_metadata()
+                .and_then(|metadata| match metadata.file_type().is_socket() {
+                    true => Ok(()),
+                    false => packer.add(path, name, &metadata),
+                });
+        match added {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => {}
+            added => added.map_err(about(path))?,
+        }
+    }
+    packer.archive.into_inner()?.flush()
+}
+
 struct Packer<W: Write> {
     archive: Builder<W>,
     /// The first name of each file that has several, by device and inode.
@@ -41,6 +55,14 @@ struct Packer<W: Write> {
 }
 
 impl<W: Write> Packer<W> {
+    fn new(to: W) -> Self {
+        Packer {
+            archive: Builder::new(to),
+            names: HashMap::new(),
+            bytes: 0,
+        }
+    }
+
     fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
         let mut header = Header::new_gnu();
         header.set_metadata(metadata);

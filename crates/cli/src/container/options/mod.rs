@@ -5,6 +5,8 @@ mod networks;
 mod rights;
 mod storage;
 
+pub(crate) use storage::volume;
+
 pub(super) use limits::ChangeableFlags;
 
 use super::flags::{ContainerFlags, HealthFlags, SetupFlags, set};

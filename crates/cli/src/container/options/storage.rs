@@ -29,7 +29,7 @@ pub(super) struct StorageFlags {
     storage_opt: Vec<(String, String)>,
 }
 
-fn volume(text: &str) -> Parsed<String> {
+pub(crate) fn volume(text: &str) -> Parsed<String> {
     if text.split(':').any(str::is_empty) {
         return Err(format!(
             "invalid spec: {text}: empty section between colons"

@@ -1,0 +1,248 @@
+//! `start`, `stop`, `restart`, `kill`, `pause`, `unpause` and `wait`.
+
+use super::containers::CONTAINER;
+use super::down::{DownArgs, down};
+use super::ready::WaitFlags;
+use super::site::{Site, peers, replicas};
+use super::{ComposeArgs, Grace, Services};
+use crate::container::{Waiting, exit};
+use crate::error::{Error, Result};
+use crate::session::Session;
+use clap::Args;
+use compose::containers::{Existing, Peer};
+use futures_util::future::select_all;
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct StartArgs {
+    #[command(flatten)]
+    services: Services,
+    #[command(flatten)]
+    wait: WaitFlags,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct StopArgs {
+    #[command(flatten)]
+    services: Services,
+    #[command(flatten)]
+    grace: Grace,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct RestartArgs {
+    #[command(flatten)]
+    stop: StopArgs,
+    /// Leave out the services that depend on these with restart: true
+    #[arg(long)]
+    no_deps: bool,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct KillArgs {
+    #[command(flatten)]
+    services: Services,
+    /// The signal
+    #[arg(short, long, default_value = "SIGKILL")]
+    signal: String,
+    /// Also to containers of services that the file does not have
+    #[arg(long)]
+    remove_orphans: bool,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct WaitArgs {
+    /// The services
+    #[arg(required = true, value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Then take the project down
+    #[arg(long)]
+    down_project: bool,
+}
+
+pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs) -> Result<()> {
+    let names = &args.services.names;
+    let (mut site, containers) = Site::of_containers(session, all, names).await?;
+    site.check_directory(&containers)?;
+    site.project.select(names, true)?;
+    let (site, peers) = (&site, &peers(&containers));
+    if let Some(name) = names.iter().find(|name| !peers.contains_key(*name)) {
+        return Err(Error::Failed(format!(
+            "service {name:?} has no container to start: 'up' makes one"
+        )));
+    }
+    if peers.is_empty() {
+        return Err(Error::Failed(format!(
+            "project {:?} has no container to start: 'up' makes them",
+            site.project.name
+        )));
+    }
+    let service = async |name: &str| {
+        let (up, down): (Vec<_>, Vec<_>) = replicas(&containers, name).partition(|it| it.is_up());
+        let down: Vec<Peer> = down.into_iter().map(Existing::peer).collect();
+        if !down.is_empty() {
+            site.await_dependencies(site.project.service(name)?, peers)
+                .await?;
+        }
+        for (index, peer) in down.iter().enumerate() {
+            site.prepare(name, peer, index == 0 && up.is_empty(), peers)
+                .await?;
+        }
+        site.all(down.iter().map(|peer| site.start(name, peer)))
+            .await
+            .map(drop)
+    };
+    args.wait
+        .after(site, async {
+            site.upwards(service).await.map(|()| peers.clone())
+        })
+        .await
+}
+
+pub(super) async fn stop(session: &Session, all: &ComposeArgs, args: &StopArgs) -> Result<()> {
+    let (site, containers) = Site::to_change(session, all, &args.services.names).await?;
+    site.stop_all(&containers, args.grace).await
+}
+
+pub(super) async fn restart(
+    session: &Session,
+    all: &ComposeArgs,
+    args: &RestartArgs,
+) -> Result<()> {
+    let names = &args.stop.services.names;
+    let (mut site, containers) = Site::of_containers(session, all, names).await?;
+    site.check_directory(&containers)?;
+    site.select_with_dependents(names, |how| how.restart && !args.no_deps)?;
+    site.restart_all(&containers, args.stop.grace).await
+}
+
+pub(super) async fn kill(session: &Session, all: &ComposeArgs, args: &KillArgs) -> Result<()> {
+    let (site, containers) = Site::to_change(session, all, &args.services.names).await?;
+    let is_meant = |it: &&Existing| {
+        site.project.services.contains_key(it.service())
+            || args.remove_orphans && it.is_orphan(&site.project)
+    };
+    site.kill_all(containers.iter().filter(is_meant), &args.signal)
+        .await
+}
+
+pub(super) async fn pause(
+    session: &Session,
+    all: &ComposeArgs,
+    services: &Services,
+    frozen: bool,
+) -> Result<()> {
+    let (site, containers) = Site::to_change(session, all, &services.names).await?;
+    let state = if frozen { "running" } else { "paused" };
+    let meant = containers
+        .iter()
+        .filter(|it| site.has(it) && it.summary.state == state);
+    let meant: Vec<Peer> = meant.map(Existing::peer).collect();
+    site.all(meant.iter().map(|peer| site.freeze(peer, frozen)))
+        .await
+        .map(drop)
+}
+
+pub(super) async fn wait(session: &mut Session, all: &ComposeArgs, args: &WaitArgs) -> Result<()> {
+    let (site, mut containers) = Site::to_change(session, all, &args.services).await?;
+    // One that was quicker than this command counts, too.
+    containers.retain(|it| site.has(it) && it.summary.state != "created");
+    if containers.is_empty() {
+        return Err(Error::Failed(format!(
+            "no containers for project {:?}",
+            site.project.name
+        )));
+    }
+    let client = &site.client;
+    let each = containers.iter().map(|it| &it.summary.id).map(|id| {
+        Box::pin(async move {
+            Waiting::begin(client, id, "not-running")
+                .await?
+                .code()
+                .await
+                .map(|code| (id, code))
+        })
+    });
+    let (mut left, mut worst): (Vec<_>, _) = (each.collect(), 0);
+    while !left.is_empty() {
+        let (ended, _, rest) = select_all(left).await;
+        let (id, code) = ended?;
+        session
+            .console
+            .line(format!("container {id:?} exited with status code {code}"))?;
+        (left, worst) = (rest, worst.max(code));
+    }
+    if args.down_project {
+        down(session, all, &DownArgs::default()).await?;
+    }
+    exit(worst)
+}
+
+impl Site {
+    /// Leaves these services enabled, and those that depend on them in such a way.
+    pub(super) fn select_with_dependents(
+        &mut self,
+        names: &[String],
+        follows: impl Fn(&compose::Dependency) -> bool,
+    ) -> Result<()> {
+        let mut names = names.to_vec();
+        for name in self.project.in_order() {
+            let mut needs = self.project.service(name)?.depends_on.iter();
+            if needs.any(|(other, how)| names.contains(other) && follows(how)) {
+                names.push(name.to_owned());
+            }
+        }
+        Ok(self.project.select(&names, false)?)
+    }
+
+    pub(super) async fn stop_all(&self, containers: &[Existing], grace: Grace) -> Result<()> {
+        let service = async |name: &str| {
+            self.all(replicas(containers, name).map(|it| self.stop(it, grace)))
+                .await
+                .map(drop)
+        };
+        self.downwards(service).await
+    }
+
+    pub(super) async fn restart_all(&self, containers: &[Existing], grace: Grace) -> Result<()> {
+        let peers = peers(containers);
+        let service = async |name: &str| {
+            self.await_dependencies(self.project.service(name)?, &peers)
+                .await?;
+            self.all(replicas(containers, name).map(|it| self.restart(it, grace)))
+                .await
+                .map(drop)
+        };
+        self.upwards(service).await
+    }
+
+    pub(super) async fn kill_all(
+        &self,
+        containers: impl Iterator<Item = &Existing>,
+        signal: &str,
+    ) -> Result<()> {
+        let each = containers.filter(|it| it.is_up()).map(|it| {
+            self.progress
+                .during(CONTAINER, it.name(), ["Killing", "Killed"], async move {
+                    match self.order(&it.peer(), "/kill", &[("signal", signal)]).await {
+                        // It has just ended.
+                        Err(Error::Api {
+                            status: 404 | 409, ..
+                        }) => Ok(()),
+                        done => done,
+                    }
+                })
+        });
+        self.all(each).await.map(drop)
+    }
+
+    pub(super) async fn freeze(&self, peer: &Peer, frozen: bool) -> Result<()> {
+        let (verb, done) = if frozen {
+            ("/pause", "Paused")
+        } else {
+            ("/unpause", "Unpaused")
+        };
+        self.order(peer, verb, &[]).await?;
+        self.progress.say(CONTAINER, &peer.name, done);
+        Ok(())
+    }
+}

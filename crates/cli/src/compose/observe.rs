@@ -1,0 +1,112 @@
+//! What the daemon has of a project, for the plan.
+
+use super::site::{Site, if_there};
+use crate::container::{look, path};
+use crate::error::{Error, Result};
+use crate::session::object;
+use api_types::network::Network;
+use api_types::system::Info;
+use compose::containers::{Existing, File, Found, Template, Templates};
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+impl Site {
+    /// All but the images.
+    pub(super) async fn observe(&self, templates: &Templates) -> Result<Found> {
+        let containers = async {
+            let each = self
+                .containers()
+                .await?
+                .into_iter()
+                .map(|container| async move {
+                    match templates
+                        .get(container.service())
+                        .filter(|_| container.is_replica())
+                    {
+                        Some(template) => {
+                            if_there(self.in_turn(self.details(container, template)).await)
+                        }
+                        None => Ok(Some(container)),
+                    }
+                });
+            self.all(each).await
+        };
+        let wanted = &self.project.networks;
+        let (containers, mut networks, volumes) = tokio::try_join!(
+            containers,
+            self.look_up::<Network>("/networks", wanted.values().map(|it| it.name.clone()), ""),
+            self.look_up(
+                "/volumes",
+                self.project.volumes.values().map(|it| it.name.clone()),
+                ""
+            ),
+        )?;
+        // A name such as `db` may be how another one's id begins.
+        networks.retain(|name, found| found.name == *name || found.id == *name);
+        let mut found = Found {
+            containers: containers.into_iter().flatten().collect(),
+            networks,
+            volumes,
+            ..Found::default()
+        };
+        if wanted
+            .values()
+            .any(|it| it.external && !found.networks.contains_key(&it.name))
+        {
+            let swarm = self.client.get::<Info>("/info", &[]).await?.swarm;
+            found.is_worker = swarm.local_node_state == "active" && !swarm.control_available;
+        }
+        Ok(found)
+    }
+
+    /// Those of these names that are there.
+    pub(super) async fn look_up<T: DeserializeOwned>(
+        &self,
+        kind: &str,
+        names: impl IntoIterator<Item = String>,
+        rest: &str,
+    ) -> Result<BTreeMap<String, T>> {
+        let each = BTreeSet::from_iter(names)
+            .into_iter()
+            .map(|name| async move {
+                let found = self
+                    .in_turn(self.client.get(&object(kind, &name, rest)?, &[]))
+                    .await;
+                Ok(if_there(found)?.map(|found: T| (name, found)))
+            });
+        Ok(self.all(each).await?.into_iter().flatten().collect())
+    }
+
+    async fn details(&self, mut container: Existing, template: &Template) -> Result<Existing> {
+        let found = look(&self.client, &container.summary.id).await?;
+        container.config = found.config.unwrap_or_default();
+        container.log_options = found.host_config.unwrap_or_default().log_config.config;
+        container.exit_code = found.state.unwrap_or_default().exit_code;
+        // By their content, so that nothing about a secret has to be written down.
+        for file in &template.files {
+            match self
+                .client
+                .get_bytes(&path(&found.id, "/archive")?, &[("path", &file.target)])
+                .await
+            {
+                Ok(tar) if holds(&tar, file) == Some(true) => {}
+                Ok(_) | Err(Error::Api { status: 404, .. }) => {
+                    container.other_files.push(file.key.clone())
+                }
+                Err(err) => return Err(err),
+            }
+        }
+        Ok(container)
+    }
+}
+
+fn holds(tar: &[u8], file: &File) -> Option<bool> {
+    let (mut tar, mut content) = (tar::Archive::new(tar), Vec::new());
+    let entry = tar.entries().ok()?.next()?.ok()?;
+    entry
+        .take(file.content.len() as u64 + 1)
+        .read_to_end(&mut content)
+        .ok()?;
+    Some(content == file.content)
+}

@@ -1,0 +1,174 @@
+//! The lines of many containers on one output, each with its container's name before it.
+
+use super::site::Site;
+use crate::client::{Download, FrameDecoder, Stream};
+use crate::console::Console;
+use crate::error::{Error, Result};
+use clap::Args;
+use std::cell::RefCell;
+
+/// The terminal's colours, but for red, which would read as an error.
+const COLOURS: [&str; 10] = [
+    "36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1",
+];
+/// A line without an end is broken here, so that it does not fill the memory.
+const MAX_LINE_BYTES: usize = 1 << 20;
+/// The short id and the underscore before the name of a replacement.
+const TEMPORARY_PREFIX: usize = 13;
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct LineFlags {
+    /// Use no colours
+    #[arg(long)]
+    no_color: bool,
+    /// Do not put the container's name before each line
+    #[arg(long)]
+    no_log_prefix: bool,
+}
+
+pub(super) struct Printer<'a> {
+    console: RefCell<&'a mut Console>,
+    project: &'a str,
+    names: RefCell<Vec<String>>,
+    colours: bool,
+    prefixes: bool,
+    timestamps: bool,
+}
+
+impl<'a> Printer<'a> {
+    pub(super) fn new(
+        site: &'a Site,
+        console: &'a mut Console,
+        flags: &LineFlags,
+        timestamps: bool,
+    ) -> Self {
+        Printer {
+            console: RefCell::new(console),
+            project: &site.project.name,
+            names: RefCell::default(),
+            colours: site.colours && !flags.no_color,
+            prefixes: !flags.no_log_prefix,
+            timestamps,
+        }
+    }
+
+    /// Makes room for a container; its name without the project's.
+    pub(super) fn enlist(&self, name: &str) -> String {
+        let is_id = |text: &str| {
+            text.strip_suffix('_')
+                .is_some_and(|id| id.bytes().all(|it| it.is_ascii_hexdigit()))
+        };
+        let name = name
+            .split_at_checked(TEMPORARY_PREFIX)
+            .filter(|it| is_id(it.0))
+            .map_or(name, |it| it.1);
+        let short = name
+            .strip_prefix(self.project)
+            .and_then(|rest| rest.strip_prefix(['-', '_']));
+        let (short, mut names) = (short.unwrap_or(name).to_owned(), self.names.borrow_mut());
+        if !names.contains(&short) {
+            names.push(short.clone());
+        }
+        short
+    }
+
+    pub(super) fn line(&self, text: &str) -> Result<()> {
+        self.console.borrow_mut().line(text)
+    }
+
+    fn prefix(&self, name: &str) -> String {
+        let names = self.names.borrow();
+        let width = names.iter().map(String::len).max().unwrap_or(0);
+        let colour = COLOURS[names.iter().position(|it| it == name).unwrap_or(0) % COLOURS.len()];
+        match (self.prefixes, self.colours) {
+            (false, _) => String::new(),
+            (true, false) => format!("{name:width$}  | "),
+            (true, true) => format!("\x1b[{colour}m{name:width$}  | \x1b[0m"),
+        }
+    }
+
+    /// Shows a log that has time stamps; the time of its last line, in nanoseconds.
+    pub(super) async fn show(
+        &self,
+        name: &str,
+        mut log: Download,
+        tty: bool,
+    ) -> Result<Option<i64>> {
+        let mut lines = Assembly {
+            timestamps: self.timestamps,
+            ..Assembly::default()
+        };
+        let (mut frames, mut raw) = (FrameDecoder::default(), Vec::new());
+        while let Some(bytes) = log.next().await? {
+            lines.prefix = self.prefix(name);
+            if tty {
+                for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+                    raw.extend_from_slice(piece);
+                    if raw.ends_with(b"\n") || raw.len() > MAX_LINE_BYTES {
+                        lines.push(false, &std::mem::take(&mut raw));
+                    }
+                }
+            } else {
+                for frame in frames.push(&bytes)? {
+                    if frame.stream == Stream::System {
+                        return Err(Error::Failed(format!(
+                            "{name}: {}",
+                            String::from_utf8_lossy(&frame.bytes).trim()
+                        )));
+                    }
+                    lines.push(frame.stream == Stream::Err, &frame.bytes);
+                }
+            }
+            self.console
+                .borrow_mut()
+                .write(&std::mem::take(&mut lines.whole))?;
+        }
+        lines.push(false, &raw);
+        lines.end(false);
+        lines.end(true);
+        self.console.borrow_mut().write(&lines.whole)?;
+        Ok(lines.last)
+    }
+}
+
+/// Makes lines of a log's entries, of which a long line has several.
+#[derive(Default)]
+struct Assembly {
+    prefix: String,
+    timestamps: bool,
+    /// Of the output and of the error output.
+    begun: [Vec<u8>; 2],
+    whole: Vec<u8>,
+    last: Option<i64>,
+}
+
+impl Assembly {
+    fn push(&mut self, is_error: bool, entry: &[u8]) {
+        let mut parts = entry.splitn(2, |byte| *byte == b' ');
+        let time = parts
+            .next()
+            .and_then(|it| notation::time::parse_nanos(std::str::from_utf8(it).ok()?));
+        self.last = self.last.max(time);
+        let begun = &mut self.begun[usize::from(is_error)];
+        let as_it_is = time.is_none() || self.timestamps && begun.is_empty();
+        begun.extend_from_slice(if as_it_is {
+            entry
+        } else {
+            parts.next().unwrap_or_default()
+        });
+        if begun.ends_with(b"\n") || begun.len() > MAX_LINE_BYTES {
+            self.end(is_error);
+        }
+    }
+
+    fn end(&mut self, is_error: bool) {
+        let begun = &mut self.begun[usize::from(is_error)];
+        if !begun.is_empty() {
+            self.whole.extend_from_slice(self.prefix.as_bytes());
+            self.whole.append(begun);
+            if !self.whole.ends_with(b"\n") {
+                self.whole.push(b'\n');
+            }
+        }
+    }
+}

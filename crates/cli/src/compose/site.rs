@@ -1,0 +1,358 @@
+//! A project and its daemon: what all commands begin with.
+
+use super::ComposeArgs;
+use super::progress::Progress;
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::registry::ConfigFile;
+use crate::session::Session;
+use api_types::Filters;
+use api_types::container::Summary;
+use compose::Project;
+use compose::containers::{Existing, Peers, labels};
+use futures_util::future::join_all;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use tokio::sync::{Semaphore, watch};
+
+/// Calls at once: each has a connection, and a process has about a thousand descriptors.
+const AT_ONCE: usize = 64;
+
+/// Clones differ in their projects only.
+#[derive(Clone)]
+pub(super) struct Site {
+    pub(super) project: Project,
+    pub(super) client: Rc<Client>,
+    pub(super) progress: Rc<Progress>,
+    /// Ids of the containers that this command has stopped: their end is no news.
+    pub(super) stopped: Rc<RefCell<BTreeSet<String>>>,
+    pub(super) colours: bool,
+    is_named: bool,
+    config: Option<PathBuf>,
+    turns: Rc<Semaphore>,
+}
+
+impl Site {
+    /// For commands that need the file. The profiles of `services` are enabled.
+    pub(super) async fn of_file(
+        session: &Session,
+        all: &ComposeArgs,
+        services: &[String],
+    ) -> Result<Site> {
+        let mut site = Site::new(session, all, all.source.load(session, services)?).await?;
+        site.add_proxies();
+        Ok(site)
+    }
+
+    /// For commands to which a name is enough; with all containers of the project.
+    pub(super) async fn of_containers(
+        session: &Session,
+        all: &ComposeArgs,
+        services: &[String],
+    ) -> Result<(Site, Vec<Existing>)> {
+        let source = &all.source;
+        let Some(name) = source.given_name().filter(|_| source.files.is_empty()) else {
+            let site = Site::new(session, all, source.load(session, services)?).await?;
+            let containers = site.containers().await?;
+            return Ok((site, containers));
+        };
+        let mut site = Site::new(
+            session,
+            all,
+            Project {
+                name,
+                ..Project::default()
+            },
+        )
+        .await?;
+        let containers = site.containers().await?;
+        // A file that lies here by chance says nothing of the project of that name.
+        let here = std::env::current_dir().unwrap_or_default();
+        let is_from_here = |it: &Existing| {
+            let first = Path::new(
+                it.label(labels::FILES)
+                    .split(',')
+                    .next()
+                    .unwrap_or_default(),
+            );
+            first.parent() == Some(&here)
+                && first
+                    .file_stem()
+                    .is_some_and(|it| it == "compose" || it == "docker-compose")
+        };
+        let loaded = match source.project_name.is_none() || containers.iter().any(is_from_here) {
+            true => source.load_if_any(session, services)?,
+            false => None,
+        };
+        site.project = loaded.unwrap_or_else(|| {
+            labels::project(
+                &site.project.name,
+                containers.iter().map(|it| &it.summary.labels),
+            )
+        });
+        for service in services {
+            site.project.service(service)?;
+        }
+        Ok((site, containers))
+    }
+
+    /// As [`Site::of_containers`], for a command that changes these services alone.
+    pub(super) async fn to_change(
+        session: &Session,
+        all: &ComposeArgs,
+        services: &[String],
+    ) -> Result<(Site, Vec<Existing>)> {
+        let (mut site, containers) = Site::of_containers(session, all, services).await?;
+        site.check_directory(&containers)?;
+        site.project.select(services, false)?;
+        Ok((site, containers))
+    }
+
+    async fn new(session: &Session, all: &ComposeArgs, project: Project) -> Result<Site> {
+        // Once, for all calls that follow side by side.
+        session.client.version().await?;
+        let turns = all
+            .parallel
+            .and_then(|it| usize::try_from(it).ok())
+            .filter(|it| *it > 0);
+        Ok(Site {
+            project,
+            client: Rc::new(session.client.under("")),
+            progress: Rc::new(Progress::new(&session.console, all.progress, &all.ansi)),
+            stopped: Rc::default(),
+            colours: all.ansi == "always"
+                || all.ansi == "auto"
+                    && session.console.redraws
+                    && std::env::var_os("NO_COLOR").is_none(),
+            is_named: all.source.given_name().is_some(),
+            config: session.config.clone(),
+            turns: Rc::new(Semaphore::new(turns.unwrap_or(AT_ONCE))),
+        })
+    }
+
+    /// Those of the user's `config.json`, below the file's variables.
+    fn add_proxies(&mut self) {
+        let file = self
+            .config
+            .as_deref()
+            .and_then(|it| ConfigFile::read(it).ok());
+        for (name, value) in file
+            .iter()
+            .flat_map(|file| file.proxies(&self.client.host().to_string()))
+        {
+            for service in self.project.services.values_mut() {
+                service
+                    .environment
+                    .entry(name.clone())
+                    .or_insert_with(|| Some(value.clone()));
+            }
+        }
+    }
+
+    /// For another command on the way; it has credentials of its own.
+    pub(super) fn session(&self, quiet: bool) -> Session {
+        Session {
+            client: self.client.under(""),
+            console: self.progress.console(quiet),
+            config: self.config.clone(),
+        }
+    }
+
+    /// Whether a variable such as `COMPOSE_REMOVE_ORPHANS` is on.
+    pub(super) fn is_set(&self, variable: &str) -> bool {
+        self.project
+            .environment
+            .get(variable)
+            .is_some_and(|it| crate::parse::flag(it) == Ok(true))
+    }
+
+    /// For what has the project's label.
+    pub(super) fn filters(&self) -> Filters {
+        let mut filters = Filters::new();
+        filters.add(
+            "label",
+            format!("{}={}", labels::PROJECT, self.project.name),
+        );
+        filters
+    }
+
+    /// All of the project, by service and number.
+    pub(super) async fn containers(&self) -> Result<Vec<Existing>> {
+        list(&self.client, &self.filters()).await
+    }
+
+    /// Whether it is a replica of an enabled service.
+    pub(super) fn has(&self, container: &Existing) -> bool {
+        container.is_replica() && self.project.services.contains_key(container.service())
+    }
+
+    /// Refuses when the containers are those of another directory, whose name is the same by chance.
+    pub(super) fn check_directory(&self, containers: &[Existing]) -> Result<()> {
+        let Project {
+            name, directory, ..
+        } = &self.project;
+        let others: BTreeSet<&str> = containers
+            .iter()
+            .map(|it| it.label(labels::DIRECTORY))
+            .collect();
+        if self.is_named || others.contains(directory.as_str()) {
+            return Ok(());
+        }
+        let last = |path: &str| {
+            Path::new(path)
+                .file_name()
+                .map(|it| it.to_ascii_lowercase())
+        };
+        let own = std::fs::canonicalize(directory).ok();
+        // One that is gone was moved here.
+        let is_another = |other: &&str| {
+            last(other) == last(directory)
+                && std::fs::canonicalize(other).is_ok_and(|it| Some(it) != own)
+        };
+        match others.into_iter().find(is_another) {
+            Some(other) => Err(Error::Failed(format!(
+                "the containers of project {name} were made in {other}, not in {directory}. Give this project another name with -p, or take them over with 'up --adopt'; '-p {name}' reaches them from anywhere"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes a call when it is its turn.
+    pub(super) async fn in_turn<T>(&self, call: impl Future<Output = T>) -> T {
+        let _turn = self.turns.acquire().await;
+        call.await
+    }
+
+    /// Does all at once, and each to its end, so that no failure leaves another thing half done.
+    pub(super) async fn all<T>(
+        &self,
+        work: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
+    ) -> Result<Vec<T>> {
+        let (mut done, mut failures) = (Vec::new(), BTreeMap::new());
+        for result in join_all(work).await {
+            match result {
+                Ok(value) => done.push(value),
+                Err(err) => drop(failures.insert(err.to_string(), err)),
+            }
+        }
+        let last = failures.pop_last();
+        for text in failures.keys().filter(|text| !text.is_empty()) {
+            self.progress.note(text);
+        }
+        last.map_or(Ok(done), |(_, err)| Err(err))
+    }
+
+    /// Does something for each enabled service, as soon as it is done for those that it depends on. When one fails, those that
+    /// require it are left out.
+    pub(super) async fn upwards(&self, act: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
+        self.ordered(|one, other| self.requires(one, other), act)
+            .await
+    }
+
+    /// The other way round, and for all.
+    pub(super) async fn downwards(&self, act: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
+        self.ordered(|one, other| self.requires(other, one).map(|_| false), act)
+            .await
+    }
+
+    /// None if it does not depend on the other at all.
+    fn requires(&self, one: &str, other: &str) -> Option<bool> {
+        Some(
+            self.project
+                .services
+                .get(one)?
+                .depends_on
+                .get(other)?
+                .required,
+        )
+    }
+
+    async fn ordered(
+        &self,
+        follows: impl Fn(&str, &str) -> Option<bool>,
+        act: impl AsyncFn(&str) -> Result<()>,
+    ) -> Result<()> {
+        let went_well = watch::Sender::new(BTreeMap::<String, bool>::new());
+        let one = async |name: &String| {
+            let mut may = true;
+            for other in self.project.services.keys() {
+                if let Some(is_required) = follows(name, other) {
+                    let _ = went_well
+                        .subscribe()
+                        .wait_for(|all| all.contains_key(other))
+                        .await;
+                    may &= !is_required || went_well.borrow().get(other) == Some(&true);
+                }
+            }
+            let done = if may {
+                act(name).await
+            } else {
+                Err(Error::Silent)
+            };
+            went_well.send_modify(|all| {
+                all.insert(name.clone(), done.is_ok());
+            });
+            done
+        };
+        self.all(self.project.services.keys().map(&one))
+            .await
+            .map(drop)
+    }
+}
+
+pub(super) async fn list(client: &Client, filters: &Filters) -> Result<Vec<Existing>> {
+    let all: Vec<Summary> = client
+        .get(
+            "/containers/json",
+            &[("all", "1"), ("filters", &filters.to_json())],
+        )
+        .await?;
+    let mut all: Vec<Existing> = all
+        .into_iter()
+        .map(|summary| Existing {
+            summary,
+            ..Existing::default()
+        })
+        .collect();
+    // Others have the project's label only from an image that Compose has built.
+    all.retain(|it| !it.label(labels::ONE_OFF).is_empty() || !it.label(labels::HOOK).is_empty());
+    all.sort_by_cached_key(|it| {
+        (
+            it.service().to_owned(),
+            !it.is_replica(),
+            it.number(),
+            it.summary.created,
+        )
+    });
+    Ok(all)
+}
+
+pub(super) fn replicas<'a>(
+    containers: &'a [Existing],
+    service: &str,
+) -> impl Iterator<Item = &'a Existing> {
+    containers
+        .iter()
+        .filter(move |it| it.is_replica() && it.service() == service)
+}
+
+pub(super) fn peers(containers: &[Existing]) -> Peers {
+    let mut peers = Peers::new();
+    for container in containers.iter().filter(|it| it.is_replica()) {
+        peers
+            .entry(container.service().to_owned())
+            .or_default()
+            .push(container.peer());
+    }
+    peers
+}
+
+/// That something is not there is an answer.
+pub(super) fn if_there<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(err) if err.is_not_found() => Ok(None),
+        answer => answer.map(Some),
+    }
+}

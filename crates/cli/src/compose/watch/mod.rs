@@ -1,0 +1,285 @@
+//! `watch`: containers follow the files that somebody works on.
+
+mod changes;
+mod rules;
+
+use super::attached::Interrupts;
+use super::build::BuildFlags;
+use super::containers::within_mount;
+use super::images::ImageFlags;
+use super::site::{Site, replicas};
+use super::up::Up;
+use super::{ComposeArgs, Grace, Services};
+use crate::container::copy::copy_list;
+use crate::container::look;
+use crate::error::{Error, Result};
+use crate::parse::flag;
+use crate::session::{Session, object};
+use api_types::image::Image;
+use changes::{Changes, Paths};
+use clap::Args;
+use compose::Hook;
+use compose::containers::{Existing, Wishes};
+use rules::Rule;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Paths for one `rm`: far below the kernel's limit for a command line.
+const REMOVED_AT_ONCE: usize = 200;
+const CANNOT_WATCH: &str = "cannot watch files";
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct WatchArgs {
+    #[command(flatten)]
+    services: Services,
+    /// Do not build and start the services first
+    #[arg(long)]
+    no_up: bool,
+    /// Remove the image that a rebuild replaces (default true)
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
+    prune: Option<bool>,
+    /// Say nothing of builds
+    #[arg(long)]
+    quiet: bool,
+}
+
+pub(super) async fn run(session: &Session, all: &ComposeArgs, args: &WatchArgs) -> Result<()> {
+    let mut site = Site::of_file(session, all, &args.services.names).await?;
+    site.project.select(&args.services.names, true)?;
+    site.drop_unused();
+    site.check_directory(&site.containers().await?)?;
+    // First, so that what is saved during the build is not missed.
+    let watcher = Watcher::new(&site, args.quiet, args.prune != Some(false))?;
+    let work = async {
+        if !args.no_up {
+            let up = Up {
+                images: ImageFlags {
+                    build: true,
+                    quiet_build: args.quiet,
+                    ..ImageFlags::default()
+                },
+                ..Up::default()
+            };
+            up.prepare(&site, site.templates()?).await?.run().await?;
+        }
+        watcher.run().await
+    };
+    Interrupts::listen()?.unless(Box::pin(work)).await
+}
+
+pub(super) struct Watcher<'a> {
+    site: &'a Site,
+    changes: Changes,
+    at_first: Paths,
+    quiet: bool,
+    prunes: bool,
+}
+
+impl<'a> Watcher<'a> {
+    pub(super) fn new(site: &'a Site, quiet: bool, prunes: bool) -> Result<Self> {
+        let (changes, at_first) =
+            Changes::new(rules::rules(site)?).map_err(Error::file(CANNOT_WATCH))?;
+        Ok(Watcher {
+            site,
+            changes,
+            at_first,
+            quiet,
+            prunes,
+        })
+    }
+
+    /// Has no end but a failure to watch: a file with a mistake in it is soon saved again.
+    pub(super) async fn run(mut self) -> Result<()> {
+        self.site.progress.line_by_line();
+        self.follow(&self.at_first, |rule| {
+            rule.syncs() && rule.watch.initial_sync
+        })
+        .await?;
+        self.site.progress.note("Watch enabled");
+        loop {
+            let paths = self
+                .changes
+                .next()
+                .await
+                .map_err(Error::file(CANNOT_WATCH))?;
+            self.follow(&paths, |_| true).await?;
+        }
+    }
+
+    async fn follow(&self, paths: &Paths, counts: fn(&Rule) -> bool) -> Result<()> {
+        for service in self.site.project.in_order() {
+            let rules = self
+                .changes
+                .rules
+                .iter()
+                .filter(|rule| rule.service == service && counts(rule));
+            let rules: Vec<&Rule> = rules
+                .filter(|rule| paths.iter().any(|path| rule.covers(path)))
+                .collect();
+            if rules.is_empty() {
+                continue;
+            }
+            match self.apply(service, &rules, paths).await {
+                Ok(()) | Err(Error::Silent) => {}
+                Err(err @ Error::Exit(_)) => return Err(err),
+                Err(err) => self
+                    .site
+                    .progress
+                    .warn(format!("service {service:?}: {err}")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, service: &str, rules: &[&Rule], paths: &Paths) -> Result<()> {
+        let mut site = self.site.clone();
+        site.select_with_dependents(&[service.to_owned()], |how| how.restart)?;
+        let asks = |action: &str| rules.iter().any(|rule| rule.watch.action.ends_with(action));
+        if asks("rebuild") {
+            site.progress.note(format!(
+                "Rebuilding service {service:?} after changes were detected"
+            ));
+            Box::pin(self.rebuild(&site, service)).await?;
+            // The new container has nothing of what the old one got.
+            let own = self
+                .changes
+                .rules
+                .iter()
+                .filter(|it| it.service == service && it.syncs() && it.watch.initial_sync);
+            let own: Vec<&Rule> = own.collect();
+            if !own.is_empty() {
+                let (_, there) =
+                    Changes::new(rules::rules(&site)?).map_err(Error::file(CANNOT_WATCH))?;
+                self.sync_all(service, &own, &there).await?;
+            }
+        }
+        let containers = self.sync_all(service, rules, paths).await?;
+        if asks("restart") {
+            site.restart_all(&containers, Grace::default()).await?;
+        }
+        for hook in rules
+            .iter()
+            .filter(|it| it.watch.action == "sync+exec")
+            .flat_map(|it| &it.watch.exec)
+        {
+            for container in replicas(&containers, service) {
+                site.hook(&container.peer(), "exec", hook).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn rebuild(&self, site: &Site, service: &str) -> Result<()> {
+        let before = site.images().await?.remove(&site.project.image_of(service));
+        BuildFlags::to_run(self.quiet)
+            .build(site, None, vec![service.to_owned()])
+            .await?;
+        let up = Up {
+            wishes: Wishes {
+                named: vec![service.to_owned()],
+                keep_scale: true,
+                ..Wishes::default()
+            },
+            images: ImageFlags {
+                no_build: true,
+                pull: Some("missing".to_owned()),
+                ..ImageFlags::default()
+            },
+            ..Up::default()
+        };
+        up.prepare(site, site.templates()?).await?.run().await?;
+        let old = site
+            .look_up::<Image>(
+                "/images",
+                before.filter(|_| self.prunes).map(|it| it.id),
+                "/json",
+            )
+            .await?;
+        for image in old.values().filter(|it| it.repo_tags.is_empty()) {
+            // Another container may have it.
+            let _ = site
+                .client
+                .delete(&object("/images", &image.id, "")?, &[])
+                .await;
+        }
+        Ok(())
+    }
+
+    /// The project's containers.
+    async fn sync_all(
+        &self,
+        service: &str,
+        rules: &[&Rule],
+        paths: &Paths,
+    ) -> Result<Vec<Existing>> {
+        let containers = self.site.containers().await?;
+        for rule in rules.iter().filter(|rule| rule.syncs()) {
+            let paths: Vec<&PathBuf> = paths.iter().filter(|path| rule.covers(path)).collect();
+            self.site.progress.note(format!(
+                "Syncing service {service:?} after {} changes were detected",
+                paths.len()
+            ));
+            self.site
+                .all(replicas(&containers, service).map(|it| self.sync(it, rule, &paths)))
+                .await?;
+        }
+        Ok(containers)
+    }
+
+    async fn sync(&self, container: &Existing, rule: &Rule, paths: &[&PathBuf]) -> Result<()> {
+        let (site, peer, mounts) = (self.site, container.peer(), &container.summary.mounts);
+        let working_dir = look(&site.client, &peer.id)
+            .await?
+            .config
+            .unwrap_or_default()
+            .working_dir;
+        let (mut copied, mut removed) = (BTreeMap::<&str, Vec<_>>::new(), Vec::new());
+        let binds = mounts.iter().filter(|it| it.kind == "bind");
+        let binds: Vec<(&Path, PathBuf)> = binds
+            .map(|it| (Path::new(&it.destination), rules::real(&it.source)))
+            .collect();
+        for path in paths {
+            let target = rule.target(path, &working_dir);
+            // It would be copied onto itself, again and again.
+            if binds.iter().any(|(inside, outside)| {
+                target
+                    .strip_prefix(inside)
+                    .is_ok_and(|rest| outside.join(rest) == **path)
+            }) {
+                continue;
+            }
+            if path.symlink_metadata().is_ok() {
+                let (directory, name) =
+                    within_mount(mounts.iter().map(|it| it.destination.as_str()), &target);
+                copied
+                    .entry(directory)
+                    .or_default()
+                    .push(((*path).clone(), name.to_owned()));
+            } else {
+                removed.push(target.to_string_lossy().into_owned());
+            }
+        }
+        for (directory, files) in copied {
+            copy_list(&site.client, &peer.id, directory, files).await?;
+        }
+        for paths in removed.chunks(REMOVED_AT_ONCE) {
+            let command = [&["rm".to_owned(), "-rf".to_owned()], paths].concat();
+            // One that has crashed runs no `rm`, and is to be restarted all the same.
+            if let Err(err) = site
+                .hook(
+                    &peer,
+                    "rm",
+                    &Hook {
+                        command,
+                        user: "0".to_owned(),
+                        ..Hook::default()
+                    },
+                )
+                .await
+            {
+                site.progress.warn(err);
+            }
+        }
+        Ok(())
+    }
+}
