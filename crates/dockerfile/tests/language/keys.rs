@@ -1,0 +1,119 @@
+//! A key changes when, and only when, the step could make other files.
+
+use dockerfile::{Input, Op};
+use proptest::prelude::*;
+
+use crate::transcript::planned;
+
+/// Each `<name>` is one of the [`CHOICES`].
+const FILE: &str = "% arg A=<arg>
+% arg UNDECLARED=<undeclared>
+% arg HTTP_PROXY=<proxy>
+% label l=<label>
+% add-host <host>
+% platform <platform>
+<comment>
+FROM other AS unused
+RUN <unused>
+FROM <image> AS <stage>
+<metadata>
+<copy> --chown=<owner> --exclude=<exclude> <source> <dest>
+ARG A
+ENV E=<env>
+USER <user>
+SHELL [\"<shell>\"]
+WORKDIR <workdir>
+RUN --network=<network> --security=<security> --mount=<mount> <command>
+COPY --link <linked> /
+";
+
+/// Two values, and whose keys tell them apart: Copy, Workdir, Run, Linked copy.
+const CHOICES: [(&str, [&str; 2], &str); 26] = [
+    ("undeclared", ["1", "2"], ""),
+    ("proxy", ["a", "b"], ""),
+    ("label", ["a", "b"], ""),
+    ("comment", ["", "# why\n\nARG GLOBAL=1"], ""),
+    ("unused", ["a", "b"], ""),
+    ("stage", ["a", "b"], ""),
+    (
+        "metadata",
+        [
+            "",
+            "LABEL a=b\nEXPOSE 80\nCMD a\nENTRYPOINT b\nVOLUME /v\nSTOPSIGNAL 9\nHEALTHCHECK NONE",
+        ],
+        "",
+    ),
+    ("copy", ["COPY", "  copy \\\n\t"], ""),
+    ("image", ["one", "two"], "CWR"),
+    ("owner", ["1", "2"], "CWR"),
+    ("exclude", ["x", "y"], "CWR"),
+    ("source", ["a", "b"], "CWR"),
+    ("dest", ["/d", "/d/"], "CWR"),
+    ("content", ["1", "2"], "CWRL"),
+    ("user", ["1", "2"], "WR"),
+    ("workdir", ["/a", "/b"], "WR"),
+    ("arg", ["1", "2"], "R"),
+    ("env", ["1", "2"], "R"),
+    ("host", ["a", "b"], "R"),
+    ("platform", ["amd64", "arm64"], "R"),
+    ("shell", ["sh", "bash"], "R"),
+    ("network", ["none", "default"], "R"),
+    ("security", ["sandbox", "insecure"], "R"),
+    ("mount", ["type=secret,id=a", "type=secret,id=b"], "R"),
+    ("command", ["a b", "a  b"], "R"),
+    ("linked", ["a", "b"], "L"),
+];
+
+fn keys(picks: &[bool]) -> Vec<String> {
+    let fill = |text: &str| {
+        CHOICES
+            .iter()
+            .zip(picks)
+            .fold(text.to_owned(), |text, ((name, values, _), pick)| {
+                text.replace(&format!("<{name}>"), values[usize::from(*pick)])
+            })
+    };
+    let mut keys: Vec<String> = Vec::new();
+    for step in planned(&fill(FILE)).unwrap().steps {
+        let contents = match &step.op {
+            Op::Image(image) => vec![image.name.clone()],
+            _ => vec![fill("<content>"); step.sources().len()],
+        };
+        let parent = match step.parent {
+            Input::Step(index) => &keys[index],
+            _ => "",
+        };
+        keys.push(step.key(parent, &contents));
+    }
+    keys.split_off(1)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn each_change_reaches_exactly_the_steps_that_see_it(mut picks in any::<[bool; CHOICES.len()]>()) {
+        for (index, (name, _, want)) in CHOICES.into_iter().enumerate() {
+            let before = keys(&picks);
+            picks[index] ^= true;
+            let after = keys(&picks);
+            let changed: String = "CWRL".char_indices().filter(|(at, _)| before[*at] != after[*at]).map(|(_, c)| c).collect();
+            prop_assert_eq!(changed, want, "{}", name);
+        }
+    }
+}
+
+#[test]
+fn a_declared_proxy_counts_and_the_place_of_a_source_does_not() {
+    let key = |text: &str| planned(text).unwrap().steps.pop().unwrap().key("", &[]);
+    let proxy = |value| {
+        key(&format!(
+            "% arg HTTP_PROXY={value}\nFROM a\nARG HTTP_PROXY\nRUN x"
+        ))
+    };
+    assert_ne!(proxy("a"), proxy("b"));
+    assert_eq!(
+        key("FROM a\nFROM b\nCOPY --from=0 x /"),
+        key("FROM a AS n\nRUN y\nFROM b\nCOPY --from=n ./x .")
+    );
+}
