@@ -1,10 +1,14 @@
-//! Tries the engine of one host for long and with real programs, and measures it beside dockerd. `scripts/try-engine` runs it.
+//! Tries the engine of one host for long and with real programs, and measures it beside dockerd.
+//! `scripts/try-engine` and `scripts/try-builds` run it.
 #![forbid(unsafe_code)]
 
+mod build_figures;
+mod builders;
 mod calls;
 mod containers;
 mod measure;
 mod programs;
+mod projects;
 mod soak;
 mod transfers;
 
@@ -24,6 +28,10 @@ enum Command {
     },
     /// Print a table of figures of both engines
     Measure(measure::Options),
+    /// A Rust, a Python, a Node and a C project are built, run, changed and built again
+    Projects(projects::Options),
+    /// Print a table of figures of builds, Compose and stacks
+    MeasureBuilds(builders::Options),
 }
 
 fn main() {
@@ -31,6 +39,8 @@ fn main() {
         Command::Soak => soak::soak(),
         Command::Programs { debian } => programs::try_all(&debian),
         Command::Measure(options) => measure::measure(&options),
+        Command::Projects(options) => projects::try_all(&options),
+        Command::MeasureBuilds(options) => builders::measure(&options),
     };
     if let Err(error) = done {
         eprintln!("starling-engine: {error:#}");

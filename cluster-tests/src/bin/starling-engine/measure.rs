@@ -10,7 +10,7 @@ use crate::calls::{LIMIT, LIMITS, shell};
 use crate::{containers, transfers};
 
 /// Each engine has so many turns at each part, so that a noisy minute is seen as one.
-const ROUNDS: usize = 2;
+pub(crate) const ROUNDS: usize = 2;
 /// Milliseconds of a tick in `/proc/stat`.
 const TICK: f64 = 10.0;
 
@@ -26,7 +26,7 @@ pub(crate) struct Options {
     alone: bool,
 }
 
-type Part = fn(&mut Turn<'_>) -> Result<()>;
+pub(crate) type Part<O = Options> = fn(&mut Turn<'_, O>) -> Result<()>;
 const PARTS: [(&str, Part); 6] = [
     // First: a daemon keeps memory that it has used for pulls, and would not grow.
     ("memory", containers::memory),
@@ -38,15 +38,15 @@ const PARTS: [(&str, Part); 6] = [
 ];
 
 /// One engine's turn at one part.
-pub(crate) struct Turn<'a> {
+pub(crate) struct Turn<'a, O = Options> {
     pub(crate) host: &'a Host,
-    pub(crate) options: &'a Options,
+    pub(crate) options: &'a O,
     /// Our command line, whichever engine it talks to.
     pub(crate) starling: &'a str,
     figures: Vec<(String, String)>,
 }
 
-impl Turn<'_> {
+impl<O> Turn<'_, O> {
     pub(crate) fn note(&mut self, what: &str, figure: String) {
         self.figures.push((what.to_owned(), figure));
     }
@@ -96,35 +96,45 @@ pub(crate) fn measure(options: &Options) -> Result<()> {
         if !options.only.is_empty() && !options.only.iter().any(|only| only == name) {
             continue;
         }
-        let turn = |host| Turn {
-            host,
-            options,
-            starling,
-            figures: Vec::new(),
-        };
-        let mut turns: Vec<_> = hosts.iter().copied().map(turn).collect();
-        for _ in 0..ROUNDS {
-            turns.iter_mut().try_for_each(part).context(name)?;
-        }
-        let first = &turns[0].figures;
-        for (what, _) in &first[..first.len() / ROUNDS] {
-            let cell = |turn: &Turn<'_>| {
-                let rounds = turn.figures.iter().filter(|(other, _)| other == what);
-                rounds
-                    .map(|(_, figure)| figure.as_str())
-                    .collect::<Vec<_>>()
-                    .join(", ")
-            };
-            println!(
-                "{what} | {}",
-                turns.iter().map(cell).collect::<Vec<_>>().join(" | ")
-            );
-        }
+        compare(part, hosts.iter().map(|host| (*host, options)), starling).context(name)?;
     }
     Ok(())
 }
 
-fn dockerd(host: &Host) -> Result<Background> {
+/// Lets each take its turns at a part, and prints a row for each figure of the first.
+pub(crate) fn compare<'a, O: 'a>(
+    part: Part<O>,
+    rivals: impl Iterator<Item = (&'a Host, &'a O)>,
+    starling: &'a str,
+) -> Result<()> {
+    let turn = |(host, options)| Turn {
+        host,
+        options,
+        starling,
+        figures: Vec::new(),
+    };
+    let mut turns: Vec<_> = rivals.map(turn).collect();
+    for _ in 0..ROUNDS {
+        turns.iter_mut().try_for_each(part)?;
+    }
+    let first = &turns[0].figures;
+    for (what, _) in &first[..first.len() / ROUNDS] {
+        let cell = |turn: &Turn<'_, O>| {
+            let rounds = turn.figures.iter().filter(|(other, _)| other == what);
+            rounds
+                .map(|(_, figure)| figure.as_str())
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
+        println!(
+            "{what} | {}",
+            turns.iter().map(cell).collect::<Vec<_>>().join(" | ")
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn dockerd(host: &Host) -> Result<Background> {
     let line = format!(
         "env DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 dockerd --data-root {}/data -H {} --cgroup-parent {} \
          --exec-opt native.cgroupdriver=cgroupfs --storage-driver overlay2",
