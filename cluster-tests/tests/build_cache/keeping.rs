@@ -30,7 +30,7 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
         host,
         r#"
         stage() { file "FROM $I" "RUN echo ran-$1; head -c 50000 /dev/urandom >f" 'FROM scratch' 'COPY --from=0 f /'; }
-        stage other; mv c/Dockerfile c/Other; build -f c/Other
+        stage other; mkdir c/o; mv c/Dockerfile c/o; build -f c/o/Dockerfile -t other
         stage old; build
         stage new; build"#,
     )?;

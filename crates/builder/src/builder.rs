@@ -99,7 +99,6 @@ impl Builder {
             .solve()
             .boxed()
             .await;
-        self.0.cache.wake();
         solved.map_err(Error::advised)
     }
 

@@ -141,6 +141,8 @@ struct Index {
     changed: bool,
     /// Whether layers were let go since the image store last looked.
     released: bool,
+    /// Whether a build has ended since the budget was looked at.
+    collect: bool,
 }
 
 impl Index {
@@ -274,12 +276,16 @@ impl Cache {
             .insert(if succeeded { name.to_owned() } else { failed }, build);
     }
 
-    /// A build has turned out to be of the Dockerfile `new`.
-    pub(crate) fn rename_build(&self, old: &str, new: String) {
-        let mut index = self.change();
-        if let Some(build) = index.last_builds.remove(old) {
-            index.last_builds.insert(new, build);
-        }
+    /// Forgets the build that began then, if it is still the last of the Dockerfile `name`.
+    pub(crate) fn forget_build(&self, name: &str, began: i64) {
+        self.change()
+            .last_builds
+            .retain(|own, build| own != name || build.began != began);
+    }
+
+    /// Whether the step would be lost with the daemon.
+    pub(crate) fn is_unsaved(&self, step: &Cached) -> bool {
+        !step.snapshot.is_kept() || lock(&self.index).unwritten.contains(&step.made.slot())
     }
 
     pub(crate) fn foreign(&self, name: &str) -> Option<ImageId> {
@@ -350,19 +356,23 @@ impl Cache {
         self.tidy();
     }
 
-    /// Has the budget looked at soon.
-    pub(crate) fn wake(&self) {
+    /// Has the budget looked at soon. Not after each step: cache mounts are measured for it.
+    pub(crate) fn collect_soon(&self) {
+        lock(&self.index).collect = true;
         self.wake.notify_one();
     }
 
     /// Keeps to the budget and saves, for ever. No build waits for this.
     pub(crate) async fn maintain(self: Arc<Self>) {
         loop {
-            let _ = tokio::time::timeout(IDLE, self.wake.notified()).await;
+            let idle = tokio::time::timeout(IDLE, self.wake.notified())
+                .await
+                .is_err();
             tokio::time::sleep(SETTLE).await;
             let cache = self.clone();
             let round = blocking(move |_| {
-                let collected = cache.collect();
+                let due = std::mem::take(&mut lock(&cache.index).collect) || idle;
+                let collected = if due { cache.collect() } else { Ok(()) };
                 cache.save();
                 collected
             });

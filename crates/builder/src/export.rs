@@ -12,11 +12,11 @@ use tokio_util::io::SyncIoBridge;
 
 use crate::attributes::tag;
 use crate::builder::Shared;
-use crate::cache::{FIELD, hash, layers};
+use crate::cache::{FIELD, layers};
 use crate::cancel::blocking;
 use crate::progress::Vertex;
 use crate::session::credentials;
-use crate::solve::Outcome;
+use crate::solve::{Origin, Outcome};
 use crate::{CachePlace, Error, Export, Exported, Output, Progress, Result, Session, snapshot};
 pub(crate) use document::document;
 
@@ -51,16 +51,32 @@ impl Exporter<'_> {
                 .during(self.output(number, output, &image, &vertex, &mut exported))
                 .await?;
         }
-        // Unlike its text, the repository that a Dockerfile is built for stays the same.
-        if let (Some(guess), Some(name)) = (&self.outcome.guessed_name, exported.names.first()) {
-            self.shared
-                .cache
-                .rename_build(guess, hash(&[&name.name(), &self.outcome.stage]));
+        if let Some(name) = exported.names.first() {
+            self.built_for(name);
         }
         for cache in &export.caches {
             Box::pin(self.cache(cache)).await?;
         }
         Ok(exported)
+    }
+
+    /// The repository names a Dockerfile better than its place does: several may share a context, and checkouts move.
+    fn built_for(&self, name: &Reference) {
+        let Outcome {
+            origin,
+            began,
+            steps,
+            ..
+        } = self.outcome;
+        let better = Origin {
+            place: name.name(),
+            what: origin.what.clone(),
+        };
+        let states = steps.iter().map(|done| done.state.as_str());
+        self.shared
+            .cache
+            .built(&better.name(), *began, true, states);
+        self.shared.cache.forget_build(&origin.name(), *began);
     }
 
     fn image(&self, inline: bool) -> Bundle {

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::builder::Shared;
-use crate::cache::{Cached, Imported, Offer, now};
+use crate::cache::{Cached, Imported, Offer, hash, now};
 use crate::cancel::blocking;
 use crate::export::document;
 use crate::progress::Vertex;
@@ -34,10 +34,24 @@ pub(crate) struct Outcome {
     pub(crate) steps: Vec<Done>,
     /// `BUILDKIT_INLINE_CACHE`.
     pub(crate) inline: bool,
-    /// What the cache calls the Dockerfile, if that is only a guess.
-    pub(crate) guessed_name: Option<String>,
-    pub(crate) stage: String,
+    pub(crate) origin: Origin,
+    pub(crate) began: i64,
     unused_args: Vec<String>,
+}
+
+/// Tells one Dockerfile from another, as far as clients let on.
+pub(crate) struct Origin {
+    /// The client's key for the context, or else a hash of the text.
+    pub(crate) place: String,
+    /// The file's name, the target and the platform.
+    pub(crate) what: String,
+}
+
+impl Origin {
+    /// What the cache calls it.
+    pub(crate) fn name(&self) -> String {
+        hash(&[&self.place, &self.what])
+    }
 }
 
 impl Solved {
@@ -83,6 +97,12 @@ pub(crate) struct Build<'a> {
     /// Nanoseconds since 1970; it also tells builds apart.
     began: i64,
     checks_only: bool,
+}
+
+impl Drop for Build<'_> {
+    fn drop(&mut self) {
+        self.shared.cache.collect_soon();
+    }
 }
 
 impl<'a> Build<'a> {
@@ -133,7 +153,15 @@ impl<'a> Build<'a> {
         }
         let steps = graph.finish(ran.is_ok());
         let cache = self.shared.cache.clone();
-        let kept = blocking(move |_| cache.flush()).await;
+        let unsaved = steps
+            .iter()
+            .flat_map(|done| &done.cached)
+            .any(|step| cache.is_unsaved(step));
+        let kept = if unsaved {
+            blocking(move |_| cache.flush()).await
+        } else {
+            Ok(())
+        };
         ran.and(kept)?;
 
         let root = step_of(&plan.target.root)
@@ -152,8 +180,8 @@ impl<'a> Build<'a> {
             document,
             steps,
             inline: self.switch("BUILDKIT_INLINE_CACHE"),
-            guessed_name: file.is_guess.then_some(file.name),
-            stage: plan.target.name,
+            origin: file.origin,
+            began: self.began,
             unused_args: plan.unconsumed_args,
         })))
     }

@@ -20,6 +20,13 @@ pub(super) fn listed(steps: &[Arc<Cached>]) -> Value {
 impl Exporter<'_> {
     pub(super) async fn cache(&self, target: &CacheTarget) -> Result<()> {
         match &target.place {
+            CachePlace::Inline if target.all_stages => {
+                let vertex = self.progress.start("exporting inline cache");
+                vertex.warn(
+                    "mode=max has no effect on an inline cache: use type=registry or type=local",
+                );
+                vertex.finish(Ok(()))
+            }
             CachePlace::Inline => Ok(()),
             CachePlace::File(number) => {
                 let vertex = self.progress.expect("exporting cache to client directory");

@@ -221,9 +221,11 @@ impl Drop for Graph<'_> {
             .filter_map(OnceLock::get)
             .filter(|done| done.cached.is_some());
         let states = done.map(|done| done.state.as_str());
-        self.build
-            .shared
-            .cache
-            .built(&self.file.name, self.build.began, self.succeeded, states);
+        self.build.shared.cache.built(
+            &self.file.origin.name(),
+            self.build.began,
+            self.succeeded,
+            states,
+        );
     }
 }

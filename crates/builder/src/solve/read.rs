@@ -10,8 +10,8 @@ use dockerfile::{
 use futures_util::future::{try_join, try_join_all};
 use images::Digest;
 
-use super::Build;
 use super::bases::{Base, host_platform};
+use super::{Build, Origin};
 use crate::cache::hash;
 use crate::cancel::blocking;
 use crate::context::{Context, Opened};
@@ -23,10 +23,7 @@ pub(super) type Bases = BTreeMap<ImageRef, Base>;
 /// A Dockerfile, with what came along.
 pub(super) struct File {
     pub(super) source: Arc<Source>,
-    /// The same for all builds of this Dockerfile and target.
-    pub(super) name: String,
-    /// The client does not say where the file lies, so its text had to name it.
-    pub(super) is_guess: bool,
+    pub(super) origin: Origin,
     options: Options,
     context: Opened,
     vertex: Vertex,
@@ -122,20 +119,20 @@ impl Build<'_> {
             ContextSource::Directory(name) => self.session.directory(name)?.key(),
             _ => String::new(),
         };
-        let is_guess = place.is_empty();
-        let place = if is_guess {
+        let place = if place.is_empty() {
             Digest::of(&definition.text).to_string()
         } else {
             place
         };
         Ok(File {
-            name: hash(&[
-                &place,
-                &definition.name,
-                request.target.as_deref().unwrap_or_default(),
-                &request.platforms.concat(),
-            ]),
-            is_guess,
+            origin: Origin {
+                place,
+                what: hash(&[
+                    &definition.name,
+                    request.target.as_deref().unwrap_or_default(),
+                    &request.platforms.concat(),
+                ]),
+            },
             source: Arc::new(Source {
                 filename: definition.name,
                 data: definition.text,
@@ -157,9 +154,9 @@ impl Build<'_> {
                 text => Platform::parse(text).map_err(Error::invalid),
             });
         let mut platforms = platforms.collect::<Result<BTreeSet<_>>>()?;
-        if platforms.len() > 1 {
+        if platforms.len() > 1 || self.switch("BUILDKIT_MULTI_PLATFORM") {
             return Err(Error::unsupported(
-                "several platforms in one build are not supported: build and push each, and join them with `starling manifest create`",
+                "several platforms in one build (or BUILDKIT_MULTI_PLATFORM) are not supported: build and push each, and join them with `starling manifest create`",
             ));
         }
         let stands_for = |context: &NamedContext| match context {
