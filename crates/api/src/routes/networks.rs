@@ -198,8 +198,15 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             format!("network with name {name} already exists"),
         ));
     }
+    let dry_run = call.query.boolean("dryRun")?;
+    if dry_run && asked.driver != OVERLAY {
+        return Err(ApiError::not_built("dryRun for a network of one host"));
+    }
     let id = if asked.driver == OVERLAY {
         let write = Write::CreateNetwork(Arc::new(convert::network_spec(asked)?));
+        if dry_run {
+            return super::services::plan(&call.api, write, Vec::new()).await;
+        }
         match call.api.swarm.write(write).await? {
             Written::Network(id) => id.to_string(),
             _ => {

@@ -67,6 +67,9 @@ pub(crate) async fn create(call: Call, kind: PayloadKind) -> Result<Response<Bod
         kind,
         spec: Arc::new(spec),
     };
+    if call.query.boolean("dryRun")? {
+        return super::services::plan(&call.api, write, Vec::new()).await;
+    }
     match call.api.swarm.write(write).await? {
         Written::Payload(id) => Ok(json_with(
             StatusCode::CREATED,
@@ -93,6 +96,9 @@ pub(crate) async fn update(
         version,
         spec: Arc::new(spec),
     };
+    if call.query.boolean("dryRun")? {
+        return super::services::plan(&call.api, write, Vec::new()).await;
+    }
     call.api.swarm.write(write).await?;
     Ok(body::empty(StatusCode::OK))
 }

@@ -98,6 +98,15 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         let printed = |spec: &ServiceSpec| convert::service_spec_out(spec, false);
         let diff = convert::differences(Some(&printed(&service.spec)), &printed(&new));
         let mut plan = convert::plan(&planned(&api, write).await?, diff);
+        if new.registry_auth != service.spec.registry_auth {
+            let hidden =
+                |spec: &ServiceSpec| spec.registry_auth.as_ref().map(|_| "(hidden)").into();
+            plan.diff.push(api_types::starling::Difference {
+                path: "RegistryAuth".into(),
+                old: hidden(&service.spec),
+                new: hidden(&new),
+            });
+        }
         plan.notes.extend(warning);
         return Ok(json(&plan));
     }
