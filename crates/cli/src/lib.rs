@@ -31,6 +31,7 @@ pub mod registry;
 pub mod resolver;
 pub mod service;
 pub mod session;
+pub mod stack;
 pub mod swarm;
 pub mod system;
 pub mod table;
@@ -69,6 +70,7 @@ Cluster:
   swarm       Begin, join, change and leave a cluster
   node        The hosts of the cluster
   service     Services and their tasks
+  stack       The services of a Compose file
   secret      Files that only containers see
   config      Files for containers
 
@@ -145,6 +147,12 @@ pub enum TopCommand {
         /// The verb
         #[command(subcommand)]
         command: service::ServiceCommand,
+    },
+    /// The services of a Compose file
+    Stack {
+        /// The verb
+        #[command(subcommand)]
+        command: stack::StackCommand,
     },
     /// Files that only containers see
     Secret {
@@ -458,6 +466,7 @@ async fn execute(
         TopCommand::Context { command } => context::run(session, choice, command).await,
         TopCommand::Node { command } => node::run(session, command).await,
         TopCommand::Service { command } => service::run(session, command).await,
+        TopCommand::Stack { command } => stack::run(session, command).await,
         TopCommand::Secret { command } => payload::secret(session, command).await,
         TopCommand::Config { command } => payload::config(session, command).await,
         TopCommand::Volume { command } => volume::run(session, command).await,

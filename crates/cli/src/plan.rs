@@ -27,6 +27,9 @@ pub struct PlanFlags {
 /// The query parameter that asks for a plan.
 pub const DRY_RUN: (&str, &str) = ("dryRun", "1");
 
+/// The platform in the version of our own daemon; others have no dry runs.
+pub(crate) const OUR_PLATFORM: &str = "Starling";
+
 impl PlanFlags {
     /// Writes a plan as the user wants it. `of` says what it is a plan for, `apply` how to do it for good.
     pub async fn write(
@@ -103,7 +106,7 @@ pub(crate) fn changed(difference: &Difference) -> String {
     }
 }
 
-async fn tasks(session: &Session, plan: &Plan) -> Result<String> {
+pub(crate) async fn tasks(session: &Session, plan: &Plan) -> Result<String> {
     let mut resolver = Resolver::new(false);
     let mut lines = String::new();
     for replacement in &plan.replace {

@@ -14,6 +14,7 @@ mod paths;
 mod problem;
 mod query;
 mod schema;
+pub mod stack;
 mod yaml;
 
 pub use document::Document;

@@ -40,7 +40,7 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// The services that the command names: they must exist, and their profiles are enabled.
     pub services: Vec<String>,
-    /// The project is a stack, whose name may have capitals and dots.
+    /// The project is a stack, whose name may have capitals. Without `name`, it and its parts get no names.
     pub is_stack: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).
     pub no_interpolation: bool,

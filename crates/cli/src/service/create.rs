@@ -216,10 +216,9 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
         session.use_registry_auth(&spec::container(&mut spec).image, true)?;
     }
     if spec::pin_image(session, &mut spec, !args.shared.no_resolve_image).await? {
-        session.console.complain(format!(
-            "the registry gives {} only to those who are logged in, and the hosts are not: add --with-registry-auth",
-            spec::container(&mut spec).image
-        ));
+        session
+            .console
+            .complain(spec::needs_login(&spec::container(&mut spec).image));
     }
     let plan = &args.shared.own.plan;
     if plan.dry_run {

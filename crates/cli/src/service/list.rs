@@ -26,6 +26,11 @@ const LAYOUT: Layout = Layout {
 const FILTERS: [&str; 5] = ["id", "name", "node", "desired-state", "label"];
 
 pub(super) async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
+    let services = find(session, args).await?;
+    write(session, args, services)
+}
+
+pub(crate) async fn find(session: &Session, args: &ListArgs) -> Result<Vec<Service>> {
     let filters = filter_query(&filters(&args.filter)?);
     let mut query: Vec<(&str, &str)> = filters
         .iter()
@@ -34,7 +39,14 @@ pub(super) async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     if !args.format.quiet {
         query.push(("status", "true"));
     }
-    let mut services: Vec<Service> = session.client.get("/services", &query).await?;
+    session.client.get("/services", &query).await
+}
+
+pub(crate) fn write(
+    session: &mut Session,
+    args: &ListArgs,
+    mut services: Vec<Service>,
+) -> Result<()> {
     services.sort_by(|a, b| natural_order(&a.spec.name, &b.spec.name));
     args.format
         .write(session, &LAYOUT, services.iter().map(service_row).collect())
@@ -158,7 +170,22 @@ pub(super) async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
     if wanted.is_empty() {
         return Err(Error::Failed(complaints.join("\n")));
     }
-    let asked = filters(&args.flags.filter)?;
+    let found = find_tasks(session, wanted, &args.flags.filter).await?;
+    tasks::write(session, found, &args.flags).await?;
+    if complaints.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Failed(complaints.join("\n")))
+    }
+}
+
+/// The tasks that are `wanted` and pass the user's filters.
+pub(crate) async fn find_tasks(
+    session: &Session,
+    mut wanted: Filters,
+    more: &[String],
+) -> Result<Vec<Task>> {
+    let asked = filters(more)?;
     for name in FILTERS {
         for value in asked.values(name) {
             wanted.add(name, tasks::node_reference(session, name, value).await?);
@@ -167,16 +194,10 @@ pub(super) async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
     asked
         .allow(&FILTERS)
         .map_err(|err| Error::usage(err.to_string()))?;
-    let found: Vec<Task> = session
+    session
         .client
         .get("/tasks", &[("filters", &wanted.to_json())])
-        .await?;
-    tasks::write(session, found, &args.flags).await?;
-    if complaints.is_empty() {
-        Ok(())
-    } else {
-        Err(Error::Failed(complaints.join("\n")))
-    }
+        .await
 }
 
 /// A service by id, by name, or by the beginning of its id, as long as there is only one.

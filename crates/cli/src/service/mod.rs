@@ -2,12 +2,12 @@
 
 mod create;
 mod flags;
-mod list;
+pub(crate) mod list;
 mod list_flags;
 mod logs;
 mod own;
 mod pretty;
-mod progress;
+pub(crate) mod progress;
 mod reach;
 mod revisions;
 mod running;

@@ -69,7 +69,7 @@ pub(super) async fn network_name(session: &Session, id: &str) -> Result<String> 
     Ok(network.name)
 }
 
-pub(super) async fn network_id(session: &Session, name: &str) -> Result<String> {
+pub(crate) async fn network_id(session: &Session, name: &str) -> Result<String> {
     let network: Network = session
         .client
         .get(&object("/networks", name, "")?, &[("scope", "swarm")])
@@ -77,7 +77,7 @@ pub(super) async fn network_id(session: &Session, name: &str) -> Result<String> 
     Ok(network.id)
 }
 
-async fn look(session: &Session, image: &Reference) -> Result<DistributionInspect> {
+pub(crate) async fn look(session: &Session, image: &Reference) -> Result<DistributionInspect> {
     let path = object("/distribution", &image.to_string(), "/json")?;
     session.client.get(&path, &[]).await
 }
@@ -87,7 +87,15 @@ pub(crate) async fn look_with_rights(
     session: &Session,
     image: &Reference,
 ) -> (Result<DistributionInspect>, bool) {
-    let found = look(session, image).await;
+    retry_with_rights(session, image, look(session, image).await).await
+}
+
+/// The second half of [`look_with_rights`].
+pub(crate) async fn retry_with_rights(
+    session: &Session,
+    image: &Reference,
+    found: Result<DistributionInspect>,
+) -> (Result<DistributionInspect>, bool) {
     let may_lack_rights = matches!(
         found,
         Err(Error::Api {
@@ -129,31 +137,46 @@ pub(super) async fn pin_image(
     let (found, needs_credentials) = look_with_rights(session, &reference).await;
     match found {
         Ok(found) => {
-            if reference.digest.is_none() && !found.descriptor.digest.is_empty() {
-                container(spec).image = Reference {
-                    digest: Some(found.descriptor.digest),
-                    ..reference
-                }
-                .to_string();
-            }
-            let platforms = found
-                .platforms
-                .unwrap_or_default()
-                .into_iter()
-                .map(|platform| Platform {
-                    architecture: platform.architecture,
-                    os: platform.os,
-                });
+            let (image, platforms) = pinned(reference, found);
+            container(spec).image = image;
             spec.task_template
                 .placement
                 .get_or_insert_default()
-                .platforms = platforms.collect();
+                .platforms = platforms;
             Ok(needs_credentials)
         }
         Err(err @ (Error::Connect { .. } | Error::Permission { .. })) => Err(err),
         Err(err) => {
-            session.console.complain(format!("image {reference} could not be pinned to a digest ({err}): each node uses the copy that it has or pulls by itself, so that nodes may run different versions"));
+            session.console.complain(not_pinned(&reference, &err));
             Ok(false)
         }
     }
+}
+
+/// The image's name with its digest, and its platforms.
+pub(crate) fn pinned(
+    mut reference: Reference,
+    found: DistributionInspect,
+) -> (String, Vec<Platform>) {
+    if reference.digest.is_none() && !found.descriptor.digest.is_empty() {
+        reference.digest = Some(found.descriptor.digest);
+    }
+    let platforms = found.platforms.into_iter().flatten();
+    let platforms = platforms.map(|platform| Platform {
+        architecture: platform.architecture,
+        os: platform.os,
+    });
+    (reference.to_string(), platforms.collect())
+}
+
+pub(crate) fn not_pinned(reference: &Reference, err: &Error) -> String {
+    format!(
+        "image {reference} could not be pinned to a digest ({err}): each node uses the copy that it has or pulls by itself, so that nodes may run different versions"
+    )
+}
+
+pub(crate) fn needs_login(image: &str) -> String {
+    format!(
+        "the registry gives {image} only to those who are logged in, and the hosts are not: add --with-registry-auth"
+    )
 }

@@ -8,12 +8,12 @@ use super::short::range;
 use crate::yaml::{Node, Value};
 use crate::{Condition, Error};
 
-pub(super) fn fill(root: &mut Node, base: Option<&str>) -> Result<(), Error> {
+pub(super) fn fill(root: &mut Node, base: Option<&str>, is_stack: bool) -> Result<(), Error> {
     fill_contexts(root, base);
     root.walk(&[], &mut |path, node| {
         let done = match path {
             ["services" | "volumes" | "secrets" | "configs", name] => check_name(name),
-            ["services", _, key @ ..] => of_service(key, node),
+            ["services", _, key @ ..] => of_service(key, node, is_stack),
             _ => Ok(()),
         };
         done.map_err(|why| node.error(&path.join("."), why))
@@ -51,7 +51,7 @@ fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-fn of_service(key: &[&str], node: &mut Node) -> Result<(), String> {
+fn of_service(key: &[&str], node: &mut Node, is_stack: bool) -> Result<(), String> {
     match (key, node.text().filter(|it| !it.is_empty())) {
         (["depends_on", _], _) => {
             fill_text(node, "condition", Condition::Started.as_str());
@@ -73,7 +73,8 @@ fn of_service(key: &[&str], node: &mut Node) -> Result<(), String> {
         (["gpus", _] | ["deploy", .., "devices", _], _) if !node.has("device_ids") => {
             node.fill("count", Value::bare(-1))
         }
-        (["volumes", _, "bind"], _) => node.fill("create_host_path", Value::bare(true)),
+        // In a cluster, a task on the wrong node must not begin anew with an empty directory.
+        (["volumes", _, "bind"], _) => node.fill("create_host_path", Value::bare(!is_stack)),
         (["ports", _, "published"], Some(text)) => drop(range(text)?),
         (["expose", _], Some(text)) => drop(range(text.split_once('/').map_or(text, |it| it.0))?),
         (

@@ -167,6 +167,10 @@ impl Loader<'_> {
     /// The name is known before all else, since files use it as a variable.
     pub(super) fn name(&mut self, documents: &[Node]) -> Result<(), Error> {
         let given = self.options.name.as_deref().filter(|it| !it.is_empty());
+        // Only `deploy` names a stack, and what `config` prints must serve for any name.
+        if self.options.is_stack && given.is_none() {
+            return Ok(());
+        }
         let name = match given.or(self.setting("COMPOSE_PROJECT_NAME")) {
             Some(name) if self.options.is_stack || name == normal_name(name) => name.to_owned(),
             Some(name) => {
@@ -196,8 +200,8 @@ impl Loader<'_> {
             written = name.map_err(|why| node.error("name", why))?;
         }
         let directory = &self.project.directory;
-        let stack = if self.options.is_stack { "stack" } else { "" };
-        let names = [&written, directory.rsplit('/').next().unwrap_or(""), stack].map(normal_name);
+
+        let names = [&written, directory.rsplit('/').next().unwrap_or("")].map(normal_name);
         let name = names.into_iter().find(|it| !it.is_empty());
         name.ok_or_else(|| {
             Error::new(format!(

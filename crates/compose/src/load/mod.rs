@@ -13,6 +13,8 @@ mod merge;
 mod short;
 mod typed;
 
+pub(crate) use short::range as port_range;
+
 use crate::yaml::{Node, Value};
 use crate::{Document, Error, Files, Options, Project, Warning};
 
@@ -29,7 +31,11 @@ pub struct Loaded {
 pub fn load(options: &Options, files: &dyn Files) -> Result<Loaded, Error> {
     let mut loader = Loader::new(options, files);
     let mut root = loader.tree()?;
-    defaults::fill(&mut root, loader.base(&loader.project.directory))?;
+    defaults::fill(
+        &mut root,
+        loader.base(&loader.project.directory),
+        options.is_stack,
+    )?;
     loader.read_project(&root)?;
     let Loader {
         project, warnings, ..
@@ -45,7 +51,9 @@ pub fn merged(options: &Options, files: &dyn Files) -> Result<(Document, Vec<War
     let mut loader = Loader::new(options, files);
     let mut root = Node::default();
     let tree = loader.tree()?;
-    root.fill("name", Value::Text(loader.project.name));
+    if !loader.project.name.is_empty() {
+        root.fill("name", Value::Text(loader.project.name));
+    }
     merge::apply(&mut root, tree);
     let document = match options.no_interpolation {
         true => Document(root),
@@ -101,6 +109,6 @@ fn text_if_any(files: &dyn Files, path: &str) -> Result<Option<String>, Error> {
         .map_err(|why| Error::new(format!("cannot read {path}: {why}")))
 }
 
-fn text(files: &dyn Files, path: &str) -> Result<String, Error> {
+pub(crate) fn text(files: &dyn Files, path: &str) -> Result<String, Error> {
     text_if_any(files, path)?.ok_or_else(|| Error::new(format!("cannot read {path}: no such file")))
 }

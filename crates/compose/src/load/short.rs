@@ -16,7 +16,7 @@ fn map(at: &Node, entries: &[(&str, &str)]) -> Node {
 }
 
 /// `80` or `80-89`.
-pub(super) fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
+pub(crate) fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.parse(), last.parse()) {
         (Ok(first), Ok(last)) if first <= last => Ok(first..=last),

@@ -52,7 +52,7 @@ impl Loader<'_> {
         for (key, name, is_external) in networks
             .chain(volumes)
             .chain(payloads)
-            .filter(|it| it.1.is_empty())
+            .filter(|it| it.1.is_empty() && !project.name.is_empty())
         {
             *name = if is_external {
                 key.clone()

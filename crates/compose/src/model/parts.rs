@@ -100,7 +100,7 @@ record! {
     BindOptions {
         selinux: String = OneOf(&["z", "Z"]),
         propagation: String = OneOf(PROPAGATIONS),
-        /// Set by the short form, and by a `bind` that does not say otherwise.
+        /// Outside of stacks it is set by the short form, and by a `bind` that does not say otherwise.
         create_host_path: bool = Always,
         recursive: String = OneOf(&["enabled", "disabled", "writable", "readonly"]),
     }

@@ -28,13 +28,7 @@ pub(super) fn find<'a>(
         .iter()
         .filter(|task| is_of_this_run(service, task))
         .collect();
-    let mut newest: BTreeMap<Slot<'_>, &Task> = BTreeMap::new();
-    for task in &of_this_run {
-        let last = newest.entry(slot(service, task)).or_insert(task);
-        if task.created_at > last.created_at {
-            *last = task;
-        }
-    }
+    let mut newest = newest(service, of_this_run.iter().copied());
     let wanted: BTreeSet<Slot<'_>> = of_this_run
         .iter()
         .filter(|task| is_wanted(task))
@@ -50,6 +44,28 @@ pub(super) fn find<'a>(
     newest
         .into_values()
         .find(|task| !is_global(service) || takes_tasks(nodes, &task.node_id))
+}
+
+fn newest<'a>(
+    service: &Service,
+    tasks: impl Iterator<Item = &'a Task>,
+) -> BTreeMap<Slot<'a>, &'a Task> {
+    let mut newest = BTreeMap::new();
+    for task in tasks {
+        let last = newest.entry(slot(service, task)).or_insert(task);
+        if task.created_at > last.created_at {
+            *last = task;
+        }
+    }
+    newest
+}
+
+/// The last tasks of their slots that have ended and are left at that.
+pub(super) fn finished<'a>(service: &Service, tasks: &'a [Task]) -> Vec<&'a Task> {
+    newest(service, tasks.iter())
+        .into_values()
+        .filter(|task| is_final(service, task))
+        .collect()
 }
 
 /// Why the wait ends.
@@ -91,7 +107,7 @@ fn is_job(service: &Service) -> bool {
     service.spec.mode.replicated_job.is_some() || service.spec.mode.global_job.is_some()
 }
 
-fn slot<'a>(service: &Service, task: &'a Task) -> Slot<'a> {
+pub(super) fn slot<'a>(service: &Service, task: &'a Task) -> Slot<'a> {
     if is_global(service) {
         (0, &task.node_id)
     } else {
@@ -115,7 +131,7 @@ fn is_of_this_run(service: &Service, task: &Task) -> bool {
     run == Some(job.job_iteration.index)
 }
 
-fn is_wanted(task: &Task) -> bool {
+pub(super) fn is_wanted(task: &Task) -> bool {
     matches!(
         task.desired_state.as_str(),
         "ready" | "running" | "complete"

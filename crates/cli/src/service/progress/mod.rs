@@ -4,6 +4,9 @@ mod crashed;
 mod given_up;
 mod modes;
 mod nowhere;
+mod several;
+
+pub(crate) use several::{has_given_up, wait_for_all};
 
 use super::running::stopped;
 use crate::board::Board;

@@ -5,7 +5,7 @@
 //! nothing runs: a script that goes on as if all was well would be the worst end. `--detach` is for the others.
 
 use crate::error::{Error, Result};
-use crate::plan::DRY_RUN;
+use crate::plan::{DRY_RUN, OUR_PLATFORM};
 use crate::session::Session;
 use api_types::service::Service;
 use api_types::starling::Plan;
@@ -13,9 +13,6 @@ use api_types::swarm::Node;
 use api_types::system::VersionInfo;
 
 use super::super::update;
-
-/// The platform in the version of our own daemon.
-const OUR_PLATFORM: &str = "Starling";
 
 /// Why no node will get a task of the service; none when there are some to come.
 pub(super) async fn reason(session: &Session, service: &Service) -> Result<Option<String>> {

@@ -1,0 +1,202 @@
+//! `stack`: the services of a Compose file in the cluster.
+
+mod deploy;
+mod images;
+mod list;
+mod payloads;
+mod remove;
+mod survey;
+mod trial;
+
+use api_types::Filters;
+use clap::{Args, Subcommand, ValueEnum};
+use compose::Options;
+use compose::stack::NAMESPACE;
+use serde::de::DeserializeOwned;
+
+use crate::error::{Error, Result};
+use crate::project::{self, Source};
+use crate::service::ListArgs;
+use crate::session::Session;
+use crate::tasks::PsFlags;
+
+/// The verbs of stacks.
+#[derive(Debug, Clone, Subcommand)]
+pub enum StackCommand {
+    /// Make a stack, or change it to what its files say
+    #[command(visible_alias = "up")]
+    Deploy(DeployArgs),
+    /// List stacks
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}'
+        #[arg(long)]
+        format: Option<String>,
+    },
+    /// List the tasks of a stack
+    Ps {
+        /// The stack
+        stack: String,
+        /// Which, and how
+        #[command(flatten)]
+        flags: PsFlags,
+    },
+    /// List the services of a stack
+    Services {
+        /// The stack
+        stack: String,
+        /// Which, and how
+        #[command(flatten)]
+        flags: ListArgs,
+    },
+    /// Remove stacks; their volumes stay
+    #[command(visible_aliases = ["remove", "down"])]
+    Rm {
+        /// The stacks
+        #[arg(required = true, value_name = "STACK")]
+        stacks: Vec<String>,
+        /// Return at once (default); with --detach=false, wait until the tasks have ended
+        #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
+        detach: Option<bool>,
+    },
+    /// Print the files as one, with variables replaced
+    Config {
+        /// Which files
+        #[command(flatten)]
+        files: FileFlags,
+        /// Only merge the files, and leave variables as they are
+        #[arg(long)]
+        skip_interpolation: bool,
+    },
+}
+
+/// The flags that name a stack's files.
+#[derive(Debug, Clone, Args)]
+pub struct FileFlags {
+    /// Compose files, or "-" for standard input (default: compose.yaml, here or above)
+    #[arg(short, long, value_name = "FILE", value_delimiter = ',')]
+    compose_file: Vec<String>,
+    /// Files of variables, instead of .env
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<String>,
+    /// Profiles to enable
+    #[arg(long, value_name = "NAME")]
+    profile: Vec<String>,
+}
+
+/// Flags of `stack deploy`.
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop"
+)]
+pub struct DeployArgs {
+    /// The stack
+    stack: String,
+    #[command(flatten)]
+    files: FileFlags,
+    /// Return at once (default); with --detach=false, wait until all services run
+    #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
+    detach: Option<bool>,
+    /// Remove the services that the files no longer have
+    #[arg(long)]
+    prune: bool,
+    /// Show no progress while waiting
+    #[arg(short, long)]
+    quiet: bool,
+    /// When registries are asked for the digests of images
+    #[arg(long, value_name = "WHEN", default_value = "always")]
+    resolve_image: Resolve,
+    /// Give the nodes the credentials for the images' registries
+    #[arg(long)]
+    with_registry_auth: bool,
+    /// Change nothing; show what would change. The exit code is 3 when a task would find no node, or an update would fail
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
+enum Resolve {
+    Always,
+    Changed,
+    Never,
+}
+
+impl FileFlags {
+    fn options(&self, stack: Option<&str>) -> Result<Options> {
+        let source = Source {
+            files: self.compose_file.clone(),
+            project_name: stack.map(str::to_owned),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            ..Source::default()
+        };
+        Ok(Options {
+            is_stack: true,
+            ..source.options(&[])?
+        })
+    }
+}
+
+/// Does one of them.
+pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
+    match command {
+        StackCommand::Deploy(args) => deploy::deploy(session, args).await,
+        StackCommand::Ls { format } => list::stacks(session, format.clone()).await,
+        StackCommand::Ps { stack, flags } => list::tasks(session, stack, flags).await,
+        StackCommand::Services { stack, flags } => list::services(session, stack, flags).await,
+        StackCommand::Rm { stacks, detach } => {
+            remove::remove(session, stacks, *detach == Some(false)).await
+        }
+        StackCommand::Config {
+            files,
+            skip_interpolation,
+        } => {
+            let options = Options {
+                no_interpolation: *skip_interpolation,
+                ..files.options(None)?
+            };
+            let document = match skip_interpolation {
+                true => project::merged(session, &options)?,
+                false => project::load(session, &options)?.document(),
+            };
+            session.console.write(document.to_yaml().as_bytes())
+        }
+    }
+}
+
+/// The value of the filter `label` that finds a stack.
+fn label(stack: &str) -> Result<String> {
+    match stack.trim_matches([' ', '"', '\'']).is_empty() {
+        true => Err(Error::usage(format!("invalid stack name: {stack:?}"))),
+        false => Ok(format!("{NAMESPACE}={stack}")),
+    }
+}
+
+async fn filtered<T: DeserializeOwned>(
+    session: &Session,
+    path: &str,
+    filters: &Filters,
+) -> Result<Vec<T>> {
+    session
+        .client
+        .get(path, &[("filters", &filters.to_json())])
+        .await
+}
+
+/// What a stack has of the things that `path` lists.
+async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) -> Result<Vec<T>> {
+    filtered(session, path, Filters::new().add("label", label(stack)?)).await
+}
+
+/// For `map_err`: names what the daemon has refused.
+fn about(kind: &str, name: &str) -> impl FnOnce(Error) -> Error {
+    move |err| match err {
+        Error::Api { message, .. } => {
+            let why = message
+                .split_once(" desc = ")
+                .map_or(message.as_str(), |it| it.1);
+            Error::Failed(format!("{kind} {name}: {why}"))
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,230 @@
+//! Secrets and configs of a stack: which version has the content of the files, and when the others go.
+
+use std::collections::BTreeSet;
+
+use api_types::payload::{Secret, SecretSpec};
+use api_types::service::Service;
+use api_types::task::Task;
+use api_types::{Filters, IdResponse};
+use compose::stack::{Found, Kind, Stack, WantedPayload};
+
+use super::{about, filtered, parts};
+use crate::error::{Error, Result};
+use crate::plan::DRY_RUN;
+use crate::service::ended;
+use crate::session::{Session, object};
+
+/// How the daemon refuses an update with other content.
+const OTHER_CONTENT: &str = "only updates to Labels are allowed";
+
+/// A version to make, or to give other labels.
+pub(super) struct Write {
+    pub(super) kind: Kind,
+    /// The name of the first version.
+    pub(super) first: String,
+    pub(super) spec: SecretSpec,
+    pub(super) current: Option<Secret>,
+}
+
+/// What is to be done with secrets and configs.
+#[derive(Default)]
+pub(super) struct Payloads {
+    pub(super) writes: Vec<Write>,
+    /// Versions with other content than the files have.
+    superseded: Vec<(Kind, Secret)>,
+}
+
+pub(super) fn path(kind: Kind) -> String {
+    format!("/{}s", kind.name())
+}
+
+async fn update(
+    session: &Session,
+    kind: Kind,
+    current: &Secret,
+    spec: &SecretSpec,
+    more: &[(&str, &str)],
+) -> Result<()> {
+    let version = current.version.index.to_string();
+    let query = [more, &[("version", &version)]].concat();
+    session
+        .client
+        .post(
+            &object(&path(kind), &current.id, "/update")?,
+            &query,
+            Some(spec),
+        )
+        .await
+        .map(drop)
+}
+
+impl Write {
+    /// Gives the id, which a dry run of a new one does not have.
+    pub(super) async fn send(&self, session: &Session, query: &[(&str, &str)]) -> Result<String> {
+        let id = match &self.current {
+            Some(current) => update(session, self.kind, current, &self.spec, query)
+                .await
+                .map(|()| current.id.clone()),
+            None => {
+                let made = session
+                    .client
+                    .post_json(&(path(self.kind) + "/create"), query, Some(&self.spec))
+                    .await;
+                made.map(|it: IdResponse| it.id)
+            }
+        };
+        id.map_err(about(self.kind.name(), &self.spec.name))
+    }
+}
+
+async fn has_content(session: &Session, wanted: &WantedPayload, version: &Secret) -> Result<bool> {
+    match wanted.kind {
+        _ if wanted.is_external => Ok(true),
+        _ if version.spec.templating != wanted.spec.templating => Ok(false),
+        Kind::Config => Ok(version.spec.data == wanted.spec.data),
+        Kind::Secret => match update(
+            session,
+            wanted.kind,
+            version,
+            &wanted.named(&version.spec.name),
+            &[DRY_RUN],
+        )
+        .await
+        {
+            Err(Error::Api { message, .. }) if message.ends_with(OTHER_CONTENT) => Ok(false),
+            answer => answer
+                .map(|()| true)
+                .map_err(about("secret", &version.spec.name)),
+        },
+    }
+}
+
+impl Payloads {
+    /// Notes in `found` which versions the services get.
+    pub(super) async fn survey(
+        session: &Session,
+        stack: &Stack,
+        found: &mut Found,
+    ) -> Result<Self> {
+        let mut payloads = Self::default();
+        for kind in Kind::ALL {
+            let of_kind = || stack.payloads.iter().filter(|it| it.kind == kind);
+            let mut filters = Filters::new();
+            for wanted in of_kind() {
+                filters.add("name", wanted.stem());
+            }
+            if filters.is_empty() {
+                continue;
+            }
+            let all: Vec<Secret> = filtered(session, &path(kind), &filters).await?;
+            for wanted in of_kind() {
+                let version = payloads.choose(session, wanted, &all).await?;
+                found
+                    .payloads
+                    .insert((kind, wanted.spec.name.clone()), version);
+            }
+        }
+        Ok(payloads)
+    }
+
+    /// The name and the id of the version to use.
+    async fn choose(
+        &mut self,
+        session: &Session,
+        wanted: &WantedPayload,
+        all: &[Secret],
+    ) -> Result<(String, String)> {
+        let (kind, first) = (wanted.kind, wanted.spec.name.clone());
+        let mut current = None;
+        for version in wanted.versions(all) {
+            if current.is_none() && has_content(session, wanted, version).await? {
+                current = Some(version);
+            } else if wanted.owns(version) {
+                self.superseded.push((kind, version.clone()));
+            }
+        }
+        let spec = match current {
+            Some(current) => wanted.named(&current.spec.name),
+            None if wanted.is_external => {
+                let kind = kind.name();
+                return Err(Error::Failed(format!(
+                    "{kind} not found: {first}: it is declared as external, so make it with `{kind} create`"
+                )));
+            }
+            None => {
+                let planned = self
+                    .writes
+                    .iter()
+                    .filter(|it| it.kind == kind)
+                    .map(|it| &it.spec);
+                wanted.next(
+                    all.iter()
+                        .map(|it| &it.spec)
+                        .chain(planned)
+                        .map(|it| it.name.as_str()),
+                )
+            }
+        };
+        let version = (
+            spec.name.clone(),
+            current.map(|it| it.id.clone()).unwrap_or_default(),
+        );
+        if current.is_none_or(|it| wanted.owns(it) && it.spec.labels != spec.labels) {
+            self.writes.push(Write {
+                kind,
+                first,
+                spec,
+                current: current.cloned(),
+            });
+        }
+        Ok(version)
+    }
+
+    /// Removes the superseded versions that no service has or would roll back to, and no task of the stack has.
+    pub(super) async fn sweep(&self, session: &mut Session, stack: &str) -> Result<()> {
+        if self.superseded.is_empty() {
+            return Ok(());
+        }
+        let services: Vec<Service> = session.client.get("/services", &[]).await?;
+        let tasks: Vec<Task> = parts(session, "/tasks", stack).await?;
+        let specs = services
+            .iter()
+            .flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
+        let living = tasks
+            .iter()
+            .filter(|it| !ended(&it.status.state))
+            .map(|it| &it.spec);
+        let mut needed = BTreeSet::new();
+        for container in specs
+            .map(|it| &it.task_template)
+            .chain(living)
+            .flat_map(|it| &it.container_spec)
+        {
+            needed.extend(container.secrets.iter().map(|it| &it.secret_id));
+            needed.extend(container.configs.iter().map(|it| &it.config_id));
+        }
+        for (kind, version) in self
+            .superseded
+            .iter()
+            .filter(|it| !needed.contains(&it.1.id))
+        {
+            match session
+                .client
+                .delete(&object(&path(*kind), &version.id, "")?, &[])
+                .await
+            {
+                Ok(_) => session.console.line(format!(
+                    "Removing {} {}",
+                    kind.name(),
+                    version.spec.name
+                ))?,
+                // The daemon knows of another use, or it is gone already.
+                Err(Error::Api {
+                    status: 400 | 404, ..
+                }) => {}
+                Err(err) => return Err(err),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! What the cluster has of a stack, and what it lacks. Nothing is changed here.
+
+use api_types::network::{CreateRequest, Network};
+use api_types::system::VersionInfo;
+use compose::stack::{Found, Stack, is_predefined};
+
+use super::payloads::Payloads;
+use super::{DeployArgs, images, parts};
+use crate::error::{Error, Result};
+use crate::project;
+use crate::service::{progress, spec};
+use crate::session::Session;
+
+pub(super) struct Survey {
+    pub(super) found: Found,
+    /// Those to make.
+    pub(super) networks: Vec<CreateRequest>,
+    pub(super) payloads: Payloads,
+}
+
+pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) -> Result<Survey> {
+    // Other daemons would take a dry run for the real thing.
+    let daemon: VersionInfo = session.client.get("/version", &[]).await?;
+    if daemon.platform.name != crate::plan::OUR_PLATFORM || daemon.version.starts_with("0.1.") {
+        return Err(Error::usage(
+            "`stack deploy` needs a daemon of Starling 0.2 or later: use Docker's client with this one",
+        ));
+    }
+    let mut found = Found {
+        services: parts(session, "/services", &stack.name).await?,
+        ..Found::default()
+    };
+    for job in found.services.iter().filter(|it| it.job_status.is_some()) {
+        if progress::has_given_up(session, &job.id).await? {
+            found.failed.insert(job.spec.name.clone());
+        }
+    }
+    let networks = networks(session, stack, &mut found).await?;
+    let payloads = Payloads::survey(session, stack, &mut found).await?;
+    images::resolve(session, args, stack, &mut found).await?;
+    Ok(Survey {
+        found,
+        networks,
+        payloads,
+    })
+}
+
+async fn networks(
+    session: &Session,
+    stack: &Stack,
+    found: &mut Found,
+) -> Result<Vec<CreateRequest>> {
+    let all: Vec<Network> = session.client.get("/networks", &[]).await?;
+    let (mut missing, mut warnings) = (Vec::new(), Vec::new());
+    for wanted in &stack.networks {
+        match wanted.find(&all, &mut warnings)? {
+            Some(id) => drop(found.networks.insert(wanted.request.name.clone(), id)),
+            None => missing.push(wanted.request.clone()),
+        }
+    }
+    project::warn(session, &warnings);
+    for name in stack
+        .services
+        .iter()
+        .flat_map(|it| &it.task_template.networks)
+        .map(|it| &it.target)
+    {
+        if is_predefined(name) && !found.networks.contains_key(name) {
+            found
+                .networks
+                .insert(name.clone(), spec::network_id(session, name).await?);
+        }
+    }
+    Ok(missing)
+}

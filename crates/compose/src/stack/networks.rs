@@ -1,0 +1,291 @@
+//! Networks, who is on them, and published ports.
+
+use api_types::network::{self as api, CreateRequest, NetworkAttachmentConfig};
+use api_types::service::PortConfig;
+
+use super::{given, labelled, or};
+use crate::load::port_range;
+use crate::{Attachment, Error, Ipam, Network, Pool, Port, Project, Remarks, Service, Warning};
+
+/// A network that services of a stack are on.
+pub struct WantedNetwork {
+    /// How it is made.
+    pub request: CreateRequest,
+    /// It must be there already.
+    pub is_external: bool,
+}
+
+/// Whether each node has a network of this name, which tasks may join.
+pub fn is_predefined(name: &str) -> bool {
+    matches!(name, "host" | "bridge")
+}
+
+impl WantedNetwork {
+    /// Its id among the daemon's networks; none if it has to be made.
+    pub fn find(
+        &self,
+        all: &[api::Network],
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Option<String>, Error> {
+        let (wanted, name) = (&self.request, &self.request.name);
+        let found = all
+            .iter()
+            .filter(|it| it.name == *name)
+            .max_by_key(|it| it.scope == "swarm");
+        let Some(found) = found else {
+            let why = format!(
+                "network {name:?} is declared as external, but could not be found: make it with `network create -d overlay`"
+            );
+            return if self.is_external {
+                Err(Error::new(why))
+            } else {
+                Ok(None)
+            };
+        };
+        if found.scope != "swarm" {
+            return Err(Error::new(format!(
+                "network {name:?} is one of this host alone, and a stack needs an overlay: remove it (`compose down`, if Compose made it) or use another name"
+            )));
+        }
+        let mut pools = wanted.ipam.iter().flat_map(|it| it.config.iter().flatten());
+        let differences = [
+            ("internal", wanted.internal != found.internal),
+            ("attachable", wanted.attachable != found.attachable),
+            (
+                "enable_ipv6",
+                wanted.enable_ipv6.unwrap_or(false) != found.enable_ipv6,
+            ),
+            (
+                "driver_opts",
+                wanted
+                    .options
+                    .iter()
+                    .any(|(key, value)| found.options.get(key) != Some(value)),
+            ),
+            ("labels", wanted.labels != found.labels),
+            (
+                "ipam",
+                pools.any(|pool| {
+                    !found
+                        .ipam
+                        .config
+                        .iter()
+                        .flatten()
+                        .any(|it| it.subnet == pool.subnet)
+                }),
+            ),
+        ];
+        let keys: Vec<&str> = differences
+            .iter()
+            .filter(|it| it.1)
+            .map(|it| it.0)
+            .collect();
+        if !self.is_external && !keys.is_empty() {
+            let message = format!(
+                "differs from the file in {}, and stays as it is: give it a new name to get a new one",
+                keys.join(", ")
+            );
+            warnings.push(Warning {
+                about: format!("network {name}"),
+                message,
+            });
+        }
+        Ok(Some(found.id.clone()))
+    }
+}
+
+pub(super) fn convert(
+    project: &Project,
+    warnings: &mut Vec<Warning>,
+) -> Result<Vec<WantedNetwork>, Error> {
+    let mut all = Vec::<WantedNetwork>::new();
+    for (key, network) in &project.networks {
+        let Network {
+            name,
+            mut driver,
+            driver_opts,
+            ipam,
+            external,
+            internal,
+            attachable,
+            labels,
+            enable_ipv4,
+            enable_ipv6,
+        } = network.clone();
+        let is_used = project
+            .services
+            .values()
+            .any(|it| it.networks.contains_key(key));
+        if !is_used || is_predefined(&name) || all.iter().any(|it| it.request.name == name) {
+            continue;
+        }
+        let mut remarks = Remarks::new(format!("networks.{key}"), warnings);
+        if driver == "bridge" {
+            remarks.warn(
+                "driver",
+                "a bridge does not reach other nodes, so the network is an overlay",
+            );
+            driver.clear();
+        }
+        let driver = or(&driver, "overlay");
+        remarks.refuse(
+            "driver",
+            &(driver != "overlay"),
+            "the networks of a stack are overlays",
+        )?;
+        remarks.ignore(
+            "ipam.options",
+            &ipam.options,
+            "the cluster's addresses have no options",
+        );
+        let pool = |Pool {
+                        subnet,
+                        gateway,
+                        ip_range,
+                        aux_addresses,
+                    }| api::IpamConfig {
+            subnet,
+            ip_range,
+            gateway,
+            aux_address: aux_addresses,
+        };
+        let ipam = given(ipam).map(
+            |Ipam {
+                 driver,
+                 config,
+                 options: _,
+             }| api::Ipam {
+                driver,
+                options: None,
+                config: Some(config.into_iter().map(pool).collect()),
+            },
+        );
+        let (labels, options) = (labelled(project, labels), driver_opts);
+        let request = CreateRequest {
+            name,
+            driver,
+            enable_ipv4,
+            enable_ipv6,
+            ipam,
+            internal,
+            attachable,
+            options,
+            labels,
+            ..CreateRequest::default()
+        };
+        all.push(WantedNetwork {
+            request,
+            is_external: external,
+        });
+    }
+    Ok(all)
+}
+
+pub(super) fn attachments(
+    project: &Project,
+    name: &str,
+    service: &Service,
+    remarks: &mut Remarks,
+) -> Result<Vec<NetworkAttachmentConfig>, Error> {
+    let has_alias = service
+        .links
+        .iter()
+        .filter_map(|it| it.split_once(':'))
+        .any(|(other, alias)| other != alias);
+    remarks.ignore(
+        "links",
+        &has_alias,
+        "the alias of a link: put it into the other service's `aliases`",
+    );
+    let on = |target: &str, aliases| NetworkAttachmentConfig {
+        target: target.to_owned(),
+        aliases,
+        ..Default::default()
+    };
+    let mut all = match service.network_mode.as_str() {
+        "" => Vec::new(),
+        mode if is_predefined(mode) => vec![on(mode, Vec::new())],
+        // To go on would let packets out where the file says that none shall go.
+        _ => {
+            return Err(remarks.error(
+                "network_mode",
+                "a stack has host and bridge; to shut a service in, use an internal network",
+            ));
+        }
+    };
+    for (key, attachment) in &service.networks {
+        let Attachment {
+            mut aliases,
+            driver_opts,
+            gw_priority,
+            interface_name,
+            ipv4_address,
+            ipv6_address,
+            link_local_ips,
+            mac_address,
+            priority,
+        } = attachment.clone();
+        macro_rules! ignore {
+            ($why:literal: $($field:ident)*) => {
+                $(remarks.ignore(&format!("networks.{key}.{}", stringify!($field)), &$field, $why);)*
+            };
+        }
+        ignore!("the cluster gives tasks their addresses": ipv4_address ipv6_address link_local_ips mac_address);
+        ignore!("the services of a cluster have no such setting": driver_opts gw_priority interface_name priority);
+        let target = project.networks.get(key).map_or(key, |it| &it.name);
+        if is_predefined(target) {
+            ignore!("this network has no names": aliases);
+            aliases.clear();
+        } else {
+            aliases.push(name.to_owned());
+        }
+        all.push(on(target, aliases));
+    }
+    all.sort_by(|a, b| a.target.cmp(&b.target));
+    Ok(all)
+}
+
+pub(super) fn ports(ports: Vec<Port>, remarks: &mut Remarks) -> Result<Vec<PortConfig>, Error> {
+    let mut all = Vec::new();
+    // `app_protocol` is a note for the reader.
+    for Port {
+        name,
+        mut mode,
+        mut host_ip,
+        target,
+        published,
+        protocol,
+        app_protocol: _,
+    } in ports
+    {
+        if matches!(host_ip.as_str(), "0.0.0.0" | "::") {
+            host_ip.clear();
+        }
+        // Docker's stacks drop the address, and open to the world what was meant for one host.
+        if !host_ip.is_empty() && mode != "host" {
+            remarks.warn("ports", format!("port {target} is published at {host_ip} with `mode: host`, only on the nodes that run a task"));
+            mode = "host".to_owned();
+        }
+        let port = PortConfig {
+            name,
+            protocol,
+            target_port: target.into(),
+            published_port: 0,
+            publish_mode: mode,
+            host_ip,
+        };
+        let numbers =
+            port_range(&or(&published, "0")).map_err(|why| remarks.error("ports", why))?;
+        all.extend(numbers.map(|number| PortConfig {
+            published_port: number.into(),
+            ..port.clone()
+        }));
+    }
+    all.sort_by_key(port_order);
+    all.dedup();
+    Ok(all)
+}
+
+pub(super) fn port_order(port: &PortConfig) -> (u32, u32, String) {
+    (port.published_port, port.target_port, port.protocol.clone())
+}

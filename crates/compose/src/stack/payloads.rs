@@ -1,0 +1,232 @@
+//! Secrets and configs, and their versions.
+//!
+//! The cluster never changes their content, so other content is another object: `app_key`, then `app_key.v2`. Names and
+//! labels only count; nothing in them comes from the content, and only the daemon can say whether that is the same.
+
+use std::collections::BTreeMap;
+
+use api_types::Driver;
+use api_types::payload::{Secret, SecretSpec};
+use api_types::task::{ConfigReference, FileTarget, SecretReference};
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::{NAMESPACE, given, labelled, or};
+use crate::{Error, FileUse, Files, Payload, Project, Remarks, Service, Warning};
+
+/// The label of a later version with the name of the first.
+const VERSION_OF: &str = "starling.stack.version-of";
+/// Bytes of a name that later versions keep: a name has 64, and `.v` and the number need room.
+const STEM_BYTES: usize = 56;
+
+/// Which of the two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A secret.
+    Secret,
+    /// A config. Its JSON is a secret's without the driver.
+    Config,
+}
+
+impl Kind {
+    /// Both.
+    pub const ALL: [Self; 2] = [Self::Secret, Self::Config];
+
+    /// In a word.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Secret => "secret",
+            Self::Config => "config",
+        }
+    }
+
+    fn uses(self, service: &Service) -> &[FileUse] {
+        match self {
+            Self::Secret => &service.secrets,
+            Self::Config => &service.configs,
+        }
+    }
+}
+
+/// A secret or a config of a stack.
+pub struct WantedPayload {
+    /// Which of the two.
+    pub kind: Kind,
+    /// How its first version is made.
+    pub spec: SecretSpec,
+    /// It must be there already, and has no data here.
+    pub is_external: bool,
+}
+
+impl WantedPayload {
+    /// What the names of all its versions begin with.
+    pub fn stem(&self) -> &str {
+        self.spec.name.get(..STEM_BYTES).unwrap_or(&self.spec.name)
+    }
+
+    /// Whether the stack made that one.
+    pub fn owns(&self, other: &Secret) -> bool {
+        !self.is_external && other.spec.labels.get(NAMESPACE) == self.spec.labels.get(NAMESPACE)
+    }
+
+    /// Its versions among `all`, the newest first.
+    pub fn versions<'a>(&self, all: &'a [Secret]) -> Vec<&'a Secret> {
+        let name = &self.spec.name;
+        let is_one = |it: &&Secret| {
+            it.spec.name == *name || (self.owns(it) && it.spec.labels.get(VERSION_OF) == Some(name))
+        };
+        let mut versions: Vec<&Secret> = all.iter().filter(is_one).collect();
+        versions.sort_by_key(|it| std::cmp::Reverse(self.number(&it.spec.name)));
+        versions
+    }
+
+    fn number(&self, name: &str) -> Option<u32> {
+        if name == self.spec.name {
+            return Some(1);
+        }
+        name.strip_prefix(self.stem())?
+            .strip_prefix(".v")?
+            .parse()
+            .ok()
+    }
+
+    /// The version of that name.
+    pub fn named(&self, name: &str) -> SecretSpec {
+        let mut spec = self.spec.clone();
+        if name != spec.name {
+            spec.labels.insert(
+                VERSION_OF.to_owned(),
+                std::mem::replace(&mut spec.name, name.to_owned()),
+            );
+        }
+        spec
+    }
+
+    /// A version after all that have one of these names.
+    pub fn next<'a>(&self, taken: impl Iterator<Item = &'a str>) -> SecretSpec {
+        match taken.filter_map(|name| self.number(name)).max() {
+            Some(last) => self.named(&format!("{}.v{}", self.stem(), u64::from(last) + 1)),
+            None => self.spec.clone(),
+        }
+    }
+}
+
+pub(super) fn convert(
+    project: &Project,
+    files: &dyn Files,
+    warnings: &mut Vec<Warning>,
+) -> Result<Vec<WantedPayload>, Error> {
+    let mut all = Vec::<WantedPayload>::new();
+    for (kind, declared) in Kind::ALL
+        .into_iter()
+        .zip([&project.secrets, &project.configs])
+    {
+        for (key, payload) in declared
+            .iter()
+            .filter(|(key, it)| is_deployed(project, kind, key, it))
+        {
+            let Payload {
+                name,
+                external,
+                labels,
+                driver,
+                driver_opts,
+                template_driver,
+                file: _,
+                environment: _,
+                content: _,
+            } = payload.clone();
+            let remarks = Remarks::new(format!("{}s.{key}", kind.name()), warnings);
+            remarks.refuse("driver", &driver, "the cluster keeps it itself")?;
+            remarks.refuse("driver_opts", &driver_opts, "the cluster keeps it itself")?;
+            let data = if external {
+                Vec::new()
+            } else {
+                project.content_of(payload, files)?
+            };
+            if !external && data.is_empty() {
+                return Err(Error::new(format!(
+                    "{}s.{key}: it is empty, and a cluster keeps no empty ones",
+                    kind.name()
+                )));
+            }
+            let templating = given(template_driver).map(|name| Driver {
+                name,
+                ..Driver::default()
+            });
+            let spec = SecretSpec {
+                name,
+                labels: labelled(project, labels),
+                data: BASE64_STANDARD.encode(data),
+                driver: None,
+                templating,
+            };
+            match all
+                .iter()
+                .find(|it| it.kind == kind && it.spec.name == spec.name)
+            {
+                Some(twin) => {
+                    remarks.refuse("name", &(twin.spec != spec), "another one has that name")?
+                }
+                None => all.push(WantedPayload {
+                    kind,
+                    spec,
+                    is_external: external,
+                }),
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// One that nothing uses is made, as Docker does, for other stacks. What is for builds or other profiles stays here.
+fn is_deployed(project: &Project, kind: Kind, key: &str, payload: &Payload) -> bool {
+    let names_it = |uses: &[FileUse]| uses.iter().any(|it| it.source == key);
+    let is_used_by =
+        |services: &BTreeMap<String, Service>| services.values().any(|it| names_it(kind.uses(it)));
+    let mut builds = project
+        .services
+        .values()
+        .chain(project.disabled.values())
+        .flat_map(|it| &it.build);
+    let is_for_builds = kind == Kind::Secret && builds.any(|it| names_it(&it.secrets));
+    is_used_by(&project.services)
+        || !(payload.external || is_for_builds || is_used_by(&project.disabled))
+}
+
+fn reference(declared: &BTreeMap<String, Payload>, used: &FileUse) -> (String, Option<FileTarget>) {
+    let FileUse {
+        source,
+        target,
+        uid,
+        gid,
+        mode,
+    } = used;
+    let file = FileTarget {
+        name: or(target, source),
+        uid: or(uid, "0"),
+        gid: or(gid, "0"),
+        mode: mode.unwrap_or(0o444),
+    };
+    (
+        declared.get(source).map_or(source, |it| &it.name).clone(),
+        Some(file),
+    )
+}
+
+pub(super) fn secret(project: &Project, used: &FileUse) -> SecretReference {
+    let (secret_name, file) = reference(&project.secrets, used);
+    SecretReference {
+        file,
+        secret_name,
+        ..SecretReference::default()
+    }
+}
+
+pub(super) fn config(project: &Project, used: &FileUse) -> ConfigReference {
+    let (config_name, file) = reference(&project.configs, used);
+    ConfigReference {
+        file,
+        config_name,
+        ..ConfigReference::default()
+    }
+}

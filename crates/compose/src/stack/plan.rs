@@ -1,0 +1,256 @@
+//! Which services have to be written, and with what.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::service::{PortConfig, Service, ServiceSpec};
+use api_types::starling::{Change, Difference};
+use api_types::swarm::Platform;
+
+use super::{Kind, PLATFORM, Stack, compare};
+use crate::{Error, Texts};
+
+/// What the cluster and the registries have of a stack.
+#[derive(Debug, Default)]
+pub struct Found {
+    /// The services with the stack's label.
+    pub services: Vec<Service>,
+    /// The names of the jobs that have failed for good.
+    pub failed: BTreeSet<String>,
+    /// The ids of the networks that are there, by name.
+    pub networks: Texts,
+    /// The name and the id of the version to use, by the name of the first. One that is still to be made has no id.
+    pub payloads: BTreeMap<(Kind, String), (String, String)>,
+    /// By the name of the service.
+    pub images: BTreeMap<String, Image>,
+}
+
+/// A service's image.
+#[derive(Clone, Debug, Default)]
+pub struct Image {
+    /// With its tag, and with its digest if a registry has told it.
+    pub name: String,
+    /// As the registry has told them.
+    pub platforms: Vec<Platform>,
+}
+
+impl Found {
+    /// A service by name.
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|it| it.spec.name == name)
+    }
+
+    /// The image that a service has, if it is this one or was pinned from it.
+    pub fn same_image(&self, service: &str, image: &str) -> Option<&str> {
+        let current = &self
+            .service(service)?
+            .spec
+            .task_template
+            .container_spec
+            .as_ref()?
+            .image;
+        (current == image || current.split('@').next() == Some(image)).then_some(current)
+    }
+}
+
+/// What happens to a service.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// It is new.
+    Create,
+    /// These fields change.
+    Update(Vec<Difference>),
+    /// It is written unchanged, which makes it try again; with the reason.
+    Retry(&'static str),
+    /// Nothing.
+    Keep,
+}
+
+/// One service of the files.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// What happens.
+    pub action: Action,
+    /// What it is to be.
+    pub spec: ServiceSpec,
+    /// The same as the daemon can judge it before anything has changed: without what earlier steps make or free.
+    pub trial: ServiceSpec,
+}
+
+/// What a deploy does to services.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The names of those that the files no longer have. If they are pruned, that comes first.
+    pub orphans: Vec<String>,
+    /// In the order of writing.
+    pub steps: Vec<Step>,
+}
+
+/// Plans a deploy.
+pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
+    let mut plan = Plan::default();
+    let mut holders = BTreeMap::new();
+    for Service { spec, .. } in &found.services {
+        let is_orphan = !stack.disabled.contains(&spec.name)
+            && !stack.services.iter().any(|it| it.name == spec.name);
+        plan.orphans.extend(is_orphan.then(|| spec.name.clone()));
+        if !(is_orphan && prunes) {
+            holders.extend(ingress(spec).map(|port| (port, &spec.name)));
+        }
+    }
+    plan.orphans.sort();
+    for wanted in &stack.services {
+        let name = &wanted.name;
+        holders.retain(|_, holder| *holder != name);
+        for port @ (number, protocol) in ingress(wanted) {
+            if let Some(holder) = holders.insert(port, name) {
+                return Err(Error::new(format!(
+                    "service {name}: port {number}/{protocol} is published by {holder}: take it from that one first"
+                )));
+            }
+        }
+        let mut spec = resolved(wanted.clone(), found);
+        let action = match found.service(name) {
+            Some(current) => action(current, &mut spec, found)?,
+            None => Action::Create,
+        };
+        plan.steps.push(Step {
+            action,
+            trial: trial(spec.clone(), found),
+            spec,
+        });
+    }
+    Ok(plan)
+}
+
+fn ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
+    spec.endpoint_spec
+        .iter()
+        .flat_map(|it| &it.ports)
+        .filter(|it| it.published_port != 0)
+}
+
+/// The ports that only one service can have.
+fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
+    ports(spec)
+        .filter(|it| it.publish_mode != "host")
+        .map(|it| (it.published_port, it.protocol.as_str()))
+}
+
+/// With ids for names, and the image pinned.
+fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
+    let task = &mut spec.task_template;
+    for network in &mut task.networks {
+        if let Some(id) = found.networks.get(&network.target) {
+            network.target.clone_from(id);
+        }
+    }
+    let container = task.container_spec.get_or_insert_default();
+    let secrets = container
+        .secrets
+        .iter_mut()
+        .map(|it| (Kind::Secret, &mut it.secret_name, &mut it.secret_id));
+    let configs = container
+        .configs
+        .iter_mut()
+        .map(|it| (Kind::Config, &mut it.config_name, &mut it.config_id));
+    for (kind, name, id) in secrets.chain(configs) {
+        if let Some(version) = found.payloads.get(&(kind, name.clone())) {
+            (*name, *id) = version.clone();
+        }
+    }
+    let Some(mut image) = found.images.get(&spec.name).cloned() else {
+        return spec;
+    };
+    // A registry that is silent today is no reason to restart.
+    if let Some((same, current)) = found
+        .same_image(&spec.name, &image.name)
+        .zip(found.service(&spec.name))
+    {
+        image.name = same.to_owned();
+        if !current.spec.labels.contains_key(PLATFORM) {
+            image.platforms = current
+                .spec
+                .task_template
+                .placement
+                .clone()
+                .unwrap_or_default()
+                .platforms;
+        }
+    }
+    container.image = image.name;
+    if !spec.labels.contains_key(PLATFORM) {
+        task.placement.get_or_insert_default().platforms = image.platforms;
+    }
+    spec
+}
+
+fn mode(spec: &ServiceSpec) -> &'static str {
+    match (
+        &spec.mode.global,
+        &spec.mode.replicated_job,
+        &spec.mode.global_job,
+    ) {
+        (Some(_), _, _) => "global",
+        (_, Some(_), _) => "replicated-job",
+        (_, _, Some(_)) => "global-job",
+        _ => "replicated",
+    }
+}
+
+fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Action, Error> {
+    let (old, name) = (&current.spec, &current.spec.name);
+    let (was, is) = (mode(old), mode(spec));
+    if was != is {
+        return Err(Error::new(format!(
+            "service {name}: its mode cannot change from {was} to {is}: remove it first with `service rm {name}`"
+        )));
+    }
+    // What files cannot say stays as it was set by hand.
+    spec.task_template.force_update = old.task_template.force_update;
+    let (by_hand, own) = (
+        old.starling.clone().unwrap_or_default(),
+        spec.starling.get_or_insert_default(),
+    );
+    own.progress_deadline = by_hand.progress_deadline;
+    own.drain_period = by_hand.drain_period;
+    own.auto_rebalance = by_hand.auto_rebalance;
+    own.secret_env = by_hand.secret_env;
+    let differences = compare::align(old, spec);
+    // One that waits for another goes on by itself.
+    let is_paused = current
+        .update_status
+        .as_ref()
+        .is_some_and(|it| it.state.ends_with("paused") && !it.message.starts_with("waits for "));
+    Ok(match differences.is_empty() {
+        false => Action::Update(differences),
+        true if found.failed.contains(name) => Action::Retry("its last run has failed"),
+        true if is_paused => Action::Retry("its update is paused"),
+        true => Action::Keep,
+    })
+}
+
+fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
+    let whole = spec.clone();
+    let others = found
+        .services
+        .iter()
+        .filter(|it| it.spec.name != whole.name);
+    let freed: BTreeSet<_> = others.flat_map(|it| ingress(&it.spec)).collect();
+    if let Some(endpoint) = &mut spec.endpoint_spec {
+        endpoint
+            .ports
+            .retain(|it| !freed.contains(&(it.published_port, &it.protocol)));
+    }
+    let task = &mut spec.task_template;
+    task.networks
+        .retain(|it| found.networks.values().any(|id| *id == it.target));
+    let container = task.container_spec.get_or_insert_default();
+    container.secrets.retain(|it| !it.secret_id.is_empty());
+    container.configs.retain(|it| !it.config_id.is_empty());
+    // What is left out would replace the tasks.
+    if spec != whole {
+        spec.task_template.force_update = whole.task_template.force_update.wrapping_add(1);
+    }
+    spec.starling.get_or_insert_default().depends_on = Change::Clear;
+    spec
+}

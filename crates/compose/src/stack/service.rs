@@ -1,0 +1,164 @@
+//! What becomes of each key of a service.
+
+use api_types::container::Ulimit;
+use api_types::service::ServiceSpec;
+use api_types::starling::{self, Change, StarlingServiceSpec};
+use api_types::task::{ContainerSpec, DnsConfig};
+
+use super::{IMAGE, container, deploy, full_name, given, labelled, mounts, networks, payloads};
+use crate::{Device, Error, Files, Logging, Project, Remarks, Service, Warning};
+
+pub(super) fn convert(
+    project: &Project,
+    name: &str,
+    files: &dyn Files,
+    warnings: &mut Vec<Warning>,
+) -> Result<ServiceSpec, Error> {
+    let service = project.service(name)?;
+    let remarks = &mut Remarks::new(format!("services.{name}"), warnings);
+    #[rustfmt::skip]
+    let Service {
+        cap_add, cap_drop, command, configs, devices, dns, dns_opt, dns_search, entrypoint, environment, extra_hosts,
+        group_add, healthcheck, hostname, init, isolation, labels, logging, oom_score_adj, ports, privileged, read_only,
+        secrets, security_opt, stdin_open, stop_grace_period, stop_signal, sysctls, tty, ulimits, user, working_dir,
+        // Ignored or refused.
+        annotations, attach, blkio_config, build, cgroup, cgroup_parent, container_name, cpu_count, cpu_percent,
+        cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, develop, device_cgroup_rules, domainname,
+        external_links, gpus, ipc, mac_address, mem_swappiness, memswap_limit, models, oom_kill_disable, pid, post_start,
+        pre_start, pre_stop, provider, pull_policy, pull_refresh_after, runtime, storage_opt, use_api_socket, userns_mode,
+        uts, volumes_from,
+        // In `deploy`.
+        cpu_period: _, cpu_quota: _, cpus: _, depends_on: _, deploy: _, mem_limit: _, mem_reservation: _, pids_limit: _,
+        platform: _, restart: _, scale: _,
+        // In `mounts` and `networks`.
+        shm_size: _, tmpfs: _, volumes: _, links: _, network_mode: _, networks: _,
+        // The project knows these.
+        image: _, profiles: _, extensions: _,
+        // All ports are open within a network.
+        expose: _,
+    } = service.clone();
+
+    macro_rules! ignore {
+        ($why:literal: $($key:ident)*) => { $(remarks.ignore(stringify!($key), &$key, $why);)* };
+    }
+    macro_rules! refuse {
+        ($why:literal: $($key:ident)*) => { $(remarks.refuse(stringify!($key), &$key, $why)?;)* };
+    }
+    refuse!("tasks may run on different nodes: mount a named volume in both services": volumes_from);
+    refuse!("make it a service, and depend on it with service_completed_successfully": pre_start);
+    refuse!("name the GPU's files in devices, and reserve it with generic_resources": gpus);
+    refuse!("a stack cannot have it": models provider use_api_socket);
+    ignore!("the services of a cluster have no such setting":
+        annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules
+        domainname ipc mac_address mem_swappiness memswap_limit oom_kill_disable pid runtime storage_opt userns_mode uts);
+    ignore!("it is for Windows": cpu_count cpu_percent credential_spec);
+    ignore!("it is for `compose` alone": attach develop);
+    ignore!("tasks have no hooks: put the command into the entrypoint": post_start pre_stop);
+    ignore!("nodes pull what --resolve-image has found": pull_policy pull_refresh_after);
+    ignore!("the cluster names containers; others reach the service by its name or an alias": container_name);
+    ignore!("join an external network instead": external_links);
+    let image = project.image_of(name);
+    let why = format!(
+        "a stack builds nothing: the nodes need the image {image}, see `compose build --push`"
+    );
+    remarks.ignore("build", &build, &why);
+    let is_by_name = devices.iter().any(|it| !it.source.starts_with('/'));
+    remarks.refuse(
+        "devices",
+        &is_by_name,
+        "name a device by its path, not by CDI",
+    )?;
+
+    let (command, args) = container::process(entrypoint, command, remarks);
+    let (capability_add, capability_drop) = container::capabilities(&cap_add, &cap_drop);
+    let mut env = Vec::from_iter(environment.into_iter().map(|(name, value)| match value {
+        Some(value) => format!("{name}={value}"),
+        None => name,
+    }));
+    env.sort();
+    let mut spec = deploy::convert(project, name, service, remarks)?;
+    spec.name = full_name(project, name);
+    spec.labels.insert(IMAGE.to_owned(), image.clone());
+    spec.endpoint_spec.get_or_insert_default().ports = networks::ports(ports, remarks)?;
+    let task = &mut spec.task_template;
+    task.networks = networks::attachments(project, name, service, remarks)?;
+    task.log_driver = logging.map(
+        |Logging {
+             driver: name,
+             options,
+         }| api_types::Driver { name, options },
+    );
+    task.container_spec = Some(ContainerSpec {
+        image,
+        labels: labelled(project, labels),
+        command,
+        args,
+        hostname,
+        env,
+        dir: working_dir,
+        user,
+        groups: group_add,
+        privileges: Some(container::privileges(
+            project,
+            &security_opt,
+            files,
+            remarks,
+        )?),
+        init,
+        stop_signal,
+        tty,
+        open_stdin: stdin_open,
+        read_only,
+        mounts: mounts::convert(project, service, remarks)?,
+        stop_grace_period,
+        healthcheck: healthcheck.map(container::healthcheck),
+        hosts: extra_hosts
+            .iter()
+            .map(|it| format!("{} {}", it.address, it.host))
+            .collect(),
+        dns_config: given(DnsConfig {
+            nameservers: dns,
+            search: dns_search,
+            options: dns_opt,
+        }),
+        secrets: secrets
+            .iter()
+            .map(|it| payloads::secret(project, it))
+            .collect(),
+        configs: configs
+            .iter()
+            .map(|it| payloads::config(project, it))
+            .collect(),
+        isolation,
+        sysctls,
+        capability_add,
+        capability_drop,
+        ulimits: ulimits
+            .into_iter()
+            .map(|(name, crate::Ulimit { soft, hard })| Ulimit { name, soft, hard })
+            .collect(),
+        oom_score_adj,
+    });
+    let device = |Device {
+                      source,
+                      target,
+                      permissions,
+                  }| starling::Device {
+        host_path: source,
+        container_path: target,
+        permissions,
+    };
+    spec.starling = Some(StarlingServiceSpec {
+        devices: change(devices.into_iter().map(device).collect()),
+        privileged: change(privileged),
+        depends_on: change(deploy::dependencies(project, service, remarks)),
+        stopped: Change::Clear,
+        ..StarlingServiceSpec::default()
+    });
+    Ok(spec)
+}
+
+/// What a file no longer says must not stay.
+fn change<T: Default + PartialEq>(value: T) -> Change<T> {
+    given(value).map_or(Change::Clear, Change::Set)
+}
