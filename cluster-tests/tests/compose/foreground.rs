@@ -1,0 +1,123 @@
+//! Commands that stay.
+
+use super::*;
+use nix::sys::signal::Signal;
+
+#[test]
+fn up_shows_each_line_once_and_ends_with_its_containers() -> Result<()> {
+    story(|_, app| {
+        app.describe(
+            r#"
+services:
+  once: {image: IMAGE, command: printf done, tty: true}
+  test: {image: IMAGE, command: sh -c "echo try; exit 4", restart: "on-failure:1"}
+  db: {<<: *idle, profiles: [db]}
+"#,
+        )?;
+        for _ in 0..2 {
+            let said = app.compose("up")?;
+            for (line, times) in [
+                ("once-1  | done\n", 1),
+                ("test-1  | try\n", 2),
+                ("test-1 exited with code 4", 2),
+            ] {
+                assert_eq!(said.matches(line).count(), times, "{line} in {said}");
+            }
+        }
+        app.describe("services: {db: *idle, test: {image: IMAGE, command: sh -c 'exit 5', depends_on: [db]}}")?;
+        app.exits(5, "up --exit-code-from test")?;
+        assert_eq!(app.compose("ps -q")?, "");
+        Ok(())
+    })
+}
+
+#[test]
+fn ctrl_c_stops_and_the_second_kills() -> Result<()> {
+    story(|_, app| {
+        app.describe(
+            r#"
+services:
+  kind: {image: IMAGE, command: sh -c "trap 'echo bye; exit 7' TERM; echo here; sleep 600 & wait"}
+  deaf: {image: IMAGE, command: sh -c "echo here; sleep 600", stop_grace_period: 10m}
+"#,
+        )?;
+        let mut up = app.begin("up", "up")?;
+        says(&up, "kind-1  | here")?;
+        says(&up, "deaf-1  | here")?;
+        let mut logs = app.begin("logs", "logs -f")?;
+        says(&logs, "kind-1  | here")?;
+        let mut attach = app.begin("attach", "attach --no-stdin kind")?;
+        eventually("it is attached", LIMIT, || {
+            has(
+                &app.compose("events --since 10m --until 0s")?,
+                "container attach",
+            )
+        })?;
+        up.signal(Signal::SIGINT)?;
+        says(&up, "kind-1  | bye")?;
+        up.signal(Signal::SIGINT)?;
+        assert_eq!(up.ended(LIMIT)?.code(), Some(130));
+        has(&up.output(), "deaf-1 exited with code 137")?;
+        assert_eq!(attach.ended(LIMIT)?.code(), Some(7));
+        assert_eq!(attach.output(), "bye\n");
+        assert!(logs.ended(LIMIT)?.success());
+        has(&logs.output(), "kind-1  | bye")
+    })
+}
+
+#[test]
+fn watch_syncs_restarts_executes_and_rebuilds() -> Result<()> {
+    story(|_, app| {
+        app.write("Dockerfile", "FROM IMAGE\nCOPY version /version")?;
+        for name in ["version", "src/first", "settings", "hook/file", "restart"] {
+            app.write(name, "1")?;
+        }
+        app.describe(
+            r#"
+services:
+  web:
+    build: .
+    init: true
+    command: sh -c "printf x >> /starts; exec sleep 600"
+    develop:
+      watch:
+        - {path: src, action: sync, target: /src, ignore: ["*.tmp"], initial_sync: true}
+        - {path: settings, action: sync+restart, target: /etc/settings}
+        - {path: hook, action: sync+exec, target: /hook, exec: {command: cp /hook/file /hooked}}
+        - {path: restart, action: restart}
+        - {path: version, action: rebuild}
+"#,
+        )?;
+        let watch = app.begin("watch", "up --watch")?;
+        let shows = |script: &str, wanted: &str| {
+            let look = || {
+                has(
+                    &format!("<{}>", app.shell("web", script)?),
+                    &format!("<{wanted}>"),
+                )
+            };
+            eventually(script, LIMIT, look).with_context(|| watch.output())
+        };
+        says(&watch, "Watch enabled")?;
+        shows("cat /src/first", "1")?;
+        app.write("src/left.tmp", "")?;
+        app.write("src/new/deep/file", "2")?;
+        fs::remove_file(app.dir.join("src/first"))?;
+        shows("find /src -type f", "/src/new/deep/file")?;
+        app.write("hook/file", "3")?;
+        shows("cat /hooked", "3")?;
+        // As editors save, and in one event.
+        for (name, starts) in [("settings", "4xx"), ("restart", "4xxx")] {
+            app.write("saved", "4")?;
+            fs::rename(app.dir.join("saved"), app.dir.join(name))?;
+            shows("cat /etc/settings /starts", starts)?;
+        }
+        app.write("version", "5")?;
+        shows("cat /version /src/new/deep/file", "52")?;
+        assert_eq!(
+            app.host.cli_words("images -qf dangling=true", &[])?.trim(),
+            ""
+        );
+        watch.stop()
+    })
+}

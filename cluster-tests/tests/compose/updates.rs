@@ -1,0 +1,126 @@
+//! The second `up`.
+
+use super::*;
+use cluster_tests::hosts::visitors::{Visitors, ask};
+
+#[test]
+fn only_what_has_changed_is_replaced_and_its_data_stays() -> Result<()> {
+    story(|_, app| {
+        app.write("key", "plain")?;
+        app.write(".env", "TOKEN=first\nPASSWORD=one")?;
+        app.describe(
+            r#"
+services:
+  db:
+    <<: *idle
+    environment: [PASSWORD]
+    logging: {options: {max-size: 1m}}
+    volumes: [/data]
+    secrets: [key, {source: token, uid: "7", gid: "8", mode: 0o440}]
+    configs: [{source: motd, target: /etc/deep/motd}]
+  side: {<<: *idle, network_mode: "service:db", volumes_from: [db]}
+  other: {<<: *idle, entrypoint: []}
+networks: {default: {internal: "${INTERNAL:-false}"}}
+secrets: {token: {environment: TOKEN}, key: {file: key}}
+configs: {motd: {content: welcome}}
+"#,
+        )?;
+        app.compose("up -d")?;
+        let script = "echo kept > /data/file; cd /run/secrets; stat -c %u:%g:%a token; cat token key /etc/deep/motd";
+        assert_eq!(app.shell("db", script)?, "7:8:440\nfirstplainwelcome");
+        app.write(".env", "TOKEN=second\nPASSWORD=two")?;
+        assert_eq!(
+            app.compose("up --plan")?,
+            "recreate container app-db-1: environment.PASSWORD, secrets.token changed\n\
+             keep     container app-other-1\n\
+             recreate container app-side-1: it shares with db, which is new"
+        );
+        app.compose("up -d")?;
+        assert_eq!(
+            app.shell("db", "cat /data/file /run/secrets/token")?,
+            "kept\nsecond"
+        );
+        app.write(".env", "TOKEN=second\nPASSWORD=two\nINTERNAL=true")?;
+        app.compose("up -d side")?;
+        has(
+            &app.host
+                .cli_words("network inspect -f {{.Internal}} app_default", &[])?,
+            "true",
+        )?;
+        assert_eq!(
+            app.shell("side", "ping -c1 other >&2 && cat /data/file")?,
+            "kept"
+        );
+        app.compose("down -v")?;
+        assert_eq!(app.host.cli_words("volume ls -q", &[])?.trim(), "");
+        Ok(())
+    })
+}
+
+/// A version listens when the file `gate/VERSION` is there.
+const WEB: &str = r#"
+services:
+  web:
+    <<: *idle
+    command: sh -c "test $V != broken || exit 9; echo $V > /tmp/index.html; until test -e /gate/$V; do sleep 0.05; done; exec httpd -f -h /tmp"
+    volumes: [./gate:/gate]
+    ports: ["8080:80"]
+    healthcheck: {test: nc 127.0.0.1 80 -e true, interval: 100ms, retries: 1000}
+    deploy: {update_config: {order: start-first}}
+  client: *idle
+"#;
+
+#[test]
+fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
+    story(|cluster, app| {
+        let page = |address: &str| app.host.in_network(|| ask(address.parse()?));
+        let by_name = || {
+            app.shell("client", r"for i in 1 2 3 4 5 6; do printf 'GET / HTTP/1.0\r\n\r\n' | nc web 80 | tail -1; done | xargs")
+        };
+        app.describe(WEB)?;
+        app.write(".env", "V=1")?;
+        app.write("gate/1", "")?;
+        app.compose("up --wait")?;
+        let visitors = Visitors::start(cluster, [app.host].into_iter(), 8080)?;
+
+        app.write(".env", "V=broken")?;
+        has(
+            &app.exits(1, "up -d")?,
+            "app-web-1 is not replaced and runs on",
+        )?;
+        assert_eq!(app.states()?, "app-client-1=running app-web-1=running");
+
+        app.write(".env", "V=2")?;
+        let interrupted = app.begin("interrupted", "up -d")?;
+        says(&interrupted, "_app-web-1 Waiting")?;
+        interrupted.stop()?;
+        app.host.kill_daemon()?;
+        app.host.start()?;
+        assert_eq!(by_name()?, "1 1 1 1 1 1");
+        has(&app.compose("up --plan")?, "_app-web-1 takes over")?;
+        app.write("gate/2", "")?;
+        app.compose("up -d")?;
+        assert_eq!(by_name()?, "2 2 2 2 2 2");
+        assert_eq!(page("127.0.0.1:8080")?, "2");
+        if app.compose("ps")?.contains("[::]:8080") {
+            assert_eq!(page("[::1]:8080")?, "2");
+        }
+        assert_eq!(app.states()?, "app-client-1=running app-web-1=running");
+        visitors.stop()?.all_answered()?;
+
+        // One that dies after it has taken over gives the port back.
+        app.describe(&WEB.replace("order:", "monitor: 5m, order:"))?;
+        app.write(".env", "V=3")?;
+        app.write("gate/3", "")?;
+        let mut update = app.begin("update", "up -d")?;
+        eventually("the new one serves", LIMIT, || {
+            has(&page("127.0.0.1:8080")?, "3")
+        })?;
+        let new = app.host.cli_words("ps -qf name=_app-web-1", &[])?;
+        app.host.cli_words("kill", &[new.trim()])?;
+        assert_eq!(update.ended(LIMIT)?.code(), Some(1));
+        assert_eq!(page("127.0.0.1:8080")?, "2");
+        assert_eq!(by_name()?, "2 2 2 2 2 2");
+        Ok(())
+    })
+}
