@@ -41,6 +41,9 @@ pub fn plan(
         ids: &mut ids,
     };
     let (changes, _) = requests::decide(&mut desk, write).map_err(|Rejected(e)| e)?;
+    if matches!(subject, Subject::NoTask) {
+        return Ok(Plan::default());
+    }
     // What others wait for or replace anyway is not the write's doing.
     let mut without = before.clone();
     World::new(&mut without, now, limits, Imagined::default()).run();
@@ -70,6 +73,8 @@ enum Subject {
     Service(ServiceId),
     Node(NodeId),
     Cluster,
+    /// It is only checked.
+    NoTask,
 }
 
 impl Subject {
@@ -81,18 +86,18 @@ impl Subject {
             }
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
             Write::Rebalance(_) => Ok(Subject::Cluster),
+            Write::CreatePayload { .. } | Write::UpdatePayload { .. } | Write::CreateNetwork(_) => {
+                Ok(Subject::NoTask)
+            }
             Write::RemoveService(_)
             | Write::RestartTasks(_)
-            | Write::CreatePayload { .. }
-            | Write::UpdatePayload { .. }
             | Write::RemovePayload { .. }
-            | Write::CreateNetwork(_)
             | Write::RemoveNetwork(_)
             | Write::RemoveNode { .. }
             | Write::UpdateCluster { .. }
             | Write::CreateToken { .. }
             | Write::RemoveToken { .. } => Err(ControlError::InvalidArgument(
-                "a dry run is there for creating, updating and rolling back services, for updating nodes and for rebalancing".into(),
+                "a dry run is there for creating, updating and rolling back services, for updating nodes, for rebalancing, and for making networks, secrets and configs".into(),
             )),
         }
     }
@@ -101,7 +106,7 @@ impl Subject {
         let version = match self {
             Subject::Service(id) => before.service(id).map(|s| s.meta.version),
             Subject::Node(id) => before.node(id).map(|n| n.meta.version),
-            Subject::NewService(_) | Subject::Cluster => None,
+            Subject::NewService(_) | Subject::Cluster | Subject::NoTask => None,
         };
         version.unwrap_or(0)
     }
@@ -111,7 +116,7 @@ impl Subject {
         match self {
             Subject::NewService(name) => Some(name),
             Subject::Service(id) => before.service(id).map(|s| s.spec.name.as_str()),
-            Subject::Node(_) | Subject::Cluster => None,
+            Subject::Node(_) | Subject::Cluster | Subject::NoTask => None,
         }
     }
 }
