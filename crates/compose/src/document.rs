@@ -57,6 +57,9 @@ impl Document {
                 if known.default_value.is_empty() {
                     known.default_value = found.default_value;
                 }
+                if known.presence_value.is_empty() {
+                    known.presence_value = found.presence_value;
+                }
             }
             Ok::<_, Error>(())
         })?;

@@ -30,20 +30,19 @@ pub struct Loaded {
 /// Finds, reads, merges and checks the files of a project.
 pub fn load(options: &Options, files: &dyn Files) -> Result<Loaded, Error> {
     let mut loader = Loader::new(options, files);
-    let mut root = loader.tree()?;
-    defaults::fill(
-        &mut root,
-        loader.base(&loader.project.directory),
-        options.is_stack,
-    )?;
-    loader.read_project(&root)?;
+    let outcome = loader.load();
     let Loader {
         project, warnings, ..
     } = loader;
-    if !options.no_consistency {
-        check::check(&project, &root)?;
+    match outcome {
+        Ok(()) => Ok(Loaded { project, warnings }),
+        // A variable that is not set is often the cause.
+        Err(Error::Invalid(mut why)) => {
+            why.extend(warnings.iter().map(|it| format!("\nWARNING: {it}")));
+            Err(Error::Invalid(why))
+        }
+        Err(other) => Err(other),
     }
-    Ok(Loaded { project, warnings })
 }
 
 /// The files as one, and no more: without defaults, profiles, what `env_file` holds, and a check of the values.
@@ -83,6 +82,20 @@ impl<'a> Loader<'a> {
             trail: Vec::new(),
             files_read: 0,
         }
+    }
+
+    fn load(&mut self) -> Result<(), Error> {
+        let mut root = self.tree()?;
+        defaults::fill(
+            &mut root,
+            self.base(&self.project.directory),
+            self.options.is_stack,
+        )?;
+        self.read_project(&root)?;
+        if self.options.no_consistency {
+            return Ok(());
+        }
+        check::check(&self.project, &root)
     }
 
     fn tree(&mut self) -> Result<Node, Error> {

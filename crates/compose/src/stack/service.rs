@@ -71,10 +71,7 @@ pub(super) fn convert(
 
     let (command, args) = container::process(entrypoint, command, remarks);
     let (capability_add, capability_drop) = container::capabilities(&cap_add, &cap_drop);
-    let mut env = Vec::from_iter(environment.into_iter().map(|(name, value)| match value {
-        Some(value) => format!("{name}={value}"),
-        None => name,
-    }));
+    let mut env = crate::containers::variables(&environment);
     env.sort();
     let mut spec = deploy::convert(project, name, service, remarks)?;
     spec.name = full_name(project, name);

@@ -1,0 +1,21 @@
+//! The loader, and the conversion to stacks.
+
+mod fuzz;
+mod properties;
+mod scenarios;
+
+use compose::{Error, Loaded, Options, Texts};
+
+/// Loads files that lie in `/app`.
+fn load(files: &[(&str, &str)]) -> Result<Loaded, Error> {
+    let files: Texts = files
+        .iter()
+        .map(|(name, text)| (format!("/app/{name}"), (*text).to_owned()))
+        .collect();
+    let options = Options {
+        working_directory: "/app".into(),
+        profiles: vec!["*".into()],
+        ..Options::default()
+    };
+    compose::load(&options, &files)
+}
