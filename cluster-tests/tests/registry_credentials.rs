@@ -53,7 +53,7 @@ fn credentials_come_with_the_service() -> Result<()> {
         api: host.api(),
         login: directory.path().to_owned(),
     };
-    let steps: [(&str, Step); 6] = [
+    let steps: [(&str, Step); 7] = [
         ("an image is pushed", prepare),
         ("docker login asks the registry", login),
         (
@@ -63,6 +63,7 @@ fn credentials_come_with_the_service() -> Result<()> {
         ("with the flag a worker pulls", pulled),
         ("they are kept over an update and a new start", kept),
         ("no answer and no disk has them", nowhere),
+        ("a stack is written only when they are new", stack),
     ];
     for (what, step) in steps {
         story.step(what, || step(&shared))?;
@@ -208,6 +209,31 @@ fn kept(story: &Closed<'_>) -> Result<()> {
         summary(&story.api, "closed")?
     );
     ensure!(story.image_on("w2")?);
+    Ok(())
+}
+
+fn stack(story: &Closed<'_>) -> Result<()> {
+    let file = story.login.join("compose.yaml");
+    let web = json!({"image": IMAGE, "command": ["sh", "-c", RUN_UNTIL_STOPPED]});
+    fs::write(&file, json!({"services": {"web": web}}).to_string())?;
+    for (config, flags, expected) in [
+        ("in", "", "Creating service"),
+        ("in", "--with-registry-auth", "Updating service"),
+        ("in", "--with-registry-auth", "is up to date"),
+        ("in", "--resolve-image changed", "is up to date"),
+        // The registry does not tell this client the digest.
+        ("out", "", "is up to date"),
+    ] {
+        let line = format!(
+            "--config {} stack deploy {flags} st -c",
+            shown(&story.login.join(config))
+        );
+        let said = story.host.cli_words(&line, &[&shown(&file)])?;
+        ensure!(said.contains(expected), "{line}: {said}");
+    }
+    let tasks = settled(&story.api, "st_web", 1, LIMIT)?;
+    let image = tasks[0]["Spec"]["ContainerSpec"]["Image"].to_string();
+    ensure!(image.contains("closed:1@sha256:"), "{image}");
     Ok(())
 }
 

@@ -1,0 +1,359 @@
+//! Stacks, with our command line and with Docker's. Needs root and Docker's command line.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, ids, running, settled, tasks};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const DEPLOY: &str = "stack deploy --resolve-image never";
+const BASE: &str = r#"
+version: "3.9"
+x-quick: &quick {update_config: {monitor: 200ms}, restart_policy: {delay: 100ms}}
+x-base: &base {image: "IMAGE", command: [sh, -c, "RUNS"], deploy: *quick}
+"#;
+
+/// Only what Docker's stacks have too.
+const CLASSIC: &str = r#"
+services:
+  web:
+    <<: *base
+    environment: {B: "2", A: "1", A.b: "3"}
+    ports: ["8081:81", "8080:80"]
+    networks: {front: {aliases: [www]}, default: }
+    volumes: ["data:/data", "/etc:/host:ro", /anonymous, {type: tmpfs, target: /t}]
+    secrets: [key]
+    configs: [{source: site, target: /site, mode: 0440}]
+    extra_hosts: ["b:10.0.0.2", "a:10.0.0.1"]
+    cap_add: [net_admin]
+    ulimits: {nofile: 512}
+    labels: {of: container}
+    healthcheck: {test: "true", interval: 200ms}
+    deploy: {<<: *quick, labels: {of: service}, resources: {limits: {cpus: "0.5", memory: 64M}}}
+  agent:
+    <<: *base
+    networks: [outside]
+    deploy: {<<: *quick, mode: global}
+networks: {front: {attachable: true}, outside: {external: true, name: host}}
+volumes: {data: }
+secrets: {key: {file: key}}
+configs: {site: {file: key}}
+"#;
+
+const SHOP: &str = r#"
+services:
+  web:
+    <<: *base
+    environment: [VERSION]
+    secrets: [password]
+    configs: [site]
+    shm_size: 3m
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {<<: *quick, placement: {constraints: [node.role == manager]}}
+  migrate:
+    image: IMAGE
+    command: test -e /gate/$VERSION
+    volumes: ["./gate:/gate"]
+    depends_on: {db: {condition: service_healthy}}
+  db:
+    <<: *base
+    healthcheck: {test: "true", interval: 200ms}
+  once: {image: "IMAGE", command: sleep 0.3, environment: [VERSION], restart: "no"}
+secrets: {password: {environment: PASSWORD}}
+configs: {site: {content: "-site$VERSION"}}
+"#;
+
+/// The manager, and files beside it.
+struct Desk<'a>(&'a Host);
+
+impl Desk<'_> {
+    fn write(&self, name: &str, text: &str) -> Result<String> {
+        let path = self.0.dir().join(name);
+        fs::create_dir_all(path.parent().context("no directory")?)?;
+        fs::write(&path, text)?;
+        Ok(path.display().to_string())
+    }
+
+    /// The command line that deploys this text.
+    fn deploy(&self, stack: &str, text: &str) -> Result<String> {
+        let text = [BASE, text]
+            .concat()
+            .replace("IMAGE", IMAGE)
+            .replace("RUNS", RUN_UNTIL_STOPPED);
+        Ok(format!(
+            "{DEPLOY} -c {} {stack}",
+            self.write("stack.yaml", &text)?
+        ))
+    }
+
+    /// The ids and versions of all that a stack can have.
+    fn objects(&self) -> Result<BTreeSet<String>> {
+        let mut all = BTreeSet::new();
+        for path in ["/services", "/secrets", "/configs", "/networks"] {
+            let list: Vec<Value> = serde_json::from_value(self.0.api().get(path)?)?;
+            all.extend(
+                list.iter()
+                    .map(|it| json!([it["Id"], it["ID"], it["Version"]]).to_string()),
+            );
+        }
+        Ok(all)
+    }
+
+    fn in_web(&self, script: &str) -> Result<String> {
+        let id = self.0.cli_words("ps -q --filter name=shop_web", &[])?;
+        self.0.cli_words("exec", &[id.trim(), "sh", "-c", script])
+    }
+
+    fn release(&self, version: u32, password: &str) -> Result<String> {
+        self.write(
+            ".env",
+            &format!("VERSION={version}\r\nPASSWORD={password}\r\n"),
+        )?;
+        Ok(self.deploy("shop", SHOP)? + " --detach=false")
+    }
+}
+
+fn says(text: String, parts: &[&str]) -> Result<()> {
+    ensure!(
+        parts.iter().all(|it| text.contains(it)),
+        "not all of {parts:?} in:\n{text}"
+    );
+    Ok(())
+}
+
+#[test]
+fn stacks() -> Result<()> {
+    let story = Story::begin("stacks");
+    let cluster = Cluster::builder().workers(1).start()?;
+    let desk = Desk(cluster.host("m1"));
+    story.step("a change of tool restarts nothing", || both_tools(&desk))?;
+    story.step("what is refused or only tried changes nothing", || {
+        refusals(&desk)
+    })?;
+    story.step("a failed migration keeps the old version", || {
+        migrations(&desk)
+    })?;
+    story.step("secrets rotate", || rotation(&desk))?;
+    story.step(
+        "a wait ends with the reason; prune and rm leave nothing",
+        || endings(&desk),
+    )?;
+    says(
+        cluster
+            .host("w1")
+            .cli_refuses(&desk.release(1, "one")?, &[])?,
+        &["not a swarm manager"],
+    )?;
+    cluster.take_down()
+}
+
+fn both_tools(desk: &Desk) -> Result<()> {
+    let (host, api) = (desk.0, desk.0.api());
+    desk.write("key", "first")?;
+    let deploy = desk.deploy("old", CLASSIC)?;
+    let made = [
+        "Creating network old_front\n",
+        "Creating secret old_key\n",
+        "Creating config old_site\n",
+        "Creating service old_web\n",
+    ];
+    says(host.cli_words(&deploy, &["--detach=false"])?, &made)?;
+    for name in ["old_web", "old_agent"] {
+        host.cli_words("service update -f", &[name])?;
+    }
+    let spec = |name: &str| {
+        api.get(&format!("/services/{name}"))
+            .map(|it| it["Spec"].clone())
+    };
+    let ours = [spec("old_web")?, spec("old_agent")?];
+    host.docker_words(&deploy, &[])?;
+    let dockers = [spec("old_web")?, spec("old_agent")?];
+    ensure!(ours == dockers, "{}\n{}", json!(ours), json!(dockers));
+    let before = desk.objects()?;
+    says(
+        host.cli_words(&deploy, &["--detach=false"])?,
+        &["Service old_web is up to date"],
+    )?;
+    ensure!(desk.objects()? == before, "something was written");
+    for line in [
+        "stack ls",
+        "stack ls --format json",
+        "stack services old",
+        "stack ps old -q -f desired-state=running",
+    ] {
+        let (ours, dockers) = (host.cli_words(line, &[])?, host.docker_words(line, &[])?);
+        ensure!(ours == dockers, "{line}:\n{ours}\n{dockers}");
+    }
+    let first = ids(&running(&api, "old_web")?);
+    let scaled = desk.deploy(
+        "old",
+        &CLASSIC.replace("labels: {of: service}", "replicas: 2"),
+    )?;
+    host.cli_words(&scaled, &[])?;
+    ensure!(ids(&settled(&api, "old_web", 2, LIMIT)?).is_superset(&first));
+    says(
+        host.docker_words("stack rm old", &[])?,
+        &["secret old_key", "network old_front"],
+    )
+}
+
+fn refusals(desk: &Desk) -> Result<()> {
+    let before = desk.objects()?;
+    for (good, bad, why) in [
+        (
+            "/anonymous",
+            "relative",
+            "service bad_web: invalid mount target",
+        ),
+        (
+            "attachable: true",
+            "ipam: {config: [{subnet: x}]}",
+            "network bad_front: invalid",
+        ),
+        (
+            "site: {file: key",
+            "site: {template_driver: x, file: key",
+            "config bad_site: unrecognized template driver",
+        ),
+        (
+            "key: {file: key",
+            "key: {external: true",
+            "secret not found: key",
+        ),
+        ("name: host", "name: absent", "declared as external"),
+    ] {
+        says(
+            desk.0
+                .cli_refuses(&desk.deploy("bad", &CLASSIC.replace(good, bad))?, &[])?,
+            &[why],
+        )?;
+    }
+    let nowhere = CLASSIC.replace(
+        "labels: {of: service}",
+        "placement: {constraints: [node.labels.a == b]}",
+    );
+    says(
+        desk.0
+            .cli_refuses(&desk.deploy("bad", &nowhere)?, &["--dry-run"])?,
+        &["would not come to run: bad_web"],
+    )?;
+    let plan = desk.0.cli_words(&desk.release(1, "one")?, &["--dry-run"])?;
+    says(
+        plan,
+        &[
+            "create secret shop_password",
+            "create service shop_web",
+            "on m1",
+        ],
+    )?;
+    ensure!(desk.objects()? == before, "something was written");
+    Ok(())
+}
+
+fn migrations(desk: &Desk) -> Result<()> {
+    let (host, api) = (desk.0, desk.0.api());
+    let shown = || desk.in_web("echo $VERSION-$(cat /run/secrets/password /site)");
+    desk.write("gate/1", "")?;
+    says(
+        host.cli_words(&desk.release(1, "one")?, &[])?,
+        &["shop_once: completed"],
+    )?;
+    says(desk.in_web("grep /dev/shm /proc/mounts")?, &["size=3072k"])?;
+    let db = ids(&running(&api, "shop_db")?);
+
+    let second = desk.release(2, "two")?;
+    says(
+        host.cli_refuses(&second, &[])?,
+        &["shop_migrate", "non-zero exit (1)"],
+    )?;
+    says(shown()?, &["1-one-site1"])?;
+    let killed = ids(&running(&api, "shop_web")?);
+    host.cli_words(
+        "kill",
+        &[host.cli_words("ps -q --filter name=shop_web", &[])?.trim()],
+    )?;
+    eventually("the old version runs again", LIMIT, || {
+        ensure!(!ids(&running(&api, "shop_web")?).is_subset(&killed));
+        says(shown()?, &["1-one-site1"])
+    })?;
+
+    desk.write("gate/2", "")?;
+    says(
+        host.cli_words(&second, &[])?,
+        &[
+            "Updating service shop_migrate",
+            "shop_web is up to date",
+            "shop_once is up to date",
+        ],
+    )?;
+    says(shown()?, &["2-two-site2"])?;
+    let (before, runs) = (desk.objects()?, ids(&tasks(&api, "shop_migrate")?));
+    let said = host.cli_words(&second, &[])?;
+    ensure!(desk.objects()? == before, "something was written:\n{said}");
+    ensure!(
+        ids(&tasks(&api, "shop_migrate")?).is_subset(&runs)
+            && ids(&running(&api, "shop_db")?) == db
+    );
+    Ok(())
+}
+
+fn rotation(desk: &Desk) -> Result<()> {
+    let (host, third) = (desk.0, desk.release(2, "three")?);
+    says(
+        host.cli_words(&third, &["--dry-run"])?,
+        &[
+            "create secret shop_password.v3",
+            "replace",
+            "keep service shop_db",
+        ],
+    )?;
+    host.cli_words(&third, &[])?;
+    says(desk.in_web("cat /run/secrets/password")?, &["three"])?;
+    let names = host.cli_words("secret ls --format {{.Name}}", &[])?;
+    ensure!(
+        names.lines().eq(["shop_password.v2", "shop_password.v3"]),
+        "{names}"
+    );
+    host.cli_words("service rollback -d shop_web", &[])?;
+    eventually("the secret before is back", LIMIT, || {
+        says(desk.in_web("cat /run/secrets/password")?, &["two"])
+    })
+}
+
+fn endings(desk: &Desk) -> Result<()> {
+    let host = desk.0;
+    let undone = "services: {db: {<<: *base, command: 'false', healthcheck: {test: 'false'}, deploy: {update_config: {failure_action: rollback}}}}";
+    says(
+        host.cli_refuses(&desk.deploy("shop", undone)?, &["--detach=false"])?,
+        &["shop_db: service update rolled back", "without --prune"],
+    )?;
+    let crashes = desk.deploy(
+        "shop",
+        "services: {crash: {<<: *base, command: sh -c 'exit 7', healthcheck: {test: 'false'}}}",
+    )?;
+    says(
+        host.cli_refuses(&crashes, &["--prune", "--detach=false"])?,
+        &["shop_crash", "again and again", "(7)"],
+    )?;
+    ensure!(
+        host.cli_words("stack services shop --format {{.Name}}", &[])?
+            .trim()
+            == "shop_crash"
+    );
+    says(
+        host.cli_words("stack rm --detach=false shop", &[])?,
+        &["Removing service shop_crash"],
+    )?;
+    for kind in ["stack", "secret", "config", "network"] {
+        let left = host.cli_words(kind, &["ls"])?;
+        ensure!(!left.contains("shop"), "{left}");
+    }
+    says(
+        host.cli_refuses("stack ps absent", &[])?,
+        &["nothing found in stack: absent"],
+    )
+}
