@@ -39,6 +39,8 @@ go_json! {
         docker_version: String = "DockerVersion",
         author: String = "Author",
         config: Option<ImageConfig> = "Config",
+        /// The same again. Docker dropped it with API 1.45; docker-compose 1.29 speaks the newest version and needs it.
+        container_config: Option<ImageConfig> = "ContainerConfig" omitempty,
         architecture: String = "Architecture",
         variant: String = "Variant" omitempty,
         os: String = "Os",

@@ -88,6 +88,7 @@ pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError
         created: record.created.clone(),
         docker_version: record.docker_version.clone(),
         author: record.author.clone(),
+        container_config: Some(config.clone()),
         config: Some(config),
         architecture: record.architecture.clone(),
         variant: record.variant.clone(),
