@@ -18,6 +18,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use support::{LIMIT, REGISTRY, sh};
 
+const WEB: &str = "127.0.0.1:8000";
 /// `me` with the password `secret`.
 const USERS: &str = "me:$2b$04$vjOU8MJCq.f/8djx8LURkuKXDVq6JR8iLcg6zjg2UAb7x4qm9t2KW\n";
 
@@ -77,6 +78,17 @@ fn private_registry(host: &Host) -> Result<Background> {
     let registry = support::registry(host, REGISTRY, settings)?;
     sh(host, "echo secret | docker login -u me --password-stdin $R")?;
     Ok(registry)
+}
+
+/// Makes the directory `www`, and serves it at [`WEB`].
+fn web_server(host: &Host) -> Result<Background> {
+    let www = sh(host, "mkdir www; realpath www")?;
+    support::serve(
+        host,
+        "web",
+        WEB,
+        &["busybox", "httpd", "-f", "-p", WEB, "-h", &www],
+    )
 }
 
 /// Begins a build that never ends, and signals its client in the middle of the step: nothing of it stays.

@@ -5,9 +5,10 @@ use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::support::sh;
-use crate::{host_with_app, interrupt, private_registry, says, write};
+use crate::support::{serve, sh};
+use crate::{WEB, host_with_app, interrupt, private_registry, says, web_server, write};
 
+const GIT: &str = "127.0.0.1:9418";
 const PLUGINS: &str = "STARLING_DOCKER_PLUGINS";
 
 fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
@@ -107,6 +108,43 @@ fn the_session_gives_and_takes() -> Result<()> {
             &format!("{named} --ssh default=key - <named"),
             &["keys: 1", " gateway\n"],
         )
+    })
+}
+
+#[test]
+fn remote_contexts_are_built_unless_they_have_a_policy() -> Result<()> {
+    with_plugins(|host| {
+        let _web = web_server(host)?;
+        sh(host, "cd app; tar -cf ../www/plain.tar .
+             git init -q -b main; git add .; git -c user.name=me -c user.email=me@test commit -qm all
+             git clone -q --bare . ../www/app.git
+             printf 'package docker\ndecision := {\"allow\": true}' >Dockerfile.rego
+             tar -cf ../www/ruled.tar *")?;
+        let base = format!("--base-path={}/www", host.dir().display());
+        let _git = serve(
+            host,
+            "git",
+            GIT,
+            &["git", "daemon", "--export-all", "--listen=127.0.0.1", &base],
+        )?;
+        for context in [
+            format!("http://{WEB}/plain.tar"),
+            format!("git://{GIT}/app.git#main"),
+        ] {
+            says(
+                host,
+                &format!("docker buildx build --no-cache {context}"),
+                &[" made-none\n"],
+            )?;
+        }
+        for context in ["app", &format!("http://{WEB}/ruled.tar")] {
+            says(
+                host,
+                &format!("! docker buildx build {context}"),
+                &["source policies are not supported"],
+            )?;
+        }
+        sh(host, "docker buildx build --policy disabled=true app").map(drop)
     })
 }
 

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 
-use crate::support::{serve, sh};
-use crate::{host_with_app, interrupt, private_registry, says, write};
+use crate::support::sh;
+use crate::{WEB, host_with_app, interrupt, private_registry, says, web_server, write};
 
 /// Where Debian 12 has version 20.10, the last with a client of BuildKit built in.
 const OLD_DOCKER: &str = "/usr/bin/docker";
@@ -124,19 +124,10 @@ fn a_remote_context_on_a_private_base() -> Result<()> {
     let cluster = host_with_app()?;
     let host = cluster.host("m1");
     let _registry = private_registry(host)?;
+    let _web = web_server(host)?;
     sh(host, "tar -cC app src | docker import - $R/base; docker push $R/base; docker rmi $R/base
-              mkdir www; printf \"FROM $R/base\\nCOPY password /\" >Dockerfile; tar -czf www/c.tgz Dockerfile password")?;
-    let (address, www) = (
-        "127.0.0.1:8000",
-        host.dir().join("www").display().to_string(),
-    );
-    let _web = serve(
-        host,
-        "web",
-        address,
-        &["busybox", "httpd", "-f", "-p", address, "-h", &www],
-    )?;
-    let build = format!("{BUILD} http://{address}/c.tgz");
+              printf \"FROM $R/base\\nCOPY password /\" >Dockerfile; tar -czf www/c.tgz Dockerfile password")?;
+    let build = format!("{BUILD} http://{WEB}/c.tgz");
     says(host, &format!("! DOCKER_CONFIG=nobody {build}"), &["/base"])?;
     says(host, &build, &["Pull complete", "Successfully built"])?;
     cluster.take_down()

@@ -115,6 +115,20 @@ impl Builder {
             .await
     }
 
+    /// Fails unless `context` has the file at `path`.
+    pub async fn require_file(
+        &self,
+        context: &crate::ContextSource,
+        path: &str,
+        session: Arc<dyn Session>,
+        progress: &Progress,
+    ) -> Result<()> {
+        let vertex = progress.start("[internal] load remote build context");
+        let opened = self.0.contexts.source(context, false, &session, &vertex);
+        let opened = vertex.finish(opened.boxed().await)?;
+        opened.definition(path, &vertex).await.map(drop)
+    }
+
     /// Brings a result to where it is wanted.
     pub async fn export(
         &self,

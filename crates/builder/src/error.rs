@@ -36,8 +36,6 @@ pub enum ErrorKind {
         command: String,
         /// Its exit code.
         code: i32,
-        /// The name of the container that `keep_failed` left.
-        kept: Option<String>,
     },
     /// Anything else: the disk, the network, the client.
     Failed,

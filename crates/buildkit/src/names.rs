@@ -12,6 +12,8 @@ pub const INFO: &str = "/moby.buildkit.v1.Control/Info";
 pub const DISK_USAGE: &str = "/moby.buildkit.v1.Control/DiskUsage";
 /// `PruneRequest`; many `UsageRecord`.
 pub const PRUNE: &str = "/moby.buildkit.v1.Control/Prune";
+/// `BytesMessage`s both ways, which carry what the connection of `POST /session` does.
+pub const SESSION: &str = "/moby.buildkit.v1.Control/Session";
 /// `Empty`; `PongResponse`.
 pub const BRIDGE_PING: &str = "/moby.buildkit.v1.frontend.LLBBridge/Ping";
 /// `BridgeSolveRequest`; `BridgeSolveResponse`.
@@ -20,6 +22,11 @@ pub const BRIDGE_SOLVE: &str = "/moby.buildkit.v1.frontend.LLBBridge/Solve";
 pub const BRIDGE_EVALUATE: &str = "/moby.buildkit.v1.frontend.LLBBridge/Evaluate";
 /// `ReturnRequest`; `Empty`.
 pub const BRIDGE_RETURN: &str = "/moby.buildkit.v1.frontend.LLBBridge/Return";
+/// `StatFileRequest`; never more than an error.
+pub const BRIDGE_STAT_FILE: &str = "/moby.buildkit.v1.frontend.LLBBridge/StatFile";
+/// `Empty`; `PolicyResponse`.
+pub const CHECK_POLICY: &str =
+    "/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy";
 /// `Empty`; `HealthResponse`.
 pub const HEALTH: &str = "/grpc.health.v1.Health/Check";
 /// `Packet`s both ways: the client sends a directory.
@@ -54,5 +61,3 @@ pub const SESSION_KEY: &str = "x-docker-expose-session-sharedkey";
 pub const SESSION_METHOD: &str = "x-docker-expose-session-grpc-method";
 /// The type of an error's detail that has the Dockerfile and its lines.
 pub const SOURCE_DETAIL: &str = "github.com/moby/buildkit/errdefs.Source+json";
-/// Metadata of a failed [`SOLVE`], which only we have: the container in which the step was kept.
-pub const KEPT_CONTAINER: &str = "starling-kept-container";

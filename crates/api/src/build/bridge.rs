@@ -1,9 +1,9 @@
-//! The service `LLBBridge`, without LLB: the only graph that is known is one of ours that names a result.
+//! The service `LLBBridge`, without LLB: the only graphs that are known name a result or a remote context.
 
-use super::attributes;
 use super::control::Door;
 use super::job::{Job, once};
 use super::report::{self, status};
+use super::{attributes, policy};
 use builder::{Error, Result, Solved};
 use buildkit::proto::{
     ApiCap, BridgeResult, BridgeSolveRequest, BridgeSolveResponse, Definition, Empty,
@@ -18,6 +18,7 @@ const BRIDGE_ABILITIES: &[&str] = &[
     "return",
     "returnmap",
     "importcaches",
+    "statfile",
     "proto.refarray",
     "reference.output",
     "frontend.inputs",
@@ -45,7 +46,7 @@ pub(super) fn pong(worker: WorkerRecord) -> PongResponse {
     };
     PongResponse {
         frontend_api_caps: enabled(BRIDGE_ABILITIES),
-        llb_caps: enabled(BUILDER_ABILITIES),
+        llb_caps: enabled(&[BUILDER_ABILITIES, policy::ABILITIES].concat()),
         workers: vec![worker],
     }
 }
@@ -63,7 +64,13 @@ pub(super) async fn solve(
 }
 
 async fn build(door: &Door, job: &Job, call: BridgeSolveRequest) -> Result<BridgeResult> {
-    let request = job.request(door, &call)?;
+    if let Some(id) = call.definition.as_ref().and_then(policy::remote_context) {
+        return Ok(BridgeResult {
+            reference: Some(Ref { id, def: None }),
+            ..BridgeResult::default()
+        });
+    }
+    let request = job.request(door, &call).await?;
     let client = job.client(door, &call.frontend_opt).await?;
     let (builder, progress) = (&door.builds.builder, job.feed.progress());
     if attributes::is_check(&call.frontend_opt)? {

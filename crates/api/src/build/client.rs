@@ -2,7 +2,7 @@
 
 use super::Builds;
 use super::directory::Directory;
-use super::session::Link;
+use super::session::{Link, PIPE};
 use api_types::StringMap;
 use async_trait::async_trait;
 use builder::{ClientDirectory, Error, Reader, Session, Writer};
@@ -28,8 +28,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// The name of the upload that is the body of `POST /build`.
 pub(super) const BODY: &str = "body";
-/// Bytes of an output between its writer and the connection: a few messages.
-const PIPE: usize = 512 << 10;
 
 /// What came with the request, and the sessions that have the rest.
 #[derive(Default)]
@@ -112,7 +110,7 @@ impl Client {
     }
 
     /// None when the client has no such thing, or none of its kind.
-    async fn ask<A: Message + Default>(
+    pub(super) async fn ask<A: Message + Default>(
         &self,
         method: &'static str,
         id: &str,

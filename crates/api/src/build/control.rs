@@ -4,7 +4,7 @@ use super::board::Board;
 use super::job::{self, Job};
 use super::report::status;
 use super::trace::Trace;
-use super::{Builds, bridge, cache, session};
+use super::{Builds, bridge, cache, policy, session};
 use crate::body::Body;
 use crate::router::Call;
 use crate::{Api, ApiError, ENGINE_VERSION};
@@ -50,7 +50,7 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
         method,
         mut input,
         output,
-        ..
+        metadata,
     } = call;
     match method.as_str() {
         names::LIST_WORKERS => {
@@ -92,6 +92,7 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
             }
             Ok(())
         }
+        names::SESSION => session::tunnel(door.builds.clone(), &metadata, input, output).await,
         names::DISK_USAGE => {
             let usage = cache::usage_records(&door.builds, input.only().await?)
                 .await
@@ -120,6 +121,10 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
         names::BRIDGE_EVALUATE => {
             bridge::evaluate(&door, &input.only().await?).map_err(status)?;
             output.send(&Empty {}).await
+        }
+        names::BRIDGE_STAT_FILE => {
+            let (request, job) = (input.only().await?, job.await?);
+            Err(status(policy::search(&door, &job, request).await))
         }
         names::BRIDGE_RETURN => {
             let request = input.only().await?;

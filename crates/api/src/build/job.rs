@@ -6,11 +6,11 @@ use super::client::Client;
 use super::control::Door;
 use super::feed::Feed;
 use super::report::{self, status};
-use super::{attributes, bridge};
+use super::{attributes, bridge, policy};
 use api_types::StringMap;
 use builder::{CacheSource, CacheTarget, Error, Export, Output, Request, Result, Solved};
 use buildkit::Status;
-use buildkit::proto::{BridgeSolveRequest, ReturnRequest, SolveRequest, SourcePolicy};
+use buildkit::proto::{BridgeSolveRequest, ReturnRequest, SolveRequest};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -100,7 +100,7 @@ impl Job {
     fn export(&self) -> Result<Export> {
         let asked = &self.asked;
         bridge::refuse_llb(asked.definition.as_ref())?;
-        refuse_policies(asked.source_policy.as_slice(), &asked.source_policy_session)?;
+        policy::refuse_rules(asked.source_policy.as_slice())?;
         let outputs = match (
             asked.exporters.as_slice(),
             asked.exporter_deprecated.as_str(),
@@ -122,9 +122,10 @@ impl Job {
     }
 
     /// What a call of the front end asks for, with the job's caches and entitlements.
-    pub(super) fn request(&self, door: &Door, call: &BridgeSolveRequest) -> Result<Request> {
+    pub(super) async fn request(&self, door: &Door, call: &BridgeSolveRequest) -> Result<Request> {
         bridge::refuse_llb(call.definition.as_ref())?;
-        refuse_policies(&call.source_policies, "")?;
+        policy::refuse_rules(&call.source_policies)?;
+        policy::refuse_verifier(door, &self.asked.source_policy_session).await?;
         // These would stand in for the client's directories.
         for name in ["context", "dockerfile"] {
             bridge::refuse_llb(call.frontend_inputs.get(name))?;
@@ -170,7 +171,7 @@ impl Job {
             frontend_inputs: self.asked.frontend_inputs.clone(),
             ..BridgeSolveRequest::default()
         };
-        let request = self.request(door, &call)?;
+        let request = self.request(door, &call).await?;
         let client = self.client(door, &call.frontend_opt).await?;
         let (builder, progress) = (&door.builds.builder, self.feed.progress());
         if attributes::is_check(&call.frontend_opt)? {
@@ -218,13 +219,4 @@ impl Job {
             .await?;
         Ok(report::exported(&exported))
     }
-}
-
-fn refuse_policies(policies: &[SourcePolicy], session: &str) -> Result<()> {
-    if session.is_empty() && policies.iter().all(|policy| policy.rules.is_empty()) {
-        return Ok(());
-    }
-    Err(Error::unsupported(
-        "source policies are not supported: pin images by their digests, or by --build-context",
-    ))
 }

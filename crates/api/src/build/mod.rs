@@ -12,6 +12,7 @@ mod directory;
 mod feed;
 mod job;
 mod options;
+mod policy;
 mod query;
 mod report;
 pub(crate) mod session;
@@ -46,7 +47,12 @@ impl Builds {
     }
 
     fn of(api: &Api) -> Result<Builds, ApiError> {
-        let none = || ApiError::new(StatusCode::NOT_IMPLEMENTED, "this API builds no images");
+        let none = || {
+            ApiError::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "this daemon builds no images: its log says why",
+            )
+        };
         api.builds.clone().ok_or_else(none)
     }
 

@@ -3,7 +3,7 @@
 use api_types::StringMap;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use builder::{Checked, Error, ErrorKind, Exported, Location, Source, Warning};
+use builder::{Checked, Error, Exported, Location, Source, Warning};
 use buildkit::proto::{Any, Position, Range, RpcStatus, SourceInfo, VertexWarning};
 use buildkit::{Code, Status, names};
 use serde_json::{Value, json};
@@ -25,19 +25,11 @@ pub(super) fn status(error: Error) -> Status {
             .into(),
     });
     // Clients print any other code before the message.
-    let mut status = Status::from(RpcStatus {
+    Status::from(RpcStatus {
         code: Code::Unknown.into(),
         message: error.message,
         details: Vec::from_iter(detail),
-    });
-    if let ErrorKind::Exited {
-        kept: Some(name), ..
-    } = error.kind
-        && let Ok(name) = name.parse()
-    {
-        status.metadata_mut().insert(names::KEPT_CONTAINER, name);
-    }
-    status
+    })
 }
 
 fn source(source: &Source) -> Value {

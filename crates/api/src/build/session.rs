@@ -1,14 +1,15 @@
 //! `POST /session`: a connection on which the daemon calls and the client answers.
 
-use super::Builds;
+use super::{Builds, report};
 use crate::ApiError;
 use crate::body::Body;
 use crate::hijack::switching_to;
 use crate::router::Call;
-use buildkit::grpc::{self, Channel, Io};
-use buildkit::names;
+use builder::Error;
+use buildkit::grpc::{self, Channel, Input, Io, Output};
 use buildkit::proto::Empty;
-use http::{Response, header};
+use buildkit::{Status, names};
+use http::{HeaderMap, Response, header};
 use hyper_util::rt::TokioIo;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -18,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 const HEALTH_PAUSE: Duration = Duration::from_secs(10);
 /// For his answer, which on a slow link waits behind the context.
 const HEALTH_LIMIT: Duration = Duration::from_secs(120);
+/// Bytes between who writes and a call that carries them: a few messages.
+pub(super) const PIPE: usize = 512 << 10;
 
 /// An open session.
 #[derive(Clone)]
@@ -30,37 +33,61 @@ pub(super) struct Link {
 
 pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
     let builds = Builds::of(&call.api)?;
+    let names = id_and_key(&builds, &call.headers)?;
+    upgrade(call, |io| keep(builds, names, io))
+}
+
+/// `Control/Session`: the same inside of a call. So bake offers a directory that several targets share.
+pub(super) async fn tunnel(
+    builds: Builds,
+    metadata: &HeaderMap,
+    mut input: Input,
+    output: Output,
+) -> Result<(), Status> {
+    let names = id_and_key(&builds, metadata).map_err(report::status)?;
+    let (near, far) = tokio::io::duplex(PIPE);
+    let (mut reader, mut writer) = tokio::io::split(far);
+    tokio::select! {
+        () = keep(builds, names, Box::new(near)) => Ok(()),
+        ended = input.copy_to(&mut writer) => ended,
+        ended = output.copy_from(&mut reader) => ended,
+    }
+}
+
+fn id_and_key(builds: &Builds, headers: &HeaderMap) -> Result<[String; 2], Error> {
     let [id, key] = [names::SESSION_ID, names::SESSION_KEY].map(|name| {
-        let value = call
-            .headers
+        let value = headers
             .get(name)
             .map(|value| String::from_utf8_lossy(value.as_bytes()));
         value.unwrap_or_default().into_owned()
     });
     if id.is_empty() || builds.sessions.get(&id).is_some() {
-        return Err(ApiError::bad_request(format!(
+        return Err(Error::invalid(format!(
             "a session needs an id of its own in the header {}",
             names::SESSION_ID
         )));
     }
-    upgrade(call, |io| async move {
-        let Ok((channel, connection)) = grpc::connect(io).await else {
-            return;
-        };
-        let closed = CancellationToken::new();
-        let _closes = closed.clone().drop_guard();
-        let link = Link {
-            channel: channel.clone(),
-            key,
-            closed,
-        };
-        if let Ok(_posted) = builds.sessions.post(&id, link) {
-            tokio::select! {
-                () = connection => {}
-                () = silence(channel) => {}
-            }
+    Ok([id, key])
+}
+
+/// Builds find the session until this ends.
+async fn keep(builds: Builds, [id, key]: [String; 2], io: Box<dyn Io>) {
+    let Ok((channel, connection)) = grpc::connect(io).await else {
+        return;
+    };
+    let closed = CancellationToken::new();
+    let _closes = closed.clone().drop_guard();
+    let link = Link {
+        channel: channel.clone(),
+        key,
+        closed,
+    };
+    if let Ok(_posted) = builds.sessions.post(&id, link) {
+        tokio::select! {
+            () = connection => {}
+            () = silence(channel) => {}
         }
-    })
+    }
 }
 
 /// Ends when the client answers no more. A refusal is an answer.

@@ -89,8 +89,13 @@ pub(super) fn success(exported: &Exported, unused_args: &[String]) -> Vec<Progre
 
 /// The builder speaks as BuildKit does, whose clients show the line by themselves.
 pub(super) fn reworded(mut error: Error) -> Error {
-    if let ErrorKind::Exited { command, code, .. } = &error.kind {
-        error.message = format!("The command '{command}' returned a non-zero code: {code}");
+    if let ErrorKind::Exited { command, code } = &error.kind {
+        // The lines after the first name the cause.
+        let cause = error
+            .message
+            .find('\n')
+            .map_or("", |at| &error.message[at..]);
+        error.message = format!("The command '{command}' returned a non-zero code: {code}{cause}");
     } else if let Some(path) = missing_in_context(&error.message) {
         error.message = format!(
             "COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"

@@ -54,7 +54,6 @@ pub(super) async fn explain(
     } else {
         lines.push(state.error.clone());
     }
-    let mut kept = None;
     if let Some(files) = files {
         let name = keep(engine, step, files, shell).await;
         lines.push(match (&name, shell) {
@@ -62,16 +61,8 @@ pub(super) async fn explain(
             (Ok(name), None) => format!("the step is kept as a container without a shell; get its files with: starling cp {name}:/ DIRECTORY"),
             (Err(error), _) => format!("the step cannot be kept: {}", engine::with_causes(error)),
         });
-        kept = name.ok();
     }
-    Error::new(
-        ErrorKind::Exited {
-            command,
-            code,
-            kept,
-        },
-        lines.join("\n"),
-    )
+    Error::new(ErrorKind::Exited { command, code }, lines.join("\n"))
 }
 
 async fn keep(
