@@ -143,7 +143,8 @@ fn with_candidates(arg: Arg, group: &str, command: &str, host: Option<&str>) -> 
             candidates(directory.map(|it| registry::known(&it)))
         }));
     }
-    if value.to_ascii_uppercase().contains("FILE") {
+    let mut words = value.split(|c: char| !c.is_ascii_alphabetic());
+    if arg.get_action().takes_values() && words.any(|word| word.eq_ignore_ascii_case("file")) {
         return arg.value_hint(ValueHint::AnyPath);
     }
     arg
