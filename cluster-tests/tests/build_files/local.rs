@@ -69,6 +69,28 @@ fn copy_and_add_with_their_flags() -> Result<()> {
 }
 
 #[test]
+fn capabilities_go_from_an_archive_through_a_stage_to_the_output() -> Result<()> {
+    let project = Project::new()?;
+    // Revision 2, effective, with CAP_NET_RAW.
+    let capability = [&[1, 0, 0, 2, 0, 0x20][..], &[0; 14]].concat();
+    let mut tar = tar::Builder::new(Vec::new());
+    tar.append_pax_extensions([("SCHILY.xattr.security.capability", &capability[..])])?;
+    tar.append_path_with_name(
+        project
+            .steps("ADD a.tar /\nFROM scratch\nCOPY --from=0 --chown=1 /ping /")?
+            .directory()
+            .join("Dockerfile"),
+        "ping",
+    )?;
+    std::fs::write(project.directory().join("a.tar"), tar.into_inner()?)?;
+    project.shell("build -o type=tar,dest=out.tar .")?;
+    let record = [b"security.capability=", &capability[..]].concat();
+    let output = std::fs::read(project.directory().join("out.tar"))?;
+    ensure!(output.windows(record.len()).any(|bytes| bytes == record));
+    Ok(())
+}
+
+#[test]
 fn the_cache_follows_contents_however_they_come() -> Result<()> {
     let project = Project::new()?;
     project.shell(r"printf '#!/bin/sh\r\n' > start.sh; echo one > a; echo s > secret; printf 'secret\nDockerfile\n.dockerignore\n' > .dockerignore")?;

@@ -35,7 +35,7 @@ pub use client::{ClientDirectory, Selection, Transfer};
 use fetched::Shelf;
 pub(crate) use git::{Checkout, GitSource};
 use mirrors::Mirrors;
-pub(crate) use opened::{Definition, Opened};
+pub(crate) use opened::Opened;
 
 /// The usual name.
 const DOCKERFILE: &str = "Dockerfile";

@@ -245,7 +245,9 @@ impl Files {
         blocking(move |cancel| {
             let view = snapshot::view(&files.images, &onto)?;
             // As in Docker, USER may name somebody whom a later step brings; the directory is root's then.
-            let owner = owner(&view, &step.user).ok();
+            let owner = owner(&view, &step.user)
+                .ok()
+                .filter(|_| !step.user.is_empty());
             let below = Disk::new(Root(view));
             let mut layer = Layer::above(&below);
             if !layer.leads_to_directory(step.path.as_bytes())? {

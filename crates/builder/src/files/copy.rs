@@ -152,7 +152,9 @@ impl Copying {
         let into = layer.resolve(self.step.dest.as_bytes())?;
         if !layer.leads_to_directory(&into)? {
             layer.enter(split(&into).0, owner)?;
-            let mut made = self.changed(&Node::directory(b""), owner);
+            let mut made = self.changed(&layer.new_directory(&into), owner);
+            // `--chmod=644` is meant for files: who may read the destination may enter it.
+            made.entry.mode |= (made.entry.mode & 0o444) >> 2;
             made.entry.mtime = chosen.top.entry.mtime;
             layer.put(&into, made)?;
         }

@@ -96,29 +96,16 @@ impl Listed for Disk {
 
 fn attributes(directory: &OwnedFd, name: &[u8]) -> rustix::io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let path = rooted::proc_path(directory, name);
-    let names = match sized(|buffer| rustix::fs::llistxattr(&path, buffer)) {
-        Err(Errno::OPNOTSUPP) => Vec::new(),
-        names => names?,
+    let mut names = match rustix::fs::llistxattr_query(&path) {
+        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(Vec::new()),
+        length => vec![0; length?],
     };
-    let names = names
-        .split(|byte| *byte == 0)
-        .filter(|name| is_portable(name));
-    names
-        .map(|name| {
-            Ok((
-                name.to_vec(),
-                sized(|buffer| rustix::fs::lgetxattr(&path, name, buffer))?,
-            ))
-        })
-        .collect()
-}
-
-/// The answer of a call that tells its size when it gets no room.
-fn sized(call: impl Fn(&mut [u8]) -> rustix::io::Result<usize>) -> rustix::io::Result<Vec<u8>> {
-    let mut buffer = vec![0; call(&mut [])?];
-    if !buffer.is_empty() {
-        let length = call(&mut buffer)?;
-        buffer.truncate(length);
-    }
-    Ok(buffer)
+    rustix::fs::llistxattr(&path, &mut names[..])?;
+    let read = |name: &[u8]| {
+        let mut value = vec![0; rustix::fs::lgetxattr_query(&path, name)?];
+        rustix::fs::lgetxattr(&path, name, &mut value[..])?;
+        Ok((name.to_vec(), value))
+    };
+    let names = names.split(|byte| *byte == 0);
+    names.filter(|name| is_portable(name)).map(read).collect()
 }

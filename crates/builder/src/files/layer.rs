@@ -9,6 +9,8 @@ use super::tree::{Index, Node, Owner, Tree, parts, shown, split};
 
 /// In a layer, a name that begins so says that a file is gone.
 const WHITEOUT: &[u8] = b".wh.";
+/// A directory with this bit hands it down, and its group.
+const SET_GROUP: u32 = 0o2000;
 
 /// What a step changes, with the directories that lead there. As a [`Tree`] it is the result.
 pub(crate) struct Layer<'a> {
@@ -37,9 +39,10 @@ impl<'a> Layer<'a> {
         for part in parts(&self.resolve(path)?) {
             here = rooted::join(&here, part);
             match self.get(&here)? {
-                None => self
-                    .changes
-                    .insert(Arc::new(Node::directory(&here).owned_by(owner)))?,
+                None => {
+                    let made = self.new_directory(&here).owned_by(owner);
+                    self.changes.insert(Arc::new(made))?;
+                }
                 Some(node) if !node.is_directory() => {
                     return Err(io::Error::other(format!(
                         "mkdir {}: not a directory",
@@ -52,6 +55,18 @@ impl<'a> Layer<'a> {
             }
         }
         Ok(here)
+    }
+
+    /// As the kernel would make it in a directory that was entered.
+    pub(crate) fn new_directory(&self, path: &[u8]) -> Node {
+        let mut node = Node::directory(path);
+        if let Some(parent) = self.changes.find(split(path).0)
+            && parent.entry.mode & SET_GROUP != 0
+        {
+            node.entry.mode |= SET_GROUP;
+            node.entry.gid = parent.entry.gid;
+        }
+        node
     }
 
     /// Puts `node` at `path`, in the place of whatever is there. But a link to a directory, like `/bin -> usr/bin`, stays

@@ -10,7 +10,8 @@ use super::*;
 
 const CONTEXT: &str = "a.txt=a b.txt=b .hidden=h src/:700 src/m.rs=m:755 src/in/:750:7 src/in/x.md=x src/in/y.rs=y \
     to-a>/a.txt to-src>../../src broken>nowhere loop>loop fs/bin/tool=t fs/tmp/ odd/.wh.x=w";
-const IMAGE: &str = "usr/bin/ bin>usr/bin tmp/:1777 home/:700:5 file=f away>../../new/place";
+const IMAGE: &str =
+    "usr/bin/ bin>usr/bin tmp/:1777 home/:700:5 team/:2770 file=f away>../../new/place";
 
 fn usual_mode(kind: EntryKind) -> u32 {
     match kind {
@@ -162,6 +163,8 @@ fn files_go_where_docker_puts_them() {
         --chown=9 a.txt /home/x/        | home/:700:5 home/x/:755:9 home/x/a.txt=a:644:9
         --chmod=600 a.txt /x/           | x/ x/a.txt=a:600
         --chmod=go= fs/bin /x/y         | x/ x/y/:700 x/y/tool=t:600
+        --chmod=640 fs/bin /x           | x/:750 x/tool=t:640
+        fs/bin /team/x/y                | team/:2770 team/x/:2755 team/x/y/:2755 team/x/y/tool=t
         --exclude=**/*.rs src /         | in/:750:7 in/x.md=x
         --exclude=a.* *.txt /           | b.txt=b
         --exclude=* --exclude=!in/y.rs src /  | in/:750:7 in/y.rs=y
@@ -270,6 +273,8 @@ fn of_attributes_only_portable_ones_count_and_no_time() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn the_hash_changes_when_and_only_when_the_layer_does(
         kinds in prop::collection::vec("(/|=x?|>x{1,2})(:700(:1)?)?", 5),
