@@ -65,7 +65,11 @@ impl Contexts {
             .current(source, session, vertex)
             .await
             .map_err(|error| Error {
-                message: format!("failed to fetch remote {}: {error}", source.remote),
+                message: format!(
+                    "failed to fetch remote {}: {error}{}",
+                    source.remote,
+                    advice(&error.message)
+                ),
                 ..error
             })?;
         Ok(Checkout {
@@ -144,6 +148,17 @@ impl Contexts {
             fetched: SystemTime::now(),
         };
         self.shelf.put(&key, origin, file).await
+    }
+}
+
+/// What to do about a complaint of git's.
+fn advice(complaint: &str) -> &'static str {
+    if complaint.contains("could not read Username") {
+        " (give the build a valid token: --secret id=GIT_AUTH_TOKEN)"
+    } else if complaint.contains("Permission denied (") {
+        " (lend the build your key: --ssh default)"
+    } else {
+        ""
     }
 }
 
