@@ -76,10 +76,10 @@ impl Loader<'_> {
                     .iter()
                     .zip(list.items())
                 {
-                    merge::apply(
-                        &mut included,
-                        self.include(include, node, directory, variables)?,
-                    );
+                    // Of two that name the same, the first has the last word.
+                    let tree = self.include(include, node, directory, variables)?;
+                    let earlier = std::mem::replace(&mut included, tree);
+                    merge::apply(&mut included, earlier);
                 }
             }
             merge::apply(&mut all, included);

@@ -289,6 +289,7 @@ fn unpair(node: &mut Node, path: &str) -> Result<(), Error> {
         return Ok(());
     };
     let mut items = Vec::new();
+    entries.sort_by(|a, b| a.0.cmp(&b.0));
     for (key, values) in entries {
         enlist(values);
         let texts = match Option::<Vec<String>>::read(values, path)? {
