@@ -1,6 +1,7 @@
 //! The loader, and the conversion to stacks.
 
 mod fuzz;
+mod keys;
 mod properties;
 mod scenarios;
 

@@ -1,0 +1,139 @@
+//! The manual's table has every key, and says what happens to each example.
+
+use compose::containers::{self, Found, Wishes};
+use compose::*;
+
+const MANUAL: &str = include_str!("../../README.md");
+/// What the examples are laid over.
+const BASE: &str = "
+services:
+  web: {image: web}
+  db: {image: db, user: db, volumes: ['one:/one'], secrets: [one], configs: [one], networks: [one]}
+networks: {one: }
+volumes: {one: }
+secrets: {one: {file: a.env}}
+configs: {one: {file: a.env}}
+models: {one: {model: m}}
+";
+
+/// The requests that a project leads to.
+type Convert = fn(&Project, &Texts, &mut Vec<Warning>) -> Result<String, Error>;
+
+fn on_one_host(
+    project: &Project,
+    files: &Texts,
+    warnings: &mut Vec<Warning>,
+) -> Result<String, Error> {
+    let templates = containers::templates(project, files, warnings)?;
+    let plan = containers::plan(project, &templates, &Found::default(), &Wishes::default())?;
+    let mut text = format!("{:?}{:?}", plan.networks, plan.volumes);
+    text.extend(plan.steps.into_values().flatten().map(|it| it.name));
+    warnings.extend(plan.warnings);
+    for mut template in templates.into_values() {
+        // These change with any key.
+        template
+            .request
+            .config
+            .labels
+            .retain(|key, _| !key.ends_with("hash") && !key.contains(".fields."));
+        text += &format!("{:?}", template.request);
+        text.extend(
+            template
+                .files
+                .iter()
+                .map(|it| format!("{}{:?}", it.target, it.content)),
+        );
+    }
+    Ok(text)
+}
+
+fn as_stack(
+    project: &Project,
+    files: &Texts,
+    warnings: &mut Vec<Warning>,
+) -> Result<String, Error> {
+    Ok(super::scenarios::wanted(&stack::convert(
+        project, files, warnings,
+    )?))
+}
+
+fn verdict(example: &str, is_stack: bool) -> &'static str {
+    let convert: Convert = if is_stack { as_stack } else { on_one_host };
+    let run = |over: &str| {
+        let files = [
+            ("base", BASE),
+            ("over", over),
+            ("a.env", "A=1"),
+            ("more.yaml", "services: {more: {image: more}}"),
+        ];
+        let files: Texts = files
+            .iter()
+            .map(|(name, text)| (format!("/app/{name}"), (*text).into()))
+            .collect();
+        let options = Options {
+            working_directory: "/app".into(),
+            files: vec!["base".into(), "over".into()],
+            environment: Texts::from([("A".into(), "a".into())]),
+            name: is_stack.then(|| "st".into()),
+            is_stack,
+            ..Options::default()
+        };
+        let Loaded {
+            project,
+            mut warnings,
+        } = load(&options, &files).expect(over);
+        super::properties::assert_prints_and_loads(&project);
+        convert(&project, &files, &mut warnings).map(|text| (text, warnings))
+    };
+    match run(example) {
+        // It is looked for, and this host has nothing.
+        Err(why) if example.contains("external") && why.to_string().contains("found") => "yes",
+        Err(_) => "refused",
+        Ok((_, warnings)) if !warnings.is_empty() => "warning",
+        outcome if outcome == run("{}") => "-",
+        Ok(_) => "yes",
+    }
+}
+
+#[test]
+fn the_table_is_true() {
+    let of_service = [Service::KEYS, Service::WORKED_IN].concat();
+    let mut wrong = Vec::new();
+    for (title, keys, frame) in [
+        ("The top level", Project::KEYS, "{@}"),
+        ("A service", &of_service[..], "services: {web: {@}}"),
+        ("`deploy`", Deploy::KEYS, "services: {web: {deploy: {@}}}"),
+        (
+            "A service on a network",
+            Attachment::KEYS,
+            "services: {db: {networks: {one: {@}}}}",
+        ),
+        ("A network", Network::KEYS, "networks: {one: {@}}"),
+        ("A volume", Volume::KEYS, "volumes: {one: {@}}"),
+        ("A config or a secret", Payload::KEYS, "configs: {one: {@}}"),
+    ] {
+        let section = MANUAL
+            .split("\n### ")
+            .find(|it| it.lines().next() == Some(title))
+            .expect(title);
+        wrong.extend(
+            keys.iter()
+                .filter(|key| !section.contains(&format!("\n| `{key}:")))
+                .map(|key| format!("no row for {key}")),
+        );
+        for row in section.lines().filter(|it| it.starts_with("| `")) {
+            let cells: Vec<&str> = row
+                .split('|')
+                .map(|it| it.trim_matches([' ', '`']))
+                .collect();
+            let actual =
+                [false, true].map(|is_stack| verdict(&frame.replace('@', cells[1]), is_stack));
+            if actual != cells[2..4] || (actual != ["yes"; 2] && cells[4].is_empty()) {
+                wrong.push(format!(
+                    "{row} is {actual:?}, and needs a reason unless both are yes"
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
