@@ -1,6 +1,7 @@
 //! What the cluster has of a stack, and what it lacks. Nothing is changed here.
 
 use api_types::network::{CreateRequest, Network};
+use api_types::service::Service;
 use api_types::system::VersionInfo;
 use compose::stack::{Found, Stack, is_predefined};
 
@@ -30,9 +31,9 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
         services: parts(session, "/services", &stack.name).await?,
         ..Found::default()
     };
-    for job in found.services.iter().filter(|it| it.job_status.is_some()) {
-        if progress::has_given_up(session, &job.id).await? {
-            found.failed.insert(job.spec.name.clone());
+    for service in &found.services {
+        if let Some(why) = stalled(session, service).await? {
+            found.stalled.insert(service.spec.name.clone(), why);
         }
     }
     let networks = networks(session, stack, &mut found).await?;
@@ -43,6 +44,20 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
         networks,
         payloads,
     })
+}
+
+/// Why a service gets no further unless it is written again.
+async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
+    if service.job_status.is_some() {
+        let has_failed = progress::has_given_up(session, &service.id).await?;
+        return Ok(has_failed.then_some("its last run has failed"));
+    }
+    let status = service.update_status.clone().unwrap_or_default();
+    // One that waits for another goes on by itself, and a one-shot pauses its update just by ending.
+    let is_paused = status.state.ends_with("paused")
+        && !status.message.starts_with("waits for ")
+        && !progress::has_completed(session, &service.id).await?;
+    Ok(is_paused.then_some("its update is paused"))
 }
 
 async fn networks(

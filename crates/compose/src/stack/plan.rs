@@ -14,8 +14,8 @@ use crate::{Error, Texts};
 pub struct Found {
     /// The services with the stack's label.
     pub services: Vec<Service>,
-    /// The names of the jobs that have failed for good.
-    pub failed: BTreeSet<String>,
+    /// Why services get no further by themselves, by name.
+    pub stalled: BTreeMap<String, &'static str>,
     /// The ids of the networks that are there, by name.
     pub networks: Texts,
     /// The name and the id of the version to use, by the name of the first. One that is still to be made has no id.
@@ -216,16 +216,10 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
     own.auto_rebalance = by_hand.auto_rebalance;
     own.secret_env = by_hand.secret_env;
     let differences = compare::align(old, spec);
-    // One that waits for another goes on by itself.
-    let is_paused = current
-        .update_status
-        .as_ref()
-        .is_some_and(|it| it.state.ends_with("paused") && !it.message.starts_with("waits for "));
-    Ok(match differences.is_empty() {
-        false => Action::Update(differences),
-        true if found.failed.contains(name) => Action::Retry("its last run has failed"),
-        true if is_paused => Action::Retry("its update is paused"),
-        true => Action::Keep,
+    Ok(match found.stalled.get(name) {
+        _ if !differences.is_empty() => Action::Update(differences),
+        Some(why) => Action::Retry(why),
+        None => Action::Keep,
     })
 }
 

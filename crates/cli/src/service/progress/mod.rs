@@ -6,7 +6,7 @@ mod modes;
 mod nowhere;
 mod several;
 
-pub(crate) use several::{has_given_up, wait_for_all};
+pub(crate) use several::{has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
 use crate::board::Board;

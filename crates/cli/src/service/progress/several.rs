@@ -44,6 +44,27 @@ pub(crate) async fn has_given_up(session: &Session, name: &str) -> Result<bool> 
     Ok(look(session, name).await?.given_up.is_some())
 }
 
+/// Whether a service that is no job has done its work all the same.
+pub(crate) async fn has_completed(session: &Session, name: &str) -> Result<bool> {
+    Ok(is_complete(&look(session, name).await?).unwrap_or(false))
+}
+
+/// Whether it is a one-shot that has no more tasks to start. It fails where some have ended well and others not.
+fn is_complete(look: &Look) -> Result<bool> {
+    let finished = given_up::finished(&look.service, &look.tasks);
+    if !finished.iter().any(|it| it.status.state == "complete") {
+        return Ok(false);
+    }
+    if let Some(task) = finished.iter().find(|it| it.status.state != "complete") {
+        return Err(Error::Failed(given_up::reason(&look.service, task)));
+    }
+    let wanted = || look.tasks.iter().filter(|it| given_up::is_wanted(it));
+    let replicated = look.service.spec.mode.replicated.as_ref();
+    let replicas = replicated.and_then(|it| it.replicas).unwrap_or(0);
+    Ok((finished.len() + wanted().count()) as u64 >= replicas
+        && wanted().all(|it| it.status.state == "running"))
+}
+
 /// Waits until each service runs or has completed, or one will not. Each name comes with whether it was just written.
 pub(crate) async fn wait_for_all(
     session: &mut Session,
@@ -129,31 +150,11 @@ impl Member {
         if is_held {
             return Ok(State::Held(status.message));
         }
-        let finished = given_up::finished(&look.service, &look.tasks);
-        if finished.iter().any(|it| it.status.state == "complete") {
-            // A one-shot: to end well is what it is for.
-            if let Some(task) = finished.iter().find(|it| it.status.state != "complete") {
-                return Err(Error::Failed(given_up::reason(&look.service, task)));
-            }
-            let is_due = |task: &Task| given_up::is_wanted(task) && task.status.state != "running";
-            let replicas = look
-                .service
-                .spec
-                .mode
-                .replicated
-                .as_ref()
-                .and_then(|it| it.replicas);
-            let slots = finished.len()
-                + look
-                    .tasks
-                    .iter()
-                    .filter(|it| given_up::is_wanted(it))
-                    .count();
-            if slots as u64 >= replicas.unwrap_or(0) && !look.tasks.iter().any(is_due) {
-                return Ok(State::Done("completed"));
-            }
-            look.given_up = None;
+        if is_complete(&look)? {
+            return Ok(State::Done("completed"));
         }
+        // Its other tasks are still on their way.
+        look.given_up.take_if(|it| it.status.state == "complete");
         let end = self.watch.judge(session, &look)?.transpose()?;
         if end.is_some()
             || (self.watch.converged
