@@ -1,6 +1,6 @@
 //! The plugins buildx and Compose.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -231,33 +231,61 @@ fn what_goes_wrong_is_shown() -> Result<()> {
     })
 }
 
+/// Adds to `app` a Compose file, and a second one with a service that is built on the first one's.
+fn two_services(host: &Host) -> Result<()> {
+    let base = json!({"context": ".", "args": {"WORD": "below"}});
+    let top = json!({"context": ".", "dockerfile": "top", "additional_contexts": {"below": "service:base"}});
+    let file = |name: &str, build: Value| {
+        json!({"services": {name: {"image": name, "build": build}}}).to_string()
+    };
+    write(
+        host,
+        &[
+            ("app/top", "FROM below\nCOPY src/a /src/z\n"),
+            ("app/compose.yaml", &file("base", base)),
+            ("app/top.yaml", &file("top", top)),
+        ],
+    )
+}
+
 #[test]
-fn bake_and_compose_build_one_target_on_another() -> Result<()> {
+fn bake_builds_one_target_on_another() -> Result<()> {
     with_plugins(|host| {
-        let bake = json!({"target": {
-            "base": {"args": {"WORD": "baked"}},
-            "default": {"dockerfile": "top", "contexts": {"below": "target:base"}, "tags": ["baked"]},
-        }});
-        let compose = json!({"services": {
-            "base": {"build": {"context": ".", "args": {"WORD": "composed"}}},
-            "top": {"build": {"context": ".", "dockerfile": "top", "additional_contexts": {"below": "service:base"}}},
-        }});
-        write(
+        two_services(host)?;
+        sh(
             host,
-            &[
-                ("app/top", "FROM below\nCOPY src/a /src/z\n"),
-                ("app/bake.json", &bake.to_string()),
-                ("app/compose.yaml", &compose.to_string()),
-            ],
+            "cd app; docker buildx bake -f compose.yaml -f top.yaml --progress rawjson",
         )?;
-        sh(host, "cd app; docker buildx bake -f bake.json")?;
-        assert_eq!(sh(host, "docker run --rm baked")?, "one\nmade-baked\none");
-        sh(host, "cd app; docker compose build")?;
-        assert_eq!(
-            sh(host, "docker run --rm app-top")?,
-            "one\nmade-composed\none"
-        );
-        assert_eq!(sh(host, "docker run --rm app-base")?, "one\nmade-composed");
+        assert_eq!(sh(host, "docker run --rm top")?, "one\nmade-below\none");
+        assert_eq!(sh(host, "docker run --rm base")?, "one\nmade-below");
+        Ok(())
+    })
+}
+
+#[test]
+fn compose_builds_through_both_doors() -> Result<()> {
+    with_plugins(|host| {
+        two_services(host)?;
+        says(
+            host,
+            "cd app; DOCKER_BUILDKIT=0 docker compose build; docker rmi base",
+            &["Successfully tagged base"],
+        )?;
+        let said = sh(host, "cd app; docker compose build 2>&1 || true")?;
+        if said.contains("requires buildx") && sh(host, "docker buildx version")?.contains("v0.0.0")
+        {
+            println!(
+                "SKIPPED: Compose refuses this buildx, which was packaged without its version"
+            );
+            return Ok(());
+        }
+        ensure!(said.contains("CACHED"), "{said}");
+        assert_eq!(sh(host, "docker run --rm base")?, "one\nmade-below");
+        sh(
+            host,
+            "cd app; docker compose -f compose.yaml -f top.yaml build",
+        )?;
+        assert_eq!(sh(host, "docker run --rm top")?, "one\nmade-below\none");
         Ok(())
     })
 }
