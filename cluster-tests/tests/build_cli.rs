@@ -171,3 +171,26 @@ fn a_rebuild_sends_only_what_has_changed() -> Result<()> {
     )?;
     desk.cluster.take_down()
 }
+
+/// Paths and patterns reach a client in headers.
+#[test]
+fn names_beyond_ascii_are_selected_as_by_dockers_clients() -> Result<()> {
+    let desk = desk("FROM scratch\nCOPY süß /")?;
+    desk.says(
+        "cd app; mkdir süß; touch süß/a süß/ö; echo süß/ö >.dockerignore",
+        "",
+    )?;
+    let mut clients = vec!["$S"];
+    match desk.says("/usr/bin/docker -v | grep -o ' 20.10'", "20.10") {
+        Ok(()) => clients.push("/usr/bin/docker"),
+        Err(_) => eprintln!("Docker 20.10 is skipped: it is not installed"),
+    }
+    match std::env::var_os("STARLING_DOCKER_PLUGINS") {
+        Some(_) => clients.push("$STARLING_DOCKER_PLUGINS/docker-buildx"),
+        None => eprintln!("buildx is skipped: STARLING_DOCKER_PLUGINS is not set"),
+    }
+    for client in clients {
+        desk.says(&format!("DOCKER_HOST=$STARLING_HOST DOCKER_BUILDKIT=1 {client} build -o out app; ls out; rm -r out"), "a")?;
+    }
+    desk.cluster.take_down()
+}

@@ -43,10 +43,8 @@ impl Selection {
         }
         let mut metadata = HeaderMap::new();
         for ((key, mark), values) in lists {
-            // Old clients do not know the mark, so it is used only where it must be.
-            let is_plain = |text: &String| {
-                text.trim() == text && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
-            };
+            // Old clients do not know the mark, and all read UTF-8: it is used only for what no header can hold.
+            let is_plain = |text: &String| text.trim() == text && !text.contains(char::is_control);
             let plain = values.iter().all(is_plain);
             if !plain {
                 metadata.insert(mark, HeaderValue::from_static("1"));

@@ -124,3 +124,17 @@ fn a_list_leads_nowhere_else() {
         assert!(!receive::may_follow(Some(&link), path.as_bytes()), "{path}");
     }
 }
+
+#[tokio::test]
+async fn odd_names_and_extended_attributes_arrive() {
+    let name = "ü+%\n";
+    let root = tree(name);
+    let flags = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(root.path().join(name), "user.k", b"v", flags).unwrap();
+    let selection = Selection {
+        follow: vec![name.into()],
+        ..Selection::default()
+    };
+    let list = open(root.path(), &selection).await.list().await.unwrap();
+    assert_eq!(list[0].xattrs["user.k"], "v");
+}

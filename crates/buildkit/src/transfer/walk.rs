@@ -162,7 +162,7 @@ fn describe(
 /// Those that mean something on another host: not its labels and access lists.
 fn attributes(directory: &OwnedFd, name: &[u8]) -> BTreeMap<String, Bytes> {
     let path = rooted::proc_path(directory, name);
-    let Ok(length @ 1..) = fs::llistxattr(&path, &mut [0u8; 0][..]) else {
+    let Ok(length @ 1..) = fs::llistxattr_query(&path) else {
         return BTreeMap::new();
     };
     let mut keys = vec![0u8; length];
