@@ -262,6 +262,34 @@ fn bake_builds_one_target_on_another() -> Result<()> {
     })
 }
 
+/// More than fits into the windows and queues on the way, through the session that two targets share.
+#[test]
+fn a_context_comes_back_as_it_was() -> Result<()> {
+    with_plugins(|host| {
+        let target = |output| json!({"context": "tree", "output": [output]});
+        let bake = json!({"target": {"a": target("type=local,dest=a"), "b": target("type=tar,dest=b.tar")}});
+        write(
+            host,
+            &[
+                ("tree/Dockerfile", "FROM scratch\nCOPY . /\n"),
+                ("tree/d/ä ö", ""),
+                ("tree/d.e", "x"),
+                ("bake.json", &bake.to_string()),
+            ],
+        )?;
+        sh(
+            host,
+            "cd tree; head -c 5M /dev/urandom >big; ln d.e hard; ln -s /nowhere soft; seq 600 | split -l1 - d/",
+        )?;
+        sh(
+            host,
+            "timeout 120 docker buildx bake -f bake.json a b; mkdir b; tar -xf b.tar -C b
+             diff -r --no-dereference tree a; diff -r --no-dereference tree b",
+        )
+        .map(drop)
+    })
+}
+
 #[test]
 fn compose_builds_through_both_doors() -> Result<()> {
     with_plugins(|host| {
