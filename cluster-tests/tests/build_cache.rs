@@ -99,11 +99,12 @@ fn stages_run_side_by_side_and_builds_share_a_step() -> Result<()> {
         file "FROM $I AS a" "$(meet a b)" "FROM $I" "$(meet b a)" 'COPY --from=a a /'
         build; ran a b
 
-        file "FROM $I AS go" "$(meet go go)" "FROM $I" "$(meet once go)"
+        file "FROM $I AS go" "$(meet go go)" "FROM $I" 'RUN touch below' "$(meet once go)"
         for n in 1 2; do starling build --progress plain --network none --iidfile id$n c >log$n 2>&1 & done
         soon grep ran-once log1; soon grep ran-once log2
+        starling builder prune -af
         build --target go; wait
-        cat log1 log2 >log; ran once; cmp id1 id2
+        cat log1 log2 >log; ran once; cmp id1 id2; inside $(cat id1) ls below once
 
         file "FROM $I AS a" "$(meet slow never)" "FROM $I" "$(meet fails slow); exit 7" 'COPY --from=a slow /'
         not build; said 'exit code: 7'; said Dockerfile:4; said CANCELED
@@ -128,6 +129,9 @@ fn results_go_to_directories_and_archives() -> Result<()> {
         same "$(starling images -aq | wc -l)" 1
         starling builder prune -af; starling load -i docker.tar
         same "$(starling inspect -f '{{.Id}} {{.Config.Labels.k}}' saved:1)" "$(cat id) v"
+
+        file 'FROM scratch' 'LABEL no=layers'; build -t bare -o type=image -o nothing; same "$(ls -A nothing)" ''
+        file 'FROM bare' 'COPY Dockerfile /'; build -t bare; same "$(starling history -q bare | wc -l)" 2
 
         not to -o type=image,compression=estargz; said 'compression=estargz is not supported'
         not to --platform linux/amd64,linux/arm64; said 'several platforms'"#,
