@@ -33,7 +33,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("rooted", &[]),
     ("sandbox", &["notation", "rooted"]),
     ("registry", &["notation"]),
-    ("images", &["notation", "rooted", "registry"]),
+    ("dockerfile", &["notation"]),
+    ("images", &["notation", "rooted", "dockerfile", "registry"]),
     ("network", &["model"]),
     (
         "engine",
@@ -45,12 +46,44 @@ const ARROWS: &[(&str, &[&str])] = &[
         "executor",
         &["model", "notation", "agent", "engine", "images", "sandbox"],
     ),
+    (
+        "builder",
+        &[
+            "notation",
+            "rooted",
+            "dockerfile",
+            "sandbox",
+            "registry",
+            "images",
+            "engine",
+        ],
+    ),
+    ("buildkit", &["rooted", "dockerfile"]),
     ("api-types", &["notation"]),
+    ("compose", &["notation", "api-types"]),
     (
         "api",
-        &["notation", "api-types", "model", "images", "engine"],
+        &[
+            "notation",
+            "api-types",
+            "model",
+            "images",
+            "engine",
+            "builder",
+            "buildkit",
+        ],
     ),
-    ("cli", &["notation", "rooted", "api-types"]),
+    (
+        "cli",
+        &[
+            "notation",
+            "rooted",
+            "api-types",
+            "dockerfile",
+            "buildkit",
+            "compose",
+        ],
+    ),
 ];
 
 /// These two wire everything together, and may use every crate.
@@ -64,8 +97,21 @@ const PURE: &[&str] = &[
     "orchestrator",
     "allocator",
     "scheduler",
+    "dockerfile",
+    "compose",
 ];
-const ALLOWED_IN_PURE: &[&str] = &["thiserror", "ipnet", "serde_json"];
+const ALLOWED_IN_PURE: &[&str] = &[
+    // But for its `Timestamp::now`.
+    "api-types",
+    "thiserror",
+    "ipnet",
+    "serde",
+    "serde_json",
+    "base64",
+    "sha2",
+    "strsim",
+    "saphyr-parser",
+];
 /// What of the standard library would make a pure crate impure. `HashMap` has an order of its own in each process.
 const IMPURE: &[&str] = &[
     "std::fs",
@@ -79,6 +125,7 @@ const IMPURE: &[&str] = &[
     "std::env",
     "Instant::now",
     "SystemTime::now",
+    "Timestamp::now",
     "HashMap",
     "HashSet",
 ];

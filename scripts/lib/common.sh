@@ -62,6 +62,9 @@ package_of() {
     dockerd) echo docker.io ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
+    script) echo bsdutils ;;
+    ssh-agent) echo openssh-client ;;
+    xz) echo xz-utils ;;
     postgres) echo postgresql ;;
     qemu-system-x86_64) echo qemu-system-x86 ;;
     # Newer Debian has the command line in a package of its own.

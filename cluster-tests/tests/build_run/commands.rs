@@ -11,7 +11,7 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
     let app = Project::new(cluster.host("m1"), "app")?;
     let said = app.build(
         "--add-host db=10.1.2.3 --shm-size 8m --ulimit nofile=321:321 --build-arg B=b --build-arg http_proxy=p",
-        r#"RUN echo app:x:7:8::/home/app:/bin/sh >> /etc/passwd; grep '10.1.2.3.db' /etc/hosts; \
+        r#"RUN echo app:x:7:8::/srv/app:/bin/sh >> /etc/passwd; grep '10.1.2.3.db' /etc/hosts; \
              grep shm.*size=8192k /proc/mounts; test $(ulimit -n) = 321; test $http_proxy = p
            USER app
            ENV A=a
@@ -27,7 +27,7 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
     )?;
     assert_eq!(
         app.run("cat shell script '$A'")?,
-        "7:8 /home/app /tmp a b buildkitsandbox\nawk"
+        "7:8 /srv/app /tmp a b buildkitsandbox\nawk"
     );
     ensure!(
         said.matches(',').count() >= 19999 && said.contains("no end"),
