@@ -8,7 +8,6 @@ use cluster_tests::hosts::{Cluster, Host, rootfs_tar};
 use crate::build_figures::PARTS;
 use crate::calls::shell;
 use crate::measure::{ROUNDS, compare, dockerd};
-use crate::projects::BASES;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -69,8 +68,11 @@ impl Tool {
     }
 
     fn add_rust(&self, host: &Host, prepared: &Path) -> Result<String> {
-        let (prepared, bases) = (prepared.display(), BASES.join(" "));
-        self.shell(host, &format!("cp -r '{prepared}/rust' .; for base in {bases}; do import '{prepared}'/$base.tar $base; done"))
+        let prepared = prepared.display();
+        self.shell(
+            host,
+            &format!("cp -r '{prepared}/rust' .; import '{prepared}/cargo.tar' cargo"),
+        )
     }
 }
 

@@ -8,7 +8,7 @@ use cluster_tests::hosts::{Cluster, Story};
 use crate::calls::shell;
 
 /// The images that the projects begin with; each is a tar of that name.
-pub(crate) const BASES: [&str; 2] = ["tools", "runtime"];
+const BASES: [&str; 3] = ["cargo", "tools", "runtime"];
 /// Each project, and what it has a dependency work out.
 const PROJECTS: [(&str, &str); 4] = [
     ("rust", r#"{"a":[1.5]}"#),
