@@ -114,3 +114,16 @@ fn caches_are_shared_as_asked_and_kept_until_pruned() -> Result<()> {
     app.build("", &with("shared", "test ! -e /c/last"))
         .map(drop)
 }
+
+#[test]
+fn no_secret_covers_what_the_kernel_says() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let app = Project::new(cluster.host("m1"), "app")?;
+    let token = app.shell("echo hush > token; echo $PWD/token")?;
+    app.fails(
+        &format!("--secret id=token,src={token}"),
+        "RUN --mount=type=secret,id=token,target=/proc/version true",
+        "it is inside /proc",
+    )?;
+    app.nothing_is_left()
+}

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, UnmountFlags};
 
 use super::error::{Context, SetupError};
+use super::mounts::check_target;
 use super::root::{Kind, Root, attach, clone_mount, new_mount, stat};
 use super::userns::Users;
 use crate::kernel;
@@ -138,6 +139,9 @@ fn bind(
 ) -> Result<(), SetupError> {
     let shown = file.target.display();
     let target = root.target(&file.target, Kind::File)?;
+    check_target(root, target.as_fd()).map_err(|error| {
+        SetupError::new(format!("cannot mount a file on {shown}: {}", error.message))
+    })?;
     let status = stat(target.as_fd()).context(|| format!("cannot read {shown}"))?;
     if FileType::from_raw_mode(status.st_mode) == FileType::Directory {
         let text = format!("cannot mount a file on {shown}: it is a directory");

@@ -258,7 +258,7 @@ const COVERABLE: [&str; 10] = [
 ];
 
 /// Nothing may be mounted over what the kernel says of processes: programs trust it.
-fn check_target(root: &Root, target: BorrowedFd<'_>) -> Result<(), SetupError> {
+pub(super) fn check_target(root: &Root, target: BorrowedFd<'_>) -> Result<(), SetupError> {
     let file_system = rustix::fs::fstatfs(target).context(|| "cannot read the mount point")?;
     if file_system.f_type != rustix::fs::PROC_SUPER_MAGIC {
         return Ok(());
