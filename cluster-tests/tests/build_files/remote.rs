@@ -133,6 +133,17 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
         "({GIT}; cd r.git; echo three > d/a; git commit -qam three); build ."
     ))?;
     project.shows("cat /new/d/a", "three")?;
+    project.shell(&format!(
+        "{GIT}; cd r.git; echo version https://git-lfs.test/spec/v1 > d/big; git add d/big; git commit -qm big"
+    ))?;
+    // As it is fetched, as it was kept, and as a context.
+    for context in [".", ".", &format!("{REPOSITORY}#main:d")] {
+        project.says(
+            &format!("build {context}"),
+            "big\": build from a clone after `git lfs pull`",
+        )?;
+    }
+    project.shell("build .")?;
     works_offline(&project, server, "failed to fetch remote")
 }
 

@@ -121,6 +121,7 @@ impl Contexts {
             version: header(ETAG).map(str::to_owned),
             modified: header(LAST_MODIFIED).and_then(|time| httpdate::parse_http_date(time).ok()),
             fetched: SystemTime::now(),
+            warning: None,
         };
         let (sender, mut pieces) = pieces::<Bytes>();
         let mut file = Incoming::new(&self.scratch);

@@ -33,6 +33,8 @@ pub(super) struct Origin {
     pub(super) modified: Option<SystemTime>,
     /// When it came.
     pub(super) fetched: SystemTime,
+    /// What each build that takes it is told.
+    pub(super) warning: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

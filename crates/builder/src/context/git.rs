@@ -1,6 +1,7 @@
 //! The files of a commit, for ADD or as a context. The server is asked which commit is meant; it is fetched only when it is
 //! another than the last time.
 
+mod lfs;
 mod program;
 mod source;
 
@@ -72,6 +73,9 @@ impl Contexts {
                 ),
                 ..error
             })?;
+        if let Some(warning) = fetched.origin.warning {
+            vertex.warn(warning);
+        }
         Ok(Checkout {
             commit: fetched.origin.version.unwrap_or_default(),
             tar: fetched.content,
@@ -132,13 +136,10 @@ impl Contexts {
             *keep_git_dir,
             Incoming::new(&self.scratch),
         );
-        let file = blocking(move |cancel| {
-            archive::write(
-                &files(&git.work_tree(), &directory, keep_git_dir)?,
-                &mut file,
-                cancel,
-            )?;
-            Ok(file)
+        let (file, warning) = blocking(move |cancel| {
+            let files = files(&git.work_tree(), &directory, keep_git_dir)?;
+            archive::write(&files, &mut file, cancel)?;
+            Ok((file, lfs::warning(&files)?))
         })
         .await?;
         let origin = Origin {
@@ -146,6 +147,7 @@ impl Contexts {
             version: Some(commit),
             modified: None,
             fetched: SystemTime::now(),
+            warning,
         };
         self.shelf.put(&key, origin, file).await
     }
