@@ -48,7 +48,7 @@ pub struct DuArgs {
 /// Flags of `builder prune`.
 #[derive(Debug, Clone, Args)]
 pub struct PruneArgs {
-    /// All that no running build uses, also what the last build of each Dockerfile made
+    /// All that no running build uses, also the steps whose layers an image has
     #[arg(short, long)]
     all: bool,
     /// Do not ask
