@@ -197,7 +197,7 @@ impl Paths {
         };
         for entry in entries.flatten() {
             let path = entry.path();
-            match std::fs::remove_dir_all(&path) {
+            match images::remove_tree(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!(path = %path.display(), %error, "cannot delete");
                 }

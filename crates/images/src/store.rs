@@ -206,12 +206,7 @@ impl Drop for Temporary {
         if self.path.as_os_str().is_empty() {
             return;
         }
-        let removed = match fs::symlink_metadata(&self.path) {
-            Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(&self.path),
-            Ok(_) => fs::remove_file(&self.path),
-            Err(error) => Err(error),
-        };
-        if let Err(error) = removed
+        if let Err(error) = crate::remove_tree(&self.path)
             && error.kind() != io::ErrorKind::NotFound
         {
             // It lies in `tmp`, which the next open empties.
@@ -292,7 +287,7 @@ fn sync_parent(path: &Path) -> Result<(), StoreError> {
 }
 
 fn remove_dir_if_there(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_dir_all(path) {
+    match crate::remove_tree(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StoreError::at("empty", path)),
     }

@@ -280,7 +280,7 @@ impl Unpacker {
         let was_whiteout = whiteout::is_whiteout(parent, name);
         self.parent = None;
         let removed = if file_type.is_dir() {
-            std::fs::remove_dir_all(rooted::proc_path(parent, name))
+            crate::remove_tree(&rooted::proc_path(parent, name))
         } else {
             rustix::fs::unlinkat(parent, name, AtFlags::empty()).map_err(io::Error::from)
         };

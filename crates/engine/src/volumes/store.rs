@@ -607,12 +607,7 @@ fn end_filling(directory: &Path) -> io::Result<()> {
 /// Deletes what is in a directory.
 fn clear(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            std::fs::remove_dir_all(entry.path())?;
-        } else {
-            std::fs::remove_file(entry.path())?;
-        }
+        images::remove_tree(&entry?.path())?;
     }
     Ok(())
 }
