@@ -121,3 +121,31 @@ services:
         watch.stop()
     })
 }
+
+#[test]
+fn watch_alone_starts_the_project_and_empties_no_volume() -> Result<()> {
+    story(|_, app| {
+        app.write("src/var/data/uploads/.gitkeep", "")?;
+        app.describe(
+            r#"
+services:
+  web:
+    <<: *idle
+    volumes: [/app/var/data]
+    develop: {watch: [{path: src, action: sync, target: /app, initial_sync: true}, {path: scr, action: restart}]}
+"#,
+        )?;
+        let watch = app.begin("watch", "watch")?;
+        says(&watch, "scr, which does not exist")?;
+        says(&watch, "Watch enabled")?;
+        app.shell("web", "echo kept > /app/var/data/uploads/photo")?;
+        fs::remove_dir_all(app.dir.join("src/var"))?;
+        says(&watch, "/app/var/data of app-web-1 is a mount")?;
+        app.write("src/later", "")?;
+        eventually("the next change is there", LIMIT, || {
+            app.shell("web", "ls /app/later")
+        })?;
+        assert_eq!(app.shell("web", "cat /app/var/data/uploads/photo")?, "kept");
+        watch.stop()
+    })
+}

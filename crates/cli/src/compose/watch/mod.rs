@@ -79,6 +79,12 @@ impl<'a> Watcher<'a> {
     pub(super) fn new(site: &'a Site, quiet: bool, prunes: bool) -> Result<Self> {
         let (changes, at_first) =
             Changes::new(rules::rules(site)?).map_err(Error::file(CANNOT_WATCH))?;
+        for Rule { service, root, .. } in changes.rules.iter().filter(|it| !it.root.exists()) {
+            site.progress.warn(format!(
+                "service {service:?} watches {}, which does not exist yet",
+                root.display()
+            ));
+        }
         Ok(Watcher {
             site,
             changes,
@@ -238,6 +244,13 @@ impl<'a> Watcher<'a> {
         let binds: Vec<(&Path, PathBuf)> = binds
             .map(|it| (Path::new(&it.destination), rules::real(&it.source)))
             .collect();
+        // Such a mount has more in it than what was copied there.
+        let top = rule.target(&rule.root, &working_dir);
+        let inner = mounts.iter().map(|it| Path::new(&it.destination));
+        let inner: Vec<&Path> = inner
+            .filter(|it| it.starts_with(&top) && *it != top)
+            .collect();
+        let mut spared = Paths::new();
         for path in paths {
             let target = rule.target(path, &working_dir);
             // It would be copied onto itself, again and again.
@@ -255,9 +268,21 @@ impl<'a> Watcher<'a> {
                     .entry(directory)
                     .or_default()
                     .push(((*path).clone(), name.to_owned()));
+            } else if let Some(mount) = inner
+                .iter()
+                .find(|it| it.starts_with(&target) || target.starts_with(it))
+            {
+                spared.insert(mount.to_path_buf());
             } else {
                 removed.push(target.to_string_lossy().into_owned());
             }
+        }
+        for mount in spared {
+            site.progress.warn(format!(
+                "{} of {} is a mount: nothing in it is removed",
+                mount.display(),
+                peer.name
+            ));
         }
         for (directory, files) in copied {
             copy_list(&site.client, &peer.id, directory, files).await?;
