@@ -157,7 +157,16 @@ fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
         other.compose("up -d --remove-orphans")?;
         other.compose("scale a=2")?;
         assert_eq!(other.states()?, "app-a-1=running app-a-2=running");
-        Ok(())
+
+        other.compose("down")?;
+        for one in [app, &other] {
+            one.describe("services: {a: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
+        }
+        app.compose("run --rm a touch /data/kept")?;
+        has(&other.exits(0, "up --plan")?, "app_data has the data of")?;
+        has(&other.exits(0, "down -v")?, "volume rm app_data")?;
+        assert_eq!(app.compose("run --rm a ls /data")?, "kept");
+        has(&app.exits(0, "down -v")?, "Volume app_data Removed")
     })
 }
 

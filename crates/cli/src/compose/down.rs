@@ -107,7 +107,8 @@ async fn leftovers(
     }
     if args.volumes {
         let found: VolumeList = site.client.get("/volumes", &query).await?;
-        for name in found.volumes.into_iter().flatten().map(|it| it.name) {
+        for volume in found.volumes.iter().flatten() {
+            let name = volume.name.clone();
             let goes = match has_file {
                 true => project
                     .volumes
@@ -121,7 +122,12 @@ async fn leftovers(
                             .any(|it| it.name == name)
                 }
             };
-            all.extend(goes.then_some(("Volume", name)));
+            match site.other_owner(volume).filter(|_| goes) {
+                Some(other) => site.progress.warn(format!(
+                    "volume {name} was made in {other} and stays: 'volume rm {name}' removes it"
+                )),
+                None => all.extend(goes.then_some(("Volume", name))),
+            }
         }
     }
     if let Some(which) = &args.rmi {

@@ -8,6 +8,7 @@ use crate::registry::ConfigFile;
 use crate::session::Session;
 use api_types::Filters;
 use api_types::container::Summary;
+use api_types::volume::Volume;
 use compose::Project;
 use compose::containers::{Existing, Peers, labels};
 use futures_util::future::join_all;
@@ -197,26 +198,33 @@ impl Site {
             .iter()
             .map(|it| it.label(labels::DIRECTORY))
             .collect();
-        if self.is_named || others.contains(directory.as_str()) {
+        if others.contains(directory.as_str()) {
             return Ok(());
         }
-        let last = |path: &str| {
-            Path::new(path)
-                .file_name()
-                .map(|it| it.to_ascii_lowercase())
-        };
-        let own = std::fs::canonicalize(directory).ok();
-        // One that is gone was moved here.
-        let is_another = |other: &&str| {
-            last(other) == last(directory)
-                && std::fs::canonicalize(other).is_ok_and(|it| Some(it) != own)
-        };
-        match others.into_iter().find(is_another) {
+        match others.into_iter().find(|it| self.is_namesake(it)) {
             Some(other) => Err(Error::Failed(format!(
                 "the containers of project {name} were made in {other}, not in {directory}. Give this project another name with -p, or take them over with 'up --adopt'; '-p {name}' reaches them from anywhere"
             ))),
             None => Ok(()),
         }
+    }
+
+    /// Whether this is another directory, whose name is the same by chance.
+    fn is_namesake(&self, other: &str) -> bool {
+        let (own, other) = (Path::new(&self.project.directory), Path::new(other));
+        let last = |path: &Path| path.file_name().map(|it| it.to_ascii_lowercase());
+        // One that is gone was moved here.
+        !self.is_named
+            && last(other) == last(own)
+            && other
+                .canonicalize()
+                .is_ok_and(|it| Some(it) != own.canonicalize().ok())
+    }
+
+    /// The directory of that kind which has made a volume. After its `down`, no container tells of it.
+    pub(super) fn other_owner<'a>(&self, volume: &'a Volume) -> Option<&'a str> {
+        Some(labels::get(volume.labels.as_ref()?, labels::DIRECTORY))
+            .filter(|it| self.is_namesake(it))
     }
 
     /// Makes a call when it is its turn.

@@ -248,7 +248,16 @@ impl Up {
     }
 }
 
-fn warn(Convergence { site, plan, .. }: &Convergence<'_>) {
+fn warn(
+    Convergence {
+        site, plan, found, ..
+    }: &Convergence<'_>,
+) {
+    for (name, volume) in found.volumes.iter().filter(|_| found.containers.is_empty()) {
+        if let Some(other) = site.other_owner(volume) {
+            site.progress.warn(format!("volume {name} has the data of {other}: for data of its own, give this project another name with -p"));
+        }
+    }
     plan.warnings
         .iter()
         .for_each(|warning| site.progress.warn(warning));

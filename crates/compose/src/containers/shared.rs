@@ -73,7 +73,14 @@ fn volume_request(project: &Project, key: &str, volume: &Volume) -> VolumeCreate
         labels,
     } = volume.clone();
     VolumeCreateRequest {
-        labels: labels::with(project, &labels, &[(labels::VOLUME, key)]),
+        labels: labels::with(
+            project,
+            &labels,
+            &[
+                (labels::VOLUME, key),
+                (labels::DIRECTORY, &project.directory),
+            ],
+        ),
         name,
         driver,
         driver_opts,
