@@ -199,6 +199,10 @@ secrets: {token: {file: token}}
             app.compose("run --rm --build web cat /word")?,
             "base\none 6"
         );
+        has(
+            &app.compose("config --resolve-image-digests")?,
+            "web:1@sha256:",
+        )?;
         app.compose("pull")?;
         assert_eq!(app.compose("run --rm web cat /word")?, "base\ntwo 6");
         app.compose("down --rmi all")?;

@@ -27,6 +27,12 @@ services:
         app.describe("services: {db: *idle, test: {image: IMAGE, command: sh -c 'exit 5', depends_on: [db]}}")?;
         app.exits(5, "up --exit-code-from test")?;
         assert_eq!(app.compose("ps -q")?, "");
+        has(&app.exits(1, "up --no-attach tset")?, "no such service")?;
+        let said = app.exits(5, "up --abort-on-container-failure --no-attach test")?;
+        has(&said, "Attaching to db-1\n")?;
+        has(&said, "service \"test\", code 5")?;
+        app.exits(5, "wait --down-project test")?;
+        assert_eq!(app.compose("ps -q -a db test")?, "");
         Ok(())
     })
 }

@@ -66,7 +66,11 @@ impl AttachFlags {
                 "--detach, --wait and --no-start cannot be combined with --abort-on-container-exit, --abort-on-container-failure, --exit-code-from, --attach, --attach-dependencies or --watch",
             ));
         }
-        for name in self.attach.iter().chain(&self.exit_code_from) {
+        let hidden = self
+            .no_attach
+            .iter()
+            .filter(|it| !site.project.disabled.contains_key(*it));
+        for name in self.attach.iter().chain(&self.exit_code_from).chain(hidden) {
             site.project.service(name)?;
         }
         Ok(())
@@ -166,7 +170,7 @@ pub(super) async fn stay(
     let mut culprit = None;
     let mut aborts = |exit: &Exit| {
         if culprit.is_none() && flags.aborts(site, exit) {
-            culprit = Some(exit.code);
+            culprit = Some((exit.service.clone(), exit.code));
         }
         culprit.is_some()
     };
@@ -175,11 +179,13 @@ pub(super) async fn stay(
         follower.catch_up(&mut aborts).await
     };
     let ended = interrupts.unless(whole).await;
-    match (&ended, culprit) {
+    match (&ended, &culprit) {
         (Err(Error::Exit(_)), _) => site
             .progress
             .note("Gracefully stopping... (press Ctrl+C again to force)"),
-        (_, Some(_)) => site.progress.note("Aborting on container exit..."),
+        (_, Some((service, code))) => site.progress.note(format!(
+            "Aborting on container exit... (service {service:?}, code {code})"
+        )),
         (Ok(()), None) => return interrupts.unless(follower.finish()).await,
         (Err(_), None) => {
             let _ = tokio::time::timeout(
@@ -206,7 +212,12 @@ pub(super) async fn stay(
     follower.catch_up(|_| false).await?;
     Interrupts::listen()?.unless(follower.finish()).await?;
     ended?;
-    exit(code_of(site, flags).await?.or(culprit).unwrap_or(0))
+    exit(
+        code_of(site, flags)
+            .await?
+            .or(culprit.map(|it| it.1))
+            .unwrap_or(0),
+    )
 }
 
 async fn stop(site: &Site, grace: Grace, interrupts: &mut Interrupts) -> Result<()> {

@@ -2,9 +2,10 @@
 
 use super::{Loader, text, text_if_any};
 use crate::paths::join;
+use crate::problem::suggestion;
 use crate::schema::*;
 use crate::yaml::Node;
-use crate::{Condition, Dependency, Error, Service, Texts, dotenv};
+use crate::{Condition, Dependency, Error, Remarks, Service, Texts, Warning, dotenv};
 
 record! {
     /// One entry of `env_file`.
@@ -67,6 +68,21 @@ impl Loader<'_> {
     }
 
     fn apply_profiles(&mut self) -> Result<(), Error> {
+        let known = || {
+            self.project
+                .services
+                .values()
+                .flat_map(|it| &it.profiles)
+                .map(String::as_str)
+        };
+        for name in &self.options.profiles {
+            if !known().chain(["*", ""]).any(|it| it == name) {
+                self.warnings.push(Warning {
+                    about: format!("--profile {name}"),
+                    message: format!("no service has it{}", suggestion(name, known())),
+                });
+            }
+        }
         let mut active = self.given_or(&self.options.profiles, "COMPOSE_PROFILES", ",");
         for name in &self.options.services {
             active.extend(self.project.service(name)?.profiles.clone());
@@ -85,6 +101,10 @@ impl Loader<'_> {
         let Some(service) = self.project.services.get_mut(name) else {
             return Ok(());
         };
+        for name in service.environment.keys().filter(|it| it.ends_with(' ')) {
+            let why = format!("the name {name:?} ends with a space: write NAME=value");
+            Remarks::new(&path, &mut self.warnings).warn("environment", why);
+        }
         let outer = |name: &str| {
             self.project
                 .environment

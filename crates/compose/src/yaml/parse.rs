@@ -61,7 +61,10 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
             .skip(line.saturating_sub(1))
             .take(2)
             .find(|it| is_tabbed(it.1));
-        let (line, why) = match (tabbed, open_quote) {
+        // The parser may stumble only in the next line.
+        let mut near = (1..).zip(text.lines()).skip(line.saturating_sub(2)).take(2);
+        let pasted = near.find(|it: &(usize, &str)| it.1.contains('\u{a0}'));
+        let (line, mut why) = match (tabbed, open_quote) {
             (Some((line, _)), _) => (line, "a tab cannot indent in YAML: use spaces".to_owned()),
             (_, Some(quote)) => (
                 line,
@@ -72,6 +75,9 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
             ),
             _ => (line, format!("invalid YAML: {}", error.info())),
         };
+        if let Some((line, _)) = pasted {
+            why += &format!("; line {line} has a no-break space: type a plain one");
+        }
         return Err(Place { file, line }.error(why));
     }
 }
