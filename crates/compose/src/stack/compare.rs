@@ -54,11 +54,40 @@ pub(super) fn align(old: &ServiceSpec, new: &mut ServiceSpec) -> Vec<Difference>
         };
         Difference {
             path: path.clone(),
-            old: without(&old, &new),
-            new: without(&new, &old),
+            old: veiled(path, without(&old, &new)),
+            new: veiled(path, without(&new, &old)),
         }
     };
     paths.into_iter().map(difference).collect()
+}
+
+/// Without what may hold a password from `.env`: plans end up in the logs of pipelines.
+fn veiled(path: &str, value: Value) -> Value {
+    let is_private = [
+        ".Command",
+        ".Args",
+        ".Healthcheck.Test",
+        ".LogDriver.Options",
+        ".DriverConfig.Options",
+    ]
+    .iter()
+    .any(|it| path.contains(it));
+    match value {
+        Value::Null => Value::Null,
+        _ if is_private => json!("..."),
+        Value::String(text) if path.ends_with(".Env") => {
+            json!(format!(
+                "{}=...",
+                text.split('=').next().unwrap_or_default()
+            ))
+        }
+        Value::Array(items) => items.into_iter().map(|it| veiled(path, it)).collect(),
+        Value::Object(fields) => fields
+            .into_iter()
+            .map(|(key, it)| (key.clone(), veiled(&format!("{path}.{key}"), it)))
+            .collect(),
+        other => other,
+    }
 }
 
 fn leaves(path: &str, value: Value, all: &mut BTreeMap<String, Value>) {
