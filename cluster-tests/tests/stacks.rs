@@ -151,6 +151,92 @@ fn stacks() -> Result<()> {
     cluster.take_down()
 }
 
+#[test]
+fn one_node() -> Result<()> {
+    let story = Story::begin("a cluster of one node");
+    let cluster = Cluster::builder().start()?;
+    let desk = Desk(cluster.host("m1"));
+    story.step(
+        "an image that is rebuilt under its name is deployed",
+        || rebuilt(&desk),
+    )?;
+    story.step("--depends-on holds a service, also over a restart", || {
+        held(desk.0)
+    })?;
+    cluster.take_down()
+}
+
+fn rebuilt(desk: &Desk) -> Result<()> {
+    // No registry listens there.
+    const NAME: &str = "127.0.0.1:1/app";
+    let host = desk.0;
+    let text = format!(
+        "services: {{web: {{<<: *base, image: '{NAME}'}}, job: {{image: '{NAME}', command: 'true', deploy: {{mode: replicated-job}}}}}}"
+    );
+    let never = desk.deploy("shop", &text)? + " --detach=false";
+    let deploy = never.replace(DEPLOY, "stack deploy");
+    let build = |version: &str| {
+        let file = desk.write(
+            "app/Dockerfile",
+            &format!("FROM {IMAGE}\nENV VERSION={version}"),
+        )?;
+        host.cli_words("build -t", &[NAME, file.trim_end_matches("Dockerfile")])
+    };
+    build("one")?;
+    host.cli_words(&deploy, &[])?;
+    build("two")?;
+    let warned = host.try_cli(&Vec::from_iter(never.split(' ')))?.stderr;
+    says(
+        String::from_utf8(warned)?,
+        &["does not update shop_job, shop_web"],
+    )?;
+    says(desk.in_web("echo $VERSION")?, &["one"])?;
+    says(
+        host.cli_words(&deploy, &[])?,
+        &["Updating service shop_job"],
+    )?;
+    says(desk.in_web("echo $VERSION")?, &["two"])?;
+    says(
+        host.cli_words(&deploy, &[])?,
+        &["shop_job is up to date", "shop_web is up to date"],
+    )
+}
+
+fn held(host: &Host) -> Result<()> {
+    let (api, create) = (
+        host.api(),
+        "service create --no-resolve-image --init --name",
+    );
+    let job =
+        format!("{create} job -d --mode replicated-job --restart-condition none {IMAGE} false");
+    let app = format!("{create} app --depends-on job:completed {IMAGE} sleep 600");
+    says(
+        host.cli_refuses(&app.replace("--init", "--dry-run"), &[])?,
+        &["no such service"],
+    )?;
+    host.cli_words(&job, &[])?;
+    says(
+        host.cli_refuses(&app, &[])?,
+        &["waits for job", "non-zero exit (1)"],
+    )?;
+    host.docker_words("service update -d --env-add A=1 app", &[])?;
+    host.kill_daemon()?;
+    host.start()?;
+    eventually("a circle is refused", LIMIT, || {
+        says(
+            host.cli_refuses("service update --depends-on app job", &[])?,
+            &["would wait for itself"],
+        )
+    })?;
+    ensure!(tasks(&api, "app")?.is_empty(), "it has not waited");
+    host.cli_words("service update -d --args true job", &[])?;
+    settled(&api, "app", 1, LIMIT)?;
+    host.cli_words("service update -d app --depends-on", &[""])?;
+    let shown = host.cli_words("service inspect --pretty app", &[])?;
+    ensure!(!shown.contains("Depends on"), "{shown}");
+    Ok(())
+}
+
 fn both_tools(desk: &Desk) -> Result<()> {
     let (host, api) = (desk.0, desk.0.api());
     desk.write("key", "first")?;

@@ -16,6 +16,12 @@ use crate::session::{Session, object};
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
     let project = project::load(session, &args.files.options(Some(&args.stack))?)?;
+    // It may have been found in a directory above.
+    if args.files.compose_file.is_empty() {
+        session
+            .console
+            .complain(format!("Using {}", project.files.join(", ")));
+    }
     let mut warnings = Vec::new();
     let stack = stack::convert(&project, &Disk, &mut warnings)?;
     project::warn(session, &warnings);

@@ -4,6 +4,7 @@ mod deploy;
 mod images;
 mod list;
 mod payloads;
+mod rebuilt;
 mod remove;
 mod survey;
 mod trial;

@@ -6,7 +6,7 @@ use api_types::system::VersionInfo;
 use compose::stack::{Found, Stack, is_predefined};
 
 use super::payloads::Payloads;
-use super::{DeployArgs, images, parts};
+use super::{DeployArgs, images, parts, rebuilt};
 use crate::error::{Error, Result};
 use crate::project;
 use crate::service::{progress, spec};
@@ -39,6 +39,7 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
     let networks = networks(session, stack, &mut found).await?;
     let payloads = Payloads::survey(session, stack, &mut found).await?;
     images::resolve(session, args, stack, &mut found).await?;
+    rebuilt::notice(session, args, &mut found).await?;
     Ok(Survey {
         found,
         networks,

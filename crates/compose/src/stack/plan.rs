@@ -22,6 +22,8 @@ pub struct Found {
     pub payloads: BTreeMap<(Kind, String), (String, String)>,
     /// By the name of the service.
     pub images: BTreeMap<String, Image>,
+    /// The services whose tasks are to be replaced because their image is another under the same name.
+    pub rebuilt: BTreeSet<String>,
 }
 
 /// A service's image.
@@ -205,8 +207,12 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
             "service {name}: its mode cannot change from {was} to {is}: remove it first with `service rm {name}`"
         )));
     }
+    let is_rebuilt = found.rebuilt.contains(name);
+    spec.task_template.force_update = old
+        .task_template
+        .force_update
+        .wrapping_add(is_rebuilt.into());
     // What files cannot say stays as it was set by hand.
-    spec.task_template.force_update = old.task_template.force_update;
     let (by_hand, own) = (
         old.starling.clone().unwrap_or_default(),
         spec.starling.get_or_insert_default(),

@@ -1,0 +1,83 @@
+//! Images without a digest that have changed under their name. No spec shows that; the containers of this host do.
+
+use std::collections::BTreeMap;
+
+use api_types::container::Summary;
+use api_types::image::Image;
+use api_types::swarm::Node;
+use compose::stack::Found;
+
+use super::{DeployArgs, Resolve, label};
+use crate::error::Result;
+use crate::session::{Session, object};
+
+/// The label of a task's container with the id of its service.
+const SERVICE: &str = "com.docker.swarm.service.id";
+
+/// Notes their services in `found` if this host is the only node. Others would start their old copies again.
+pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Found) -> Result<()> {
+    let mut users = BTreeMap::<&str, Vec<_>>::new();
+    for (service, image) in &found.images {
+        if found
+            .same_image(service, &image.name)
+            .is_some_and(|it| !it.contains('@'))
+        {
+            users
+                .entry(&image.name)
+                .or_default()
+                .extend(found.services.iter().find(|it| it.spec.name == *service));
+        }
+    }
+    if users.is_empty() {
+        return Ok(());
+    }
+    let filters = api_types::Filters::new()
+        .add("label", label(&args.stack)?)
+        .to_json();
+    let query = [("all", "1"), ("filters", &filters)];
+    let containers: Vec<Summary> = session.client.get("/containers/json", &query).await?;
+    for (name, mut services) in users {
+        let image: Image = match session
+            .client
+            .get(&object("/images", name, "/json")?, &[])
+            .await
+        {
+            Err(err) if err.is_not_found() => continue,
+            answer => answer?,
+        };
+        let verdict = |service: &str| is_behind(&containers, service, &image.id);
+        if !services.iter().any(|it| verdict(&it.id) == Some(true)) {
+            continue;
+        }
+        // A migration whose container was pruned must not be left out.
+        services.retain(|it| verdict(&it.id) != Some(false));
+        let names = Vec::from_iter(services.iter().map(|it| it.spec.name.clone()));
+        let (news, list) = (
+            format!("image {name} has changed on this host"),
+            names.join(", "),
+        );
+        let nodes: Vec<Node> = session.client.get("/nodes", &[]).await?;
+        if nodes.len() == 1 && args.resolve_image == Resolve::Always {
+            session
+                .console
+                .complain(format!("{news}, which counts as a change of {list}"));
+            found.rebuilt.extend(names);
+        } else {
+            session.console.complain(format!(
+                "WARNING: {news}, but that does not update {list}: push it to a registry, or bring it to each node and use `service update --force`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a service runs another image, or did so last. None if it has no container here. The newest come first.
+fn is_behind(containers: &[Summary], service: &str, image: &str) -> Option<bool> {
+    let mut own = containers
+        .iter()
+        .filter(|it| it.labels.get(SERVICE).is_some_and(|id| id == service));
+    Some(
+        own.next()?.image_id != image
+            || own.any(|it| it.state == "running" && it.image_id != image),
+    )
+}
