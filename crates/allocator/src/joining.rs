@@ -117,7 +117,8 @@ impl<'a> Giving<'a> {
 
     /// How a service is to be reached. What it has already, it keeps.
     pub(crate) fn service(&mut self, service: &Service) -> Result<Endpoint, Reason> {
-        let spec = service.spec.endpoint.clone().unwrap_or_default();
+        let serving = service.serving_spec();
+        let spec = serving.endpoint.clone().unwrap_or_default();
         let old = &service.endpoint;
         let mut ports: Vec<Port> = Vec::new();
         for asked in &spec.ports {
@@ -140,7 +141,7 @@ impl<'a> Giving<'a> {
         }
         let mut addresses = Vec::new();
         if spec.mode.unwrap_or_default() == EndpointMode::Vip {
-            for network in joined(self.view, Some(&spec), &service.spec.task)? {
+            for network in joined(self.view, Some(&spec), &serving.task)? {
                 let kept = old.addresses.iter().find(|a| a.network == network.id);
                 addresses.push(match kept {
                     Some(kept) => kept.clone(),

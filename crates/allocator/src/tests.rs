@@ -1,7 +1,8 @@
 use super::*;
 use model::cluster::{JoinSecret, NetworkDefaults, RootCa};
+use model::dependency::{Condition, Dependency};
 use model::network::{Attachment, Port, Protocol, PublishMode, SubnetSpec};
-use model::service::{EndpointSpec, Mode};
+use model::service::{EndpointSpec, Mode, RevisionCause};
 use model::task::NetworkAttachment;
 use model::{
     Cluster, ClusterSpec, DesiredState, Meta, NetworkSpec, NewTask, Node, Proposal, Role,
@@ -307,6 +308,41 @@ fn published_ports_are_found_once_and_kept() {
     assert_eq!(network.hosts.len(), 1, "each host has an address there");
     settle(&mut store);
     assert_eq!(published(&store, "b"), [30_002]);
+}
+
+#[test]
+fn an_update_that_waits_leaves_the_endpoint_as_it_is() {
+    let mut store = with_network();
+    fill(&mut store, 1);
+    let id = ServiceId::from("web");
+    let before = store.service(&id).unwrap().clone();
+    let on = Dependency {
+        service: "migrate".into(),
+        condition: Condition::Completed,
+    };
+    let spec = ServiceSpec {
+        name: "web".into(),
+        depends_on: vec![on],
+        ..ServiceSpec::default()
+    };
+    let update = Change::UpdateService {
+        id: id.clone(),
+        if_version: before.meta.version,
+        spec: Arc::new(spec),
+        cause: RevisionCause::Update,
+        status: None,
+    };
+    apply(&mut store, vec![update]);
+    settle(&mut store);
+    let held = store.service(&id).unwrap();
+    assert_eq!(held.endpoint, before.endpoint);
+    let release = Change::ReleaseService {
+        id: id.clone(),
+        if_spec_version: held.spec_version,
+    };
+    apply(&mut store, vec![release]);
+    settle(&mut store);
+    assert_eq!(store.service(&id).unwrap().endpoint.addresses, []);
 }
 
 #[test]

@@ -57,12 +57,7 @@ impl Hold {
         let Some((running, version)) = in_force else {
             return Hold::at_first(spec);
         };
-        let waits = match cause {
-            RevisionCause::Create | RevisionCause::Update => true,
-            // One step back may lead to what was waiting itself.
-            RevisionCause::Rollback(0) => old.hold.is_some(),
-            RevisionCause::Rollback(_) | RevisionCause::FailedUpdate => false,
-        };
+        let waits = cause == RevisionCause::Update;
         let replaces = running.task != spec.task || running.endpoint != spec.endpoint;
         (waits && replaces && !spec.depends_on.is_empty()).then(|| Hold {
             meanwhile: Some((running.clone(), version)),
@@ -77,6 +72,11 @@ impl Service {
             None => Some((&self.spec, self.spec_version)),
             Some(hold) => hold.meanwhile.as_ref().map(|(spec, at)| (spec, *at)),
         }
+    }
+
+    /// What its ports, addresses and names follow: they stay with the tasks that run while an update waits.
+    pub fn serving_spec(&self) -> &Arc<ServiceSpec> {
+        self.in_force().map_or(&self.spec, |(spec, _)| spec)
     }
 
     /// The specifications whose secrets, networks and images have to stay: the current one, and what runs while it waits.

@@ -62,7 +62,9 @@ fn rebalance_one<'a>(
     moves: &mut Vec<(TaskId, NodeId, NodeId)>,
 ) {
     let labels = LabelKey::preferred(service.spec.task.placement.as_ref());
-    if !matches!(service.spec.mode, Mode::Replicated { .. }) || is_even(view, service, &labels) {
+    // A service that is held would be placed by a template that its tasks do not have yet.
+    let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && service.hold.is_none();
+    if !movable || is_even(view, service, &labels) {
         return;
     }
     let demand = Demand::new(&service.spec.task, service.spec.endpoint.as_ref());

@@ -151,7 +151,9 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
 fn rollback_to(service: &Service) -> Option<u64> {
     let previous = service.previous_spec.as_ref()?;
     let back = usize::from(service.spec.begins_revision(previous));
-    let revision = service.history.iter().rev().nth(back);
+    let mut older = service.history.iter().rev().skip(back);
+    // Revisions that only waited for their dependencies lie in between.
+    let revision = older.find(|revision| !previous.begins_revision(&revision.spec));
     revision.map(|revision| revision.number)
 }
 

@@ -390,11 +390,15 @@ fn guest(view: &Store, network: &Network, guest: &Guest) -> Option<Fact> {
 
 /// The networks on which a service has a name.
 fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
-    let endpoint = service.spec.endpoint.as_ref();
+    let endpoint = service.serving_spec().endpoint.as_ref();
     let publishes = endpoint.is_some_and(EndpointSpec::publishes_everywhere);
     let ingress = view.networks().filter(|n| publishes && n.spec.ingress);
     let ingress = ingress.map(|network| network.id.clone());
-    let own = service.spec.task.joined_networks().map(NetworkId::from);
+    let own = service
+        .serving_spec()
+        .task
+        .joined_networks()
+        .map(NetworkId::from);
     ingress.chain(own).collect()
 }
 
@@ -403,7 +407,7 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
         return None;
     }
     let is_ingress = view.network(network).is_some_and(|n| n.spec.ingress);
-    let mut wishes = service.spec.task.networks.iter();
+    let mut wishes = service.serving_spec().task.networks.iter();
     let wish = wishes.find(|wish| wish.target == network.as_str());
     let aliases = wish.map(|wish| wish.aliases.clone()).unwrap_or_default();
     let virtual_addresses = service.endpoint.addresses.iter();
@@ -424,7 +428,7 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
             false => [vec![service.spec.name.clone()], aliases].concat(),
         },
         mode: service
-            .spec
+            .serving_spec()
             .endpoint
             .as_ref()
             .and_then(|e| e.mode)

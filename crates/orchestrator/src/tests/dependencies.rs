@@ -110,6 +110,8 @@ fn a_rollback_ends_the_wait_but_lets_nothing_through() {
     world.update(|s| image(s, "v3"));
     world.roll_back();
     assert_eq!(world.ids(), before);
+    assert_eq!(world.service().spec.task.container.image, "good");
+    world.update(|s| image(s, "v2"));
     world.update(|s| s.depends_on.clear());
     assert_eq!(images(&world), ["v2"; 2]);
 }

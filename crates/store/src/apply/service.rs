@@ -124,7 +124,11 @@ impl Run<'_> {
             self.tables.payloads_are_there(spec)?;
         }
         let mut new = Service::clone(old);
-        new.previous_spec = Some(old.spec.clone());
+        // What has only waited is nothing to go back to.
+        new.previous_spec = Some(match old.hold {
+            Some(_) => Arc::new(old.spec.back_to(old.serving_spec())),
+            None => old.spec.clone(),
+        });
         new.spec = spec.clone();
         new.spec_version = self.index;
         new.update_status = status.cloned();

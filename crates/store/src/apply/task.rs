@@ -72,7 +72,7 @@ impl Run<'_> {
     fn create_task(&mut self, new: &NewTask) -> Result<(), Refusal> {
         let service = self.tables.task_may_be_created(new)?;
         let (service_name, service_labels) = self.shared_names(&service, new.spec_version);
-        let spec = service.in_force().map_or(&service.spec, |(spec, _)| spec);
+        let spec = service.serving_spec();
         self.put(Task {
             id: new.id.clone(),
             meta: self.new_meta(),

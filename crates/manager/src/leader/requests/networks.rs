@@ -56,7 +56,7 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
         let specs = service.specs_in_use();
         let mut joined = specs.flat_map(|spec| spec.task.joined_networks());
         joined.any(|target| target == id.as_str())
-            || (network.spec.ingress && publishes(&service.spec))
+            || (network.spec.ingress && service.specs_in_use().any(|spec| publishes(spec)))
     };
     if let Some(service) = desk.view.services().find(uses) {
         return precondition(match network.spec.ingress {
