@@ -58,11 +58,9 @@ impl Chooser<'_> {
                     all.push(self.with_parents(top, kept)?)
                 }
                 Some(top) if top.is_directory() => all.push(self.take(name, top, only.as_ref())?),
-                Some(top) if only.is_none() => {
-                    if !self.exclude.matches(&String::from_utf8_lossy(name)) {
-                        all.push(self.take(name, top, None)?);
-                    }
-                }
+                Some(_)
+                    if only.is_none() && self.exclude.matches(&String::from_utf8_lossy(name)) => {}
+                Some(top) if only.is_none() => all.push(self.take(name, top, None)?),
                 _ if plain => return Err(not_found(source.as_bytes())),
                 _ => {}
             }

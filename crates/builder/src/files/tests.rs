@@ -160,7 +160,7 @@ fn files_go_where_docker_puts_them() {
         src /home                       | home/:700:5 home/in/:750:7 home/in/x.md=x home/in/y.rs=y home/m.rs=m:755
         src /file                       | cannot copy to non-directory: /file
         fs /                            | tmp/ usr/ usr/bin/ usr/bin/tool=t
-        --chown=9 a.txt /srv/x/        | home/:700:5 home/x/:755:9 home/x/a.txt=a:644:9
+        --chown=9 a.txt home/x/        | home/:700:5 home/x/:755:9 home/x/a.txt=a:644:9
         --chmod=600 a.txt /x/           | x/ x/a.txt=a:600
         --chmod=go= fs/bin /x/y         | x/ x/y/:700 x/y/tool=t:600
         --chmod=640 fs/bin /x           | x/:750 x/tool=t:640

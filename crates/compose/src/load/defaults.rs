@@ -75,8 +75,8 @@ fn of_service(key: &[&str], node: &mut Node, is_stack: bool) -> Result<(), Strin
         }
         // In a cluster, a task on the wrong node must not begin anew with an empty directory.
         (["volumes", _, "bind"], _) => node.fill("create_host_path", Value::bare(!is_stack)),
-        (["ports", _, "published"], Some(text)) => drop(range(text)?),
-        (["expose", _], Some(text)) => drop(range(text.split_once('/').map_or(text, |it| it.0))?),
+        (["ports", _, "published"], Some(text)) => _ = range(text)?,
+        (["expose", _], Some(text)) => _ = range(text.split_once('/').map_or(text, |it| it.0))?,
         (
             ["ports", _, "host_ip"] | ["networks", _, "ipv4_address" | "ipv6_address"],
             Some(text),

@@ -205,7 +205,7 @@ impl Node {
     pub(crate) fn walk<E>(
         &mut self,
         path: &[&str],
-        visit: &mut dyn FnMut(&[&str], &mut Node) -> Result<(), E>,
+        visit: &mut impl FnMut(&[&str], &mut Node) -> Result<(), E>,
     ) -> Result<(), E> {
         if self.tag == Tag::Reset {
             return Ok(());
