@@ -144,6 +144,17 @@ fn remote_contexts_are_built_unless_they_have_a_policy() -> Result<()> {
                 &["source policies are not supported"],
             )?;
         }
+        // Progress of the search would race with its error, which the client does not survive.
+        let said = sh(
+            host,
+            &format!("! docker buildx build http://{WEB}/missing.tar 2>&1"),
+        )?;
+        ensure!(said.contains("404") && !said.contains("panic"), "{said}");
+        let said = sh(
+            host,
+            &format!("! docker buildx build http://{WEB}/ruled.tar 2>&1"),
+        )?;
+        ensure!(!said.contains("load remote build context"), "{said}");
         sh(host, "docker buildx build --policy disabled=true app").map(drop)
     })
 }

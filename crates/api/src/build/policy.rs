@@ -5,7 +5,7 @@ use super::client::Client;
 use super::control::Door;
 use super::job::Job;
 use api_types::StringMap;
-use builder::{ContextSource, Error, Result};
+use builder::{ContextSource, Error, Progress, Result};
 use buildkit::proto::{Definition, Op, PolicyResponse, SourcePolicy, StatFileRequest};
 use buildkit::{Message, names};
 
@@ -80,6 +80,8 @@ pub(super) async fn search(door: &Door, job: &Job, request: StatFileRequest) -> 
             "the files of a result cannot be read here: use an output of type local",
         );
     };
+    // After an error here buildx 0.34 closes its display but still listens: progress that arrives then makes it panic.
+    let silent = Progress::new(drop);
     let found = async {
         let (context, client) = (
             ContextSource::Remote(address.to_owned()),
@@ -87,7 +89,7 @@ pub(super) async fn search(door: &Door, job: &Job, request: StatFileRequest) -> 
         );
         door.builds
             .builder
-            .require_file(&context, &request.path, client, &job.feed.progress())
+            .require_file(&context, &request.path, client, &silent)
             .await
     };
     found.await.err().unwrap_or_else(refusal)
