@@ -9,7 +9,8 @@ use notation::template::{Value, service};
 /// # Errors
 /// When one is not known, or the template is not well-formed.
 pub(crate) fn expand(text: &str, context: &Value) -> Result<String, String> {
-    service::expand(text, context).map_err(|why| format!("invalid template in {text:?}: {why}"))
+    service::expand(text, context)
+        .map_err(|why| format!("invalid template in {:?}: {why}", service::quotable(text)))
 }
 
 /// What a task's templates see.

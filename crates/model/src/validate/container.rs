@@ -81,7 +81,10 @@ fn words(spec: &ContainerSpec) -> Result<(), Invalid> {
 fn environment(env: &[String]) -> Result<(), Invalid> {
     for variable in env {
         if variable.is_empty() || variable.starts_with('=') || variable.contains('\0') {
-            return invalid(format!("invalid environment variable: {variable:?}"));
+            let shown = notation::template::service::quotable(variable);
+            return invalid(format!(
+                "invalid environment variable: {shown:?}: it needs a name, and no zero byte"
+            ));
         }
         template::check("env", variable)?;
     }

@@ -29,7 +29,12 @@ pub(super) fn is_in(text: &str) -> bool {
 pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
     let outcome = notation::template::service::fields(text)
         .and_then(|paths| paths.iter().try_for_each(|path| field(path)));
-    outcome.or_else(|why| invalid(format!("expanding {what} failed: {text:?}: {why}")))
+    outcome.or_else(|why| {
+        invalid(format!(
+            "expanding {what} failed: {:?}: {why}",
+            notation::template::service::quotable(text)
+        ))
+    })
 }
 
 /// A field that there is, or one that has fields.

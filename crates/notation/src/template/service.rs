@@ -7,6 +7,12 @@ use super::{Template, Value};
 const FUNCTIONS: &[&str] = &["join"];
 const PAYLOAD_FUNCTIONS: &[&str] = &["join", "env", "secret", "config"];
 
+/// What an error may quote of a text. The value of a variable or of a mount's option can be a password.
+pub fn quotable(text: &str) -> String {
+    text.split_once('=')
+        .map_or_else(|| text.to_owned(), |(name, _)| format!("{name}=…"))
+}
+
 /// Replaces what stands in braces.
 pub fn expand(text: &str, dot: &Value) -> Result<String, String> {
     if !text.contains("{{") {

@@ -345,7 +345,7 @@ fn templates_are_those_that_nodes_know() {
         "{{.Task.ID ; }}",
         "{{é}}",
     ] {
-        check_container("expanding env failed", |c| {
+        check_container("expanding env failed: \"A=…\": ", |c| {
             c.env = words(&[&format!("A={bad}")]);
         });
         check_container("expanding hostname failed", |c| c.hostname = bad.into());
