@@ -174,3 +174,18 @@ fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn no_door_shows_the_password_of_a_url() -> Result<()> {
+    let project = Project::new()?;
+    project.steps("ADD http://me:sesame@127.0.0.1:8000/f /")?;
+    let classic = "! DOCKER_BUILDKIT=0 docker build .";
+    for (build, mark) in [("! build .", ">>>"), (classic, "Step 2/2 :")] {
+        let said = project.says(
+            build,
+            &format!("{mark} ADD http://xxxxx@127.0.0.1:8000/f /"),
+        )?;
+        ensure!(!said.contains("sesame"), "{said}");
+    }
+    Ok(())
+}

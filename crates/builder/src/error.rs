@@ -46,7 +46,7 @@ pub enum ErrorKind {
 pub struct Source {
     /// What the client calls it.
     pub filename: String,
-    /// What is in it.
+    /// What may be shown of it.
     pub data: Vec<u8>,
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use crate::budget::Budget;
 use crate::checks::{Checks, Settings};
 use crate::expand::{Expander, Variables};
+use crate::redact::without_credentials;
 use crate::syntax::{Body, check_frontend};
 use crate::{Bases, Dockerfile, Error, Input, Listed, Options, Plan, Planned, Platform};
 use outline::Outline;
@@ -82,7 +83,7 @@ pub fn plan(file: &Dockerfile, options: &Options, bases: &Bases) -> Result<Plann
     let mut plan = Plan {
         instructions: global
             .map(|it| Listed {
-                text: it.text.clone(),
+                text: without_credentials(&it.text),
                 lines: it.lines,
                 step: None,
                 root: Input::Scratch,

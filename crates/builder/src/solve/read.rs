@@ -23,6 +23,7 @@ pub(super) type Bases = BTreeMap<ImageRef, Base>;
 /// A Dockerfile, with what came along.
 pub(super) struct File {
     pub(super) source: Arc<Source>,
+    text: Vec<u8>,
     pub(super) origin: Origin,
     options: Options,
     context: Opened,
@@ -135,8 +136,9 @@ impl Build<'_> {
             },
             source: Arc::new(Source {
                 filename: definition.name,
-                data: definition.text,
+                data: dockerfile::quotable(&definition.text).into(),
             }),
+            text: definition.text,
             options,
             context,
             vertex,
@@ -200,8 +202,8 @@ impl Build<'_> {
     }
 
     pub(super) async fn plan(&self, file: &File) -> Result<(Plan, Bases)> {
-        let (source, options) = (file.source.clone(), file.options.clone());
-        let parsed = blocking(move |_| Ok(Dockerfile::parse(&source.data))).await?;
+        let (text, options) = (file.text.clone(), file.options.clone());
+        let parsed = blocking(move |_| Ok(Dockerfile::parse(&text))).await?;
         let given = Arc::new((parsed.map_err(|error| file.refusal(error))?, options));
         let (mut bases, mut known) = (Bases::new(), dockerfile::Bases::new());
         loop {

@@ -3,6 +3,7 @@
 use super::stage::Planner;
 use crate::checks::Rule;
 use crate::expand::Mode;
+use crate::redact::without_credentials;
 use crate::syntax::heredoc;
 use crate::{Chmod, CopyFiles, Input, Op, Patterns, Source, path};
 
@@ -29,22 +30,6 @@ fn is_git(text: &str) -> bool {
     text.starts_with("git://")
         || text.starts_with("ssh://")
         || login.is_some_and(|(user, host)| plain(user) && plain(host))
-}
-
-/// A password in a URL is for its server, not for the progress or for all who get the image.
-fn without_credentials(line: &str) -> String {
-    let hide = |word: &str| {
-        let (scheme, rest) = word
-            .split_once("://")
-            .filter(|(scheme, _)| !scheme.ends_with("ssh"))?;
-        Some(format!(
-            "{scheme}://xxxxx{}",
-            &rest[rest.split('/').next()?.rfind('@')?..]
-        ))
-    };
-    line.split_inclusive([' ', '\t', ','])
-        .map(|word| hide(word).unwrap_or_else(|| word.into()))
-        .collect()
 }
 
 impl Planner<'_> {
@@ -134,7 +119,7 @@ impl Planner<'_> {
             copy.from = Input::Scratch;
         }
         self.step(
-            without_credentials(&self.title(&self.state.variables, Mode::Word)),
+            self.title(&self.state.variables, Mode::Word),
             Op::Copy(copy),
         )?;
         Ok(without_credentials(&said.join(" ")))

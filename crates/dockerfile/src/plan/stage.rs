@@ -6,6 +6,7 @@ use super::Build;
 use super::outline::{Origin, Outline, Section, full_name};
 use crate::checks::Rule;
 use crate::expand::{Mode, Variables};
+use crate::redact::without_credentials;
 use crate::report::did_you_mean;
 use crate::syntax::Instruction;
 use crate::{
@@ -71,7 +72,7 @@ pub(super) fn plan(
             .history
             .extend(created_by.map(|created_by| History { created_by, step }));
         planner.plan.instructions.push(Listed {
-            text: at.text.clone(),
+            text: without_credentials(&at.text),
             lines: at.lines,
             step,
             root: image.root.clone(),
@@ -286,6 +287,7 @@ impl Planner<'_> {
             .expander(variables)
             .expand(rest, mode)
             .map_or_else(|_| rest.into(), |(text, _)| text);
+        let rest = without_credentials(&rest);
         format!(
             "{}{}{rest}",
             if self.at.triggered { "ONBUILD " } else { "" },
