@@ -4,7 +4,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::{Background, eventually};
+use cluster_tests::hosts::{Background, Host, eventually};
 
 use super::Project;
 
@@ -149,6 +149,18 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
 
 #[test]
 fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
+    git_ends(|_, client| {
+        drop(client);
+        Ok(())
+    })
+}
+
+#[test]
+fn git_ends_with_a_killed_daemon() -> Result<()> {
+    git_ends(|host, _client| host.kill_daemon())
+}
+
+fn git_ends(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
     let project = Project::new()?;
     let host = project.host();
     let _silent = host.in_network(|| Ok(TcpListener::bind("127.0.0.1:8000")?))?;
@@ -167,7 +179,7 @@ fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
         Ok(())
     })?;
     ensure!(!runs("sesame") && !client.output().contains("sesame"));
-    drop(client);
+    end(host, client)?;
     // Sooner than it would give up.
     eventually("git has ended", PATIENCE / 2, || {
         ensure!(!runs("r.git"));

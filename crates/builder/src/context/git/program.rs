@@ -13,7 +13,7 @@ use reqwest::Url;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::GitSource;
 use crate::context::Contexts;
@@ -125,6 +125,7 @@ impl Git {
 
     /// What git prints; when it fails, the error is what it complained of.
     pub(super) async fn run(&self, arguments: &[&str]) -> Result<String> {
+        let group = Group::new().map_err(Error::because("cannot start /bin/sh for git"))?;
         let started = Command::new("git")
             .args([
                 "-c",
@@ -144,7 +145,7 @@ impl Git {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .process_group(0)
+            .process_group(Pid::as_raw(group.id()))
             .spawn();
         let mut child = started.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
@@ -152,13 +153,9 @@ impl Git {
             }
             _ => Error::failed(format!("cannot start git: {error}")),
         })?;
-        let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
         let (output, complaint) =
             tokio::try_join!(text(child.stdout.take()), text(child.stderr.take()))?;
-        let status = child.wait().await;
-        // From now on the number may be somebody else's.
-        group.0.take();
-        match status? {
+        match child.wait().await? {
             status if status.success() => Ok(output),
             status if complaint.is_empty() => {
                 Err(Error::failed(format!("git ended with {status}")))
@@ -170,12 +167,30 @@ impl Git {
     }
 }
 
-/// Ends git and its helpers when the build is cancelled.
-struct Group(Option<Pid>);
+/// Ends git and its helpers when the build is cancelled. Its leader does so when the daemon is killed, which closes its input.
+struct Group(Child);
+
+impl Group {
+    fn new() -> io::Result<Self> {
+        Command::new("/bin/sh")
+            .args(["-c", "read -r never; kill -KILL 0"])
+            .env_clear()
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn()
+            .map(Self)
+    }
+
+    fn id(&self) -> Option<Pid> {
+        Pid::from_raw(self.0.id()?.cast_signed())
+    }
+}
 
 impl Drop for Group {
     fn drop(&mut self) {
-        if let Some(leader) = self.0 {
+        if let Some(leader) = self.id() {
             // They may have ended just now.
             let _ = kill_process_group(leader, Signal::KILL);
         }
