@@ -40,6 +40,12 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
         &["ran-other", "ran-new"],
     )?;
     host.stop_daemon()?;
+    // With a digit less, all of this was in the 1970s.
+    sh(
+        host,
+        r#"sed -Ei 's/("(began|ended|last_used)":[0-9]{18})[0-9]/\1/g' ../data/builder/steps-1.jsonl
+        grep -Eq '"ended":[0-9]{18},' ../data/builder/steps-1.jsonl"#,
+    )?;
     host.start()?;
     sh(host, r#"file "FROM $I" 'RUN echo ran-third'; build"#)?;
     kept(host, &["ran-other", "ran-new"], &["ran-other"])

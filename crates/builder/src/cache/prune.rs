@@ -10,8 +10,6 @@ use super::{Cache, Slot, layers, lock, now, record_id, time};
 use crate::usage::Keeper;
 use crate::{Error, Prune, Record, RecordKind, Result, Space};
 
-/// A Dockerfile that was not built for so long is taken for gone, or those of yesterday's directories would fill the disk.
-const FORGOTTEN: Duration = Duration::from_secs(30 * 24 * 3600);
 /// What no build has used for so long goes even within the budget, as in Docker.
 const MAX_AGE: Duration = Duration::from_secs(60 * 24 * 3600);
 /// Records, however small: each is in memory and is read when the daemon starts.
@@ -32,6 +30,14 @@ enum Owner<'a> {
 }
 
 impl Item<'_> {
+    /// Whether the collector takes it, while `excess` bytes have to go and there are `count` records.
+    fn is_due(&self, excess: u64, count: usize) -> bool {
+        !self.spared
+            && ((excess > 0 && !self.record.shared)
+                || count > MAX_RECORDS
+                || age(&self.record) > MAX_AGE)
+    }
+
     /// Bytes that are on the disk for it alone.
     fn cost(&self) -> u64 {
         if self.record.shared {
@@ -196,9 +202,7 @@ impl Cache {
 
     /// Removes what is beyond the budget. Blocks.
     pub(super) fn collect(&self) -> Result<()> {
-        lock(&self.index)
-            .last_builds
-            .retain(|_, build| time(build.ended).elapsed().unwrap_or_default() < FORGOTTEN);
+        self.forget_pruned_builds();
         if self.budget.off {
             return Ok(());
         }
@@ -208,19 +212,72 @@ impl Cache {
             .on(size)
             .excess(items.iter().map(Item::cost).sum(), free);
         let mut count = items.len();
-        for item in items.iter().filter(|item| !item.spared) {
-            let goes = (excess > 0 && !item.record.shared)
-                || count > MAX_RECORDS
-                || age(&item.record) > MAX_AGE;
-            if goes && self.remove(item)? {
+        for item in &items {
+            if item.is_due(excess, count) && self.remove(item)? {
                 excess = excess.saturating_sub(item.cost());
                 count -= 1;
             }
         }
+        let in_use = items
+            .iter()
+            .filter(|item| item.record.in_use && !item.spared);
+        if excess > in_use.map(Item::cost).sum() {
+            tracing::warn!(
+                excess_bytes = excess,
+                "the last builds of Dockerfiles keep the build cache above its budget: \
+                 remove old ones with `starling builder prune --filter until=720h`"
+            );
+        }
         Ok(())
+    }
+
+    /// Old builds of which no step is left spare nothing that is worth a line in the index.
+    fn forget_pruned_builds(&self) {
+        let index = &mut *lock(&self.index);
+        let kept: BTreeSet<_> = index.entries.values().map(|entry| &entry.id).collect();
+        index.last_builds.retain(|_, build| {
+            time(build.ended).elapsed().unwrap_or_default() < MAX_AGE
+                || build.steps.iter().any(|step| kept.contains(step))
+        });
     }
 }
 
 fn age(record: &Record) -> Duration {
     record.last_used.elapsed().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::SystemTime;
+
+    fn item(days: u64, spared: bool) -> Item<'static> {
+        let then = SystemTime::now() - Duration::from_secs(days * 24 * 3600);
+        let record = Record {
+            id: String::new(),
+            kind: RecordKind::Step,
+            parent: None,
+            description: String::new(),
+            size: 1,
+            in_use: false,
+            shared: false,
+            created: then,
+            last_used: then,
+            uses: 1,
+        };
+        Item {
+            record,
+            owner: Owner::Index(Slot::default()),
+            spared,
+        }
+    }
+
+    #[test]
+    fn each_limit_takes_all_but_the_last_builds() {
+        assert!(!item(59, false).is_due(0, 5000));
+        for (days, excess, count) in [(61, 0, 1), (0, 1, 1), (0, 0, 5001)] {
+            assert!(item(days, false).is_due(excess, count));
+            assert!(!item(days, true).is_due(excess, count));
+        }
+    }
 }
