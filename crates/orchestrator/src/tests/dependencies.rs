@@ -117,6 +117,18 @@ fn a_rollback_ends_the_wait_but_lets_nothing_through() {
 }
 
 #[test]
+fn a_revision_that_only_waited_is_none_to_fall_back_to() {
+    let mut world = after_a_failed_migration();
+    world.update(|s| image(s, "v3"));
+    world.update_as("migrate", |s| image(s, "short"));
+    world.update(|s| drop(s.labels.insert("in".into(), "between".into())));
+    let target = crate::fallback::of(&world.service().clone()).unwrap();
+    assert_eq!(target.task.container.image, "good");
+    let numbers: Vec<_> = world.service().history.iter().map(|r| r.number).collect();
+    assert_eq!(numbers, [1, 3]);
+}
+
+#[test]
 fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
     let mut world = World::new();
     world.create_as("db", Mode::default(), |_| {});

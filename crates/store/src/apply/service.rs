@@ -135,6 +135,11 @@ impl Run<'_> {
         new.job = self.run_of(spec);
         new.hold = Hold::after(old, spec, cause);
         self.write_history(&mut new.history, &old.spec, spec, cause);
+        if spec.begins_revision(&old.spec) && old.spec.begins_revision(old.serving_spec()) {
+            let waited = old.history.last().map(|revision| revision.number);
+            new.history
+                .retain(|revision| Some(revision.number) != waited);
+        }
         self.write_spec(&mut new.meta);
         self.put(new);
         Ok(())
