@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -163,6 +164,7 @@ fn one_node() -> Result<()> {
     story.step("--depends-on holds a service, also over a restart", || {
         held(desk.0)
     })?;
+    story.step("a task and its host reach each other", || own_host(&desk))?;
     cluster.take_down()
 }
 
@@ -442,4 +444,25 @@ fn endings(desk: &Desk) -> Result<()> {
         host.cli_refuses("stack ps absent", &[])?,
         &["nothing found in stack: absent"],
     )
+}
+
+fn own_host(desk: &Desk) -> Result<()> {
+    let host = desk.0;
+    let _server = host.in_network(|| Ok(TcpListener::bind("0.0.0.0:7070")?))?;
+    let file = r#"
+services:
+  web:
+    <<: *base
+    init: true
+    command: httpd -f
+    extra_hosts: ["up:host-gateway"]
+    ports: [{target: 80, published: 8088, mode: host, host_ip: 127.0.0.1}]
+"#;
+    host.cli_words(&desk.deploy("near", file)?, &["--detach=false"])?;
+    says(
+        host.cli_words("stack ps near", &[])?,
+        &[" 127.0.0.1:8088->80/tcp"],
+    )?;
+    host.cli_words("service exec near_web nc -w 10 up 7070 -e true", &[])
+        .map(drop)
 }

@@ -154,10 +154,13 @@ fn task_row(line: &Line, again: bool, no_trunc: bool, now: Timestamp) -> Row {
         ellipsis(&task.status.err, ERROR_WIDTH)
     };
     let ports = task.status.port_status.ports.iter().map(|port| {
-        format!(
-            "*:{}->{}/{}",
-            port.published_port, port.target_port, port.protocol
-        )
+        let address = if port.host_ip.is_empty() {
+            "*"
+        } else {
+            &port.host_ip
+        };
+        let place = crate::container::place(address, &port.published_port.to_string());
+        format!("{place}->{}/{}", port.target_port, port.protocol)
     });
     row([
         (

@@ -170,8 +170,6 @@ impl Request {
 /// As `HOST=ADDRESS`.
 fn extra_host(text: &str) -> Result<String> {
     let (name, address) = text.split_once([':', '=']).unwrap_or_default();
-    if name.is_empty() || address != "host-gateway" {
-        crate::parse::lists::host(text).map_err(Error::BadFlag)?;
-    }
+    crate::parse::lists::host(text).map_err(Error::BadFlag)?;
     Ok(format!("{name}={}", address.trim_matches(['[', ']'])))
 }

@@ -75,8 +75,9 @@ pub fn host(text: &str) -> Result<String, String> {
     if name.is_empty() {
         return Err(format!("bad format for add-host: {text:?}"));
     }
-    bare.parse::<std::net::IpAddr>()
-        .map_err(|_| format!("invalid IP address in add-host: {ip:?}"))?;
+    if ip != "host-gateway" && bare.parse::<std::net::IpAddr>().is_err() {
+        return Err(format!("invalid IP address in add-host: {ip:?}"));
+    }
     Ok(format!("{bare} {name}"))
 }
 

@@ -166,7 +166,7 @@ fn hosts(hosts: &[String]) -> Result<(), Invalid> {
         let mut words = line.split_ascii_whitespace();
         let address = words
             .next()
-            .is_some_and(|word| word.parse::<IpAddr>().is_ok());
+            .is_some_and(|word| word == "host-gateway" || word.parse::<IpAddr>().is_ok());
         if !address || words.next().is_none() || line.contains(['\n', '\0', '#']) {
             return invalid(format!(
                 "invalid extra host {line:?}: use \"ADDRESS NAME [ALIAS…]\""

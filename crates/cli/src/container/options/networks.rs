@@ -51,9 +51,6 @@ pub(super) struct NetworkFlags {
 }
 
 fn extra_host(text: &str) -> Parsed<String> {
-    if let Some((name, "host-gateway")) = text.split_once([':', '=']) {
-        return Ok(format!("{name}:host-gateway"));
-    }
     let line = lists::host(text)?;
     Ok(line.rsplit(' ').collect::<Vec<_>>().join(":"))
 }

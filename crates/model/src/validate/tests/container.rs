@@ -34,7 +34,9 @@ fn texts_of_a_container() {
     for bad in ["h", "1.2.3.4", "host 1.2.3.4", "1.2.3.4 a\n5.6.7.8 b"] {
         check_container("invalid extra host", |c| c.hosts = words(&[bad]));
     }
-    check_container("", |c| c.hosts = words(&["1.2.3.4 a b", "::1 c"]));
+    check_container("", |c| {
+        c.hosts = words(&["1.2.3.4 a b", "::1 c", "host-gateway h"])
+    });
     let dns = |servers: &[&str], search: &[&str], options: &[&str]| {
         Some(DnsConfig {
             nameservers: words(servers),
