@@ -13,6 +13,8 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
         "--add-host db=10.1.2.3 --shm-size 8m --ulimit nofile=321:321 --build-arg B=b --build-arg http_proxy=p",
         r#"RUN echo app:x:7:8::/srv/app:/bin/sh >> /etc/passwd; grep '10.1.2.3.db' /etc/hosts; \
              grep shm.*size=8192k /proc/mounts; test $(ulimit -n) = 321; test $http_proxy = p
+           ENV http_proxy=old
+           RUN --mount=type=cache,target=/c --mount=type=tmpfs,target=/c test $http_proxy = p && grep ' /c tmpfs' /proc/mounts
            USER app
            ENV A=a
            ARG B

@@ -161,9 +161,11 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
                 let (negated, mut ranges) = (chars.next_if_eq(&'^').is_some(), Vec::new());
                 while ranges.is_empty() || chars.next_if_eq(&']').is_none() {
                     let low = member(&mut chars)?;
+                    // A dash at either end is a letter.
+                    let ends = chars.clone().nth(1) == Some(']');
                     ranges.push((
                         low,
-                        match chars.next_if_eq(&'-') {
+                        match chars.next_if(|c| *c == '-' && !ends) {
                             Some(_) => member(&mut chars)?,
                             None => low,
                         },
@@ -180,7 +182,7 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
 fn member(chars: &mut impl Iterator<Item = char>) -> Option<char> {
     match chars.next()? {
         '\\' => chars.next(),
-        '-' | ']' => None,
+        ']' => None,
         c => Some(c),
     }
 }

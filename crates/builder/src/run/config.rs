@@ -42,7 +42,7 @@ pub(super) fn of(
     let mut config = ContainerConfig {
         command: op.args.clone(),
         // The later of two counts.
-        env: [&op.proxy_env[..], &op.env].concat(),
+        env: [&op.env[..], &op.proxy_env].concat(),
         working_dir: op.workdir.clone(),
         user: op.user.clone(),
         hostname: hostname.to_owned(),

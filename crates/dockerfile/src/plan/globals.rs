@@ -64,8 +64,8 @@ pub(super) fn variables(
     Ok(all)
 }
 
-/// The proxy variables in both cases, but for those that the stage sets itself.
-pub(super) fn proxy_env(build: &Build, own: &Variables) -> Vec<String> {
+/// The proxy variables in both cases.
+pub(super) fn proxy_env(build: &Build) -> Vec<String> {
     let given = build
         .options
         .build_args
@@ -74,10 +74,7 @@ pub(super) fn proxy_env(build: &Build, own: &Variables) -> Vec<String> {
     let both: BTreeMap<_, _> = given
         .flat_map(|(name, value)| [(name.to_uppercase(), value), (name.to_lowercase(), value)])
         .collect();
-    let unset = both
-        .iter()
-        .filter(|(name, _)| !matches!(own.get(*name), Some(Some(_))));
-    unset
+    both.iter()
         .map(|(name, value)| format!("{name}={value}"))
         .collect()
 }

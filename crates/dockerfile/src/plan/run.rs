@@ -9,6 +9,17 @@ use crate::{Mount, Network, Op, Run, path};
 /// Where a heredoc that names its interpreter lies, as in Docker.
 const SCRIPTS: &str = "/dev/pipes";
 
+fn place(mount: &Mount) -> Option<&str> {
+    match mount {
+        Mount::Secret { target, env, .. } => target.as_deref().filter(|_| env.is_none()),
+        Mount::Bind { target, .. }
+        | Mount::Cache { target, .. }
+        | Mount::Tmpfs { target, .. }
+        | Mount::Ssh { target, .. }
+        | Mount::Script { target, .. } => Some(target),
+    }
+}
+
 impl Planner<'_> {
     pub(super) fn run(&mut self, command: &Command) -> Result<String, String> {
         let (flags, options) = (&self.at.flags, self.build.options);
@@ -38,6 +49,8 @@ impl Planner<'_> {
         for text in flags.all("mount") {
             let mount = self.mount(text, agents)?;
             agents += usize::from(matches!(mount, Mount::Ssh { .. }));
+            // Of two at one place the later counts.
+            mounts.retain(|old| place(old).is_none_or(|old| Some(old) != place(&mount)));
             mounts.push(mount);
         }
         let (args, summary) = self.arguments(command, &mut mounts)?;
@@ -56,7 +69,7 @@ impl Planner<'_> {
                 .iter()
                 .filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)))
                 .collect(),
-            proxy_env: proxy_env(self.build, &variables),
+            proxy_env: proxy_env(self.build),
             workdir: self.absolute(".")?,
             user: self.state.image.config.user.clone(),
             platform: self.section.platform.clone(),

@@ -175,7 +175,7 @@ fn instructions(text: &str, skip: usize, escape: char) -> Result<Vec<Instruction
             (end, line) = next.unwrap_or((end, ""));
         }
         joined += line;
-        let text = joined.trim_matches(BLANKS).to_owned();
+        let text = joined.trim().to_owned();
         let (flags, body, mut heredocs) =
             arguments::parse(&text, escape).map_err(|why| parse_error(start, end, &why))?;
         for doc in &mut heredocs {

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use super::lines::continued;
-use super::words::BLANKS;
 use super::{Body, Command, Dockerfile, Instruction};
 
 impl fmt::Display for Dockerfile {
@@ -35,7 +34,7 @@ impl fmt::Display for Dockerfile {
 fn line(instruction: &Instruction, escape: char) -> String {
     let mut out = instruction.keyword().to_ascii_uppercase();
     for (name, value) in &instruction.flags.0 {
-        if value.contains(BLANKS) || value.contains(['"', '\'', escape]) {
+        if value.contains(char::is_whitespace) || value.contains(['"', '\'', escape]) {
             out += &format!(" --{name}='{}'", value.replace('\'', r#"'"'"'"#));
         } else {
             out += &format!(" --{name}={value}");

@@ -2,12 +2,13 @@
 
 use super::Heredoc;
 
+/// Docker cuts at these; but it trims, and parts flags and pairs, at all of Unicode's spaces.
 pub(super) const BLANKS: [char; 5] = [' ', '\t', '\r', '\x0b', '\x0c'];
 
 /// The first word, and what follows the blanks behind it.
 pub(super) fn first(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(BLANKS).unwrap_or((text, ""));
-    (word, rest.trim_start_matches(BLANKS))
+    (word, rest.trim_start())
 }
 
 /// At every blank, quoted or not.
@@ -23,8 +24,8 @@ pub(super) fn first_quoted(text: &str, escape: char) -> (&str, String, &str) {
     let (mut chars, mut quote, mut bare) = (text.char_indices(), None, String::new());
     while let Some((at, c)) = chars.next() {
         match c {
-            c if quote.is_none() && BLANKS.contains(&c) => {
-                return (&text[..at], bare, text[at..].trim_start_matches(BLANKS));
+            c if quote.is_none() && c.is_whitespace() => {
+                return (&text[..at], bare, text[at..].trim_start());
             }
             '\'' | '"' if quote.is_none_or(|open| open == c) => quote = quote.xor(Some(c)),
             c if c == escape && quote != Some('\'') => bare.extend(chars.next().map(|(_, c)| c)),

@@ -20,6 +20,7 @@ a/**/b             | a/b a/x/y/b      | a/xb ab
 [a-c]x;[^a]y;[!a]z | bx by !z az      | dx ay bz
 \*;a.b;(c)+;\!d    | * a.b (c)+ !d    | a axb cc
 *.md;!R*.md;RS.md  | a.md RS.md       | R.md d/a.md
+*[_-]x;*[-_]y      | a_x a-x a-y a_y  | aax a.y
 !a;a               | a                |
 a;! /a/b           | a a/c            | a/b a/b/c
 *;!src;**/*.o      | x src/a.o        | src src/a.c";
@@ -41,7 +42,7 @@ fn files_leave_out_what_docker_does_however_they_are_saved() {
 
 #[test]
 fn a_bad_pattern_is_refused_with_its_line() {
-    for text in ["!", "[", "[]", "[a-]", "a\\"] {
+    for text in ["!", "[", "[]", "[a-", "a\\"] {
         assert!(
             Patterns::parse_ignore_file(format!("a\n{text}").as_bytes())
                 .unwrap_err()

@@ -38,6 +38,17 @@ fn every_scenario_reads_alike_however_it_is_saved_and_prints_as_it_reads() {
 }
 
 #[test]
+fn spaces_pasted_from_a_web_page_are_spaces() {
+    let file = "FROM a\nENV A=1 \\\n__B=2\nWORKDIR _/app_\nCMD [\"sh\"]_\n";
+    let with = |space| {
+        Dockerfile::parse(file.replace('_', space).as_bytes())
+            .unwrap()
+            .to_string()
+    };
+    assert_eq!(with("\u{a0}"), with(" "));
+}
+
+#[test]
 fn what_is_no_text_is_named() {
     for (bytes, cause) in [
         (&b"FROM a\nLABEL a=\xfc"[..], "line 2 is not UTF-8"),
