@@ -80,6 +80,15 @@ impl Git {
         git.set("GIT_CEILING_DIRECTORIES", git.home.0.clone());
         git.set("KNOWN_HOSTS", &contexts.known_hosts);
         git.set("GIT_HTTP_LOW_SPEED_TIME", SILENCE.as_secs().to_string());
+        // Debian's git has GnuTLS, which does not know OpenSSL's variables.
+        for (common, own) in [
+            ("SSL_CERT_FILE", "GIT_SSL_CAINFO"),
+            ("SSL_CERT_DIR", "GIT_SSL_CAPATH"),
+        ] {
+            if let Some(path) = std::env::var_os(common).filter(|path| !path.is_empty()) {
+                git.set(own, path);
+            }
+        }
         if let Some(url) = &source.http
             && let Some(authorization) = authorization(url, session).await?
         {
