@@ -463,6 +463,12 @@ services:
         host.cli_words("stack ps near", &[])?,
         &[" 127.0.0.1:8088->80/tcp"],
     )?;
+    let up = format!(
+        "compose -p near -f {}/stack.yaml up -d",
+        host.dir().display()
+    );
+    says(host.cli_refuses(&up, &[])?, &["near_default", "with -p"])?;
+    ensure!(!host.cli_words("ps -a", &[])?.contains("near-web"));
     host.cli_words("service exec near_web nc -w 10 up 7070 -e true", &[])
         .map(drop)
 }

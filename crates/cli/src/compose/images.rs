@@ -95,7 +95,12 @@ impl fmt::Display for Need {
         } else {
             "it is missing"
         };
-        write!(out, "{verb:<8} image {}: {why}", self.image)
+        let otherwise = if self.pulls && self.builder.is_some() {
+            "; it is built if the pull fails"
+        } else {
+            ""
+        };
+        write!(out, "{verb:<8} image {}: {why}{otherwise}", self.image)
     }
 }
 

@@ -97,6 +97,12 @@ pub(super) fn plan_networks(
         let changes = match found.networks.get(name) {
             // A worker does not see an overlay until a container is on it.
             None if network.external && !found.is_worker => return Err(missing("network", name)),
+            Some(there) if there.driver == "overlay" && !there.attachable => {
+                return Err(Error::new(format!(
+                    "network {name} is for the cluster's services alone: if a stack has this project's name, \
+                     choose another with -p; or make the network attachable"
+                )));
+            }
             _ if network.external => continue,
             _ if plan.networks.iter().any(|step| step.request.name == *name) => continue,
             None => Vec::new(),
