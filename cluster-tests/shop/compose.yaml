@@ -1,8 +1,9 @@
+# For several hosts, set REGISTRY to one that all of them reach.
 name: shop
 
 services:
   stock:
-    image: starling-test:1
+    image: ${BASE:-busybox}
     command: httpd -f -h /etc
     init: true
     healthcheck:
@@ -11,7 +12,7 @@ services:
 
   # Stands for a migration: each version runs it once, before its first page is served.
   prepare:
-    image: ${REGISTRY}/shop:${VERSION}
+    image: ${REGISTRY:-localhost:5000}/shop:${VERSION:-1}
     command: wget -q -O /dev/null http://stock/hostname
     healthcheck:
       disable: true
@@ -20,8 +21,10 @@ services:
         condition: service_healthy
 
   web:
-    build: .
-    image: ${REGISTRY}/shop:${VERSION}
+    build:
+      args:
+        BASE: ${BASE:-busybox}
+    image: ${REGISTRY:-localhost:5000}/shop:${VERSION:-1}
     init: true
     ports:
       - 8090:8000

@@ -472,3 +472,26 @@ services:
     host.cli_words("service exec near_web nc -w 10 up 7070 -e true", &[])
         .map(drop)
 }
+
+#[test]
+fn the_example_runs_as_the_readme_says() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let host = cluster.host("m1");
+    let script = format!(
+        "cd '{}/shop'; starling() {{ '{}' \"$@\"; }}
+         starling tag {IMAGE} busybox
+         starling build -t shop .
+         starling compose up --plan
+         starling compose up --wait
+         starling compose down
+         starling {DEPLOY} --detach=false shop
+         starling service exec shop_web wget -qO- 127.0.0.1:8000",
+        env!("CARGO_MANIFEST_DIR"),
+        host.binary()?.display()
+    );
+    let output = host.exec(&["sh", "-ec", &script])?;
+    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+    ensure!(output.status.success(), "{said}");
+    says(said, &["it is built if the pull fails", "today: apples\n"])?;
+    cluster.take_down()
+}

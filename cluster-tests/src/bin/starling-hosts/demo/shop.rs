@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::visitors::{Visitors, ask};
-use cluster_tests::hosts::{Background, Cluster, Host, Story, eventually};
+use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, Story, eventually};
 use serde_json::json;
 
 use super::{STEP_LIMIT, all_answered, run};
@@ -30,7 +30,7 @@ pub(super) fn tell(story: &Story, cluster: &Cluster) -> Result<()> {
         fs::write("offer.txt", offer)?;
         fs::write(
             ".env",
-            format!("REGISTRY={registry}\nVERSION={version}\nREPLICAS={replicas}\n"),
+            format!("BASE={IMAGE}\nREGISTRY={registry}\nVERSION={version}\nREPLICAS={replicas}\n"),
         )
     };
     let typed = |line: &str| run(host, &line.split(' ').collect::<Vec<_>>());
