@@ -17,9 +17,24 @@ fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
         return Ok(());
     };
     let cluster = host_with_app()?;
-    let config = json!({ "cliPluginsExtraDirs": [plugins] }).to_string();
-    write(cluster.host("m1"), &[("client/config.json", &config)])?;
-    story(cluster.host("m1"))?;
+    let host = cluster.host("m1");
+    let config =
+        json!({ "cliPluginsExtraDirs": [host.dir().join("plugins"), plugins] }).to_string();
+    // conda-forge's buildx was packaged without its version, which Compose asks for.
+    let buildx = format!(
+        r#"#!/bin/sh
+        [ "$1" = docker-cli-plugin-metadata ] || exec '{plugins}/docker-buildx' "$@"
+        '{plugins}/docker-buildx' "$@" | sed s/v0.0.0+unknown/v0.34.1/"#
+    );
+    write(
+        host,
+        &[
+            ("client/config.json", &config),
+            ("plugins/docker-buildx", &buildx),
+        ],
+    )?;
+    sh(host, "chmod +x plugins/docker-buildx")?;
+    story(host)?;
     cluster.take_down()
 }
 
@@ -310,15 +325,7 @@ fn compose_builds_through_both_doors() -> Result<()> {
             "cd app; DOCKER_BUILDKIT=0 docker compose build; docker rmi base",
             &["Successfully tagged base"],
         )?;
-        let said = sh(host, "cd app; docker compose build 2>&1 || true")?;
-        if said.contains("requires buildx") && sh(host, "docker buildx version")?.contains("v0.0.0")
-        {
-            println!(
-                "SKIPPED: Compose refuses this buildx, which was packaged without its version"
-            );
-            return Ok(());
-        }
-        ensure!(said.contains("CACHED"), "{said}");
+        says(host, "cd app; docker compose build", &["CACHED"])?;
         assert_eq!(sh(host, "docker run --rm base")?, "one\nmade-below");
         sh(
             host,
