@@ -3,7 +3,7 @@
 use super::world::image;
 use super::{SECOND, World, force, restart};
 use model::dependency::{Condition, Dependency};
-use model::service::UpdateState;
+use model::service::{MAX_REVISIONS, UpdateState};
 use model::task::RestartCondition;
 use model::{Mode, NodeState, ServiceSpec, TaskState};
 
@@ -126,6 +126,23 @@ fn a_revision_that_only_waited_is_none_to_fall_back_to() {
     assert_eq!(target.task.container.image, "good");
     let numbers: Vec<_> = world.service().history.iter().map(|r| r.number).collect();
     assert_eq!(numbers, [1, 3]);
+}
+
+#[test]
+fn a_revision_that_only_waited_gives_its_place_to_the_next() {
+    let mut world = World::new();
+    world.create(1, |_| {});
+    for number in 0..MAX_REVISIONS {
+        world.update(|s| image(s, &format!("v{number}")));
+    }
+    world.update(|s| {
+        image(s, "waits");
+        after(s, "absent", Condition::Started);
+    });
+    let oldest = world.service().history[0].number;
+    world.update(|s| image(s, "next"));
+    let history = &world.service().history;
+    assert_eq!((history[0].number, history.len()), (oldest, MAX_REVISIONS));
 }
 
 #[test]

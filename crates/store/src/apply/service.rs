@@ -140,6 +140,8 @@ impl Run<'_> {
             new.history
                 .retain(|revision| Some(revision.number) != waited);
         }
+        let surplus = new.history.len().saturating_sub(MAX_REVISIONS);
+        new.history.drain(..surplus);
         self.write_spec(&mut new.meta);
         self.put(new);
         Ok(())
@@ -157,8 +159,6 @@ impl Run<'_> {
             last => {
                 let number = last.map_or(1, |r| r.number + 1);
                 history.push(self.revision(number, spec, cause));
-                let surplus = history.len().saturating_sub(MAX_REVISIONS);
-                history.drain(..surplus);
             }
         }
     }
