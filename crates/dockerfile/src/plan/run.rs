@@ -1,5 +1,7 @@
 //! RUN.
 
+use std::collections::BTreeSet;
+
 use super::globals::proxy_env;
 use super::stage::Planner;
 use crate::expand::Mode;
@@ -18,6 +20,14 @@ fn place(mount: &Mount) -> Option<&str> {
         | Mount::Ssh { target, .. }
         | Mount::Script { target, .. } => Some(target),
     }
+}
+
+/// Of two at one place the later counts.
+fn drop_covered(mounts: &mut Vec<Mount>) {
+    let mut taken = BTreeSet::new();
+    mounts.reverse();
+    mounts.retain(|mount| place(mount).is_none_or(|place| taken.insert(place.to_owned())));
+    mounts.reverse();
 }
 
 impl Planner<'_> {
@@ -49,10 +59,9 @@ impl Planner<'_> {
         for text in flags.all("mount") {
             let mount = self.mount(text, agents)?;
             agents += usize::from(matches!(mount, Mount::Ssh { .. }));
-            // Of two at one place the later counts.
-            mounts.retain(|old| place(old).is_none_or(|old| Some(old) != place(&mount)));
             mounts.push(mount);
         }
+        drop_covered(&mut mounts);
         let (args, summary) = self.arguments(command, &mut mounts)?;
 
         let mut variables = self.state.variables.clone();
