@@ -1,5 +1,6 @@
 //! Files from web and git servers, which run on the host's loopback.
 
+use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
@@ -148,6 +149,29 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
 }
 
 #[test]
+fn an_authority_of_ones_own_is_trusted_once_the_daemon_is_told() -> Result<()> {
+    let project = Project::new()?;
+    let (host, directory) = (project.host(), project.directory());
+    let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    fs::write(directory.join("cert.pem"), pair.cert.pem())?;
+    fs::write(directory.join("key.pem"), pair.signing_key.serialize_pem())?;
+    fs::write(directory.join("https.py"), include_str!("https.py"))?;
+    project.shell(&format!(
+        r#"printf '#!/bin/sh\nSSL_CERT_FILE=%s exec %s "$@"\n' $PWD/cert.pem {} >told; chmod +x told
+        {GIT}; echo file >a; git init -qb main r.git; cd r.git; echo git >a; git add .; git commit -qm a"#,
+        host.binary()?.display()
+    ))?;
+    let _server = serve(&project, "python3 https.py")?;
+    let steps = ["a /f/", "r.git /g"].map(|rest| format!("ADD https://127.0.0.1:8000/{rest}"));
+    for step in &steps {
+        project.steps(step)?.says("! build .", "certificate")?;
+    }
+    host.upgrade(&directory.join("told"))?;
+    project.steps(&steps.join("\n"))?.shell("build .")?;
+    project.shows("cat /f/a /g/a", "file\ngit")
+}
+
+#[test]
 fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
     git_ends(|_, client| {
         drop(client);
@@ -190,14 +214,24 @@ fn git_ends(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
 #[test]
 fn no_door_shows_the_password_of_a_url() -> Result<()> {
     let project = Project::new()?;
-    project.steps("ADD http://me:sesame@127.0.0.1:8000/f /")?;
-    let classic = "! DOCKER_BUILDKIT=0 docker build .";
-    for (build, mark) in [("! build .", ">>>"), (classic, "Step 2/2 :")] {
-        let said = project.says(
-            build,
-            &format!("{mark} ADD http://xxxxx@127.0.0.1:8000/f /"),
-        )?;
+    let url = |credentials| format!("http://{credentials}@127.0.0.1:8000/f");
+    let (given, shown) = (url("me:open,sesame"), url("xxxxx"));
+    let hides = |script, words: &str| {
+        let said = project.says(script, words)?;
         ensure!(!said.contains("sesame"), "{said}");
+        Ok(())
+    };
+    let classic = "! DOCKER_BUILDKIT=0 docker build .";
+    for step in ["ADD", "RUN false"] {
+        project.steps(&format!("{step} {given} /"))?;
+        for (build, mark) in [("! build .", ">>>"), (classic, "Step 2/2 :")] {
+            hides(build, &format!("{mark} {step} {shown} /"))?;
+        }
     }
-    Ok(())
+    project.steps(&format!(
+        "ARG INDEX={given}\nRUN <<END\necho {given} $INDEX >f\nEND"
+    ))?;
+    hides("build .", &shown)?;
+    hides("docker history --no-trunc app", &shown)?;
+    project.shows("cat f", &format!("{given} {given}"))
 }

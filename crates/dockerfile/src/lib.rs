@@ -29,7 +29,7 @@ pub use graph::*;
 pub use options::*;
 pub use pattern::{Patterns, Wildcard};
 pub use plan::plan;
-pub use redact::quotable;
+pub use redact::{quotable, without_credentials};
 pub use report::{Error, Lines, Warning};
 pub use step::*;
 pub use syntax::{Dockerfile, INSTRUCTIONS};

@@ -1,19 +1,29 @@
 //! What of a Dockerfile is not shown.
 
 /// A password in a URL is for its server, not for the progress or for all who get the image.
-pub(crate) fn without_credentials(line: &str) -> String {
-    let hide = |word: &str| {
-        let (scheme, rest) = word
-            .split_once("://")
-            .filter(|(scheme, _)| !scheme.ends_with("ssh"))?;
-        Some(format!(
-            "{scheme}://xxxxx{}",
-            &rest[rest.split('/').next()?.rfind('@')?..]
-        ))
-    };
-    line.split_inclusive([' ', '\t', '\n', ','])
-        .map(|word| hide(word).unwrap_or_else(|| word.into()))
-        .collect()
+pub fn without_credentials(mut text: &str) -> String {
+    let mut shown = String::new();
+    while let Some((before, rest)) = text.split_once("://") {
+        shown.extend([before, "://"]);
+        text = rest;
+        // The user of ssh is no secret.
+        if let Some(at) = authority(rest)
+            .rfind('@')
+            .filter(|_| !before.ends_with("ssh"))
+        {
+            shown += "xxxxx";
+            text = &rest[at..];
+        }
+    }
+    shown + text
+}
+
+/// Commas and quotes may be part of a password; only together they end a word of the JSON form.
+fn authority(after_scheme: &str) -> &str {
+    let word = after_scheme
+        .split_once(['/', ' ', '\t', '\n'])
+        .map_or(after_scheme, |(word, _)| word);
+    word.split_once(r#"",""#).map_or(word, |(word, _)| word)
 }
 
 /// A Dockerfile for those who quote from it: in UTF-8, line for line, without the credentials of URLs.

@@ -33,7 +33,8 @@ pub(super) async fn explain(
     state: &State,
     files: Option<Result<Snapshot, StepError>>,
 ) -> Error {
-    let (command, code) = (step.config.command.join(" "), state.exit_code.max(1));
+    let command = dockerfile::without_credentials(&step.config.command.join(" "));
+    let code = state.exit_code.max(1);
     let mut lines = vec![format!(
         "process {command:?} did not complete successfully: exit code: {code}"
     )];

@@ -3,7 +3,6 @@
 use super::stage::Planner;
 use crate::checks::Rule;
 use crate::expand::Mode;
-use crate::redact::without_credentials;
 use crate::syntax::heredoc;
 use crate::{Chmod, CopyFiles, Input, Op, Patterns, Source, path};
 
@@ -122,7 +121,7 @@ impl Planner<'_> {
             self.title(&self.state.variables, Mode::Word),
             Op::Copy(copy),
         )?;
-        Ok(without_credentials(&said.join(" ")))
+        Ok(said.join(" "))
     }
 
     fn path(&self, word: &str) -> Result<String, String> {

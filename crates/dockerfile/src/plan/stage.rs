@@ -68,9 +68,10 @@ pub(super) fn plan(
             Input::Step(step) if planner.counted.len() > counted => Some(step),
             _ => None,
         };
-        image
-            .history
-            .extend(created_by.map(|created_by| History { created_by, step }));
+        image.history.extend(created_by.map(|text| History {
+            created_by: without_credentials(&text),
+            step,
+        }));
         planner.plan.instructions.push(Listed {
             text: without_credentials(&at.text),
             lines: at.lines,
@@ -194,7 +195,7 @@ impl Planner<'_> {
                 .any(|name| name.eq_ignore_ascii_case(&self.section.name));
         let parent = std::mem::replace(&mut self.state.image.root, Input::Step(index));
         self.plan.steps.push(Step {
-            name,
+            name: without_credentials(&name),
             lines: self.at.lines,
             parent,
             no_cache,
@@ -287,7 +288,6 @@ impl Planner<'_> {
             .expander(variables)
             .expand(rest, mode)
             .map_or_else(|_| rest.into(), |(text, _)| text);
-        let rest = without_credentials(&rest);
         format!(
             "{}{}{rest}",
             if self.at.triggered { "ONBUILD " } else { "" },

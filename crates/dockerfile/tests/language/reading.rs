@@ -81,6 +81,24 @@ fn an_error_shows_its_lines() {
 }
 
 #[test]
+fn only_the_credentials_of_urls_are_hidden() {
+    let quoted = |text: &str| dockerfile::quotable(text.as_bytes());
+    for text in [
+        "ADD https://*@a.test/b@c /",
+        r#"ADD ["http://*@a.test","http://b.test","http://*@c.test","@"]"#,
+        "RUN get http://a.test/?to=http://*@b.test;get ftp://*@c.test me@d.test",
+        "ADD ssh://git@a.test/r git+ssh://git@a.test/r git@a.test:r /",
+    ] {
+        for credentials in ["token", "me:a,b", "me@a.test:ä@;#?", r#"me:"$WORD""#] {
+            assert_eq!(
+                quoted(&text.replace('*', credentials)).trim_end(),
+                text.replace('*', "xxxxx")
+            );
+        }
+    }
+}
+
+#[test]
 fn a_short_file_cannot_take_all_memory_or_stack() {
     let large = "ENV A=$A$A\n".repeat(20);
     for (text, cause) in [
