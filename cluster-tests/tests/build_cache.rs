@@ -23,6 +23,7 @@ said() { grep -qF -- "$1" log; }
 soon() { for _ in $(seq 600); do "$@" 2>/dev/null && return; sleep 0.1; done; "$@"; }
 inside() { starling run --rm --network none "$@"; }
 layers() { same "$(ls ../data/images/layers | wc -l)" "$1"; }
+meet() { echo "RUN --mount=type=cache,target=/m echo ran-$1; touch /m/$1 /$1; until [ -e /m/$2 ]; do sleep 0.05; done"; }
 set -x
 "#;
 
@@ -95,7 +96,6 @@ fn stages_run_side_by_side_and_builds_share_a_step() -> Result<()> {
     sh(
         cluster.host("m1"),
         r#"
-        meet() { echo "RUN --mount=type=cache,target=/m echo ran-$1; touch /m/$1 /$1; until [ -e /m/$2 ]; do sleep 0.05; done"; }
         file "FROM $I AS a" "$(meet a b)" "FROM $I" "$(meet b a)" 'COPY --from=a a /'
         build; ran a b
 
@@ -109,6 +109,20 @@ fn stages_run_side_by_side_and_builds_share_a_step() -> Result<()> {
         file "FROM $I AS a" "$(meet slow never)" "FROM $I" "$(meet fails slow); exit 7" 'COPY --from=a slow /'
         not build; said 'exit code: 7'; said Dockerfile:4; said CANCELED
         soon not pgrep -f '^/bin/sh -c echo ran-slow'"#,
+    )
+}
+
+#[test]
+fn a_second_stage_waits_until_the_kernel_reports_enough_memory() -> Result<()> {
+    let cluster = one_host(&[])?;
+    sh(
+        cluster.host("m1"),
+        r#"
+        sed 's/^MemAvailable:.*/MemAvailable: 100000 kB/' /proc/meminfo >short; mount --bind short /proc/meminfo
+        file "FROM $I AS a" "$(meet a b)" "FROM $I" "$(meet b a)" 'COPY --from=a a /'
+        build & soon said 'waiting for other steps to leave CPUs and memory'
+        only_one() { ran a || ran b; }; soon only_one
+        umount -l /proc/meminfo; wait $!; ran a b"#,
     )
 }
 

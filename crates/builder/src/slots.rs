@@ -49,9 +49,9 @@ impl Slots {
                 }
                 return slot;
             }
-            if !std::mem::replace(&mut waited, true) {
-                vertex.status(WAITING, 0, None, false);
-            }
+            waited = true;
+            // Again and again: a plain log tells only of what it hears for some seconds.
+            vertex.status(WAITING, 0, None, false);
             let _ = tokio::time::timeout(LOOK_AGAIN, freed).await;
         }
     }
