@@ -469,8 +469,17 @@ services:
     );
     says(host.cli_refuses(&up, &[])?, &["near_default", "with -p"])?;
     ensure!(!host.cli_words("ps -a", &[])?.contains("near-web"));
-    host.cli_words("service exec near_web nc -w 10 up 7070 -e true", &[])
-        .map(drop)
+    host.cli_words(
+        "service create --name by-hand --init --network near_default --host up:host-gateway",
+        &[IMAGE, "httpd", "-f"],
+    )?;
+    for service in ["near_web", "by-hand"] {
+        host.cli_words(
+            &format!("service exec {service} nc -w 10 up 7070 -e true"),
+            &[],
+        )?;
+    }
+    Ok(())
 }
 
 #[test]

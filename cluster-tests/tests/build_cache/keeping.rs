@@ -39,6 +39,11 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
         &["ran-other", "ran-old", "ran-new"],
         &["ran-other", "ran-new"],
     )?;
+    eventually("the log's warning", Duration::from_secs(30), || {
+        let log = host.logs();
+        ensure!(log.contains("above its budget: remove old ones"), "{log}");
+        Ok(())
+    })?;
     host.stop_daemon()?;
     // With a digit less, all of this was in the 1970s.
     sh(
