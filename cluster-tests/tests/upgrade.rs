@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{Service, force_update, ids, serves, settled, summary};
 use cluster_tests::hosts::writers::{Writers, all_there};
-use cluster_tests::hosts::{Cluster, Daemon, Host, Story, eventually};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually};
 
 const RELEASED: &str = "STARLING_RELEASED_BIN";
 const REPLICAS: usize = 10;
@@ -45,9 +45,14 @@ fn a_cluster_is_upgraded_host_by_host_without_a_lost_write_or_a_restarted_contai
         cluster.hosts().partition(|host| host.name() == leader);
     let mut order = others;
     order.splice(1..1, leaders);
+    let mut old_managers: BTreeSet<_> = cluster.managers().map(Host::name).collect();
     for host in order {
         story.step(&format!("upgrade {}", host.name()), || {
-            upgrade(&cluster, host, new)
+            upgrade(&cluster, host, new)?;
+            if old_managers.remove(host.name()) && !old_managers.is_empty() {
+                ask_an_upgraded(host, false)?;
+            }
+            Ok(())
         })?;
     }
     let acknowledged = writers.stop()?;
@@ -67,6 +72,9 @@ fn a_cluster_is_upgraded_host_by_host_without_a_lost_write_or_a_restarted_contai
         ensure!(gone.is_empty(), "containers that ended: {gone:?}");
         Ok(())
     })?;
+    story.step("what was refused is taken now", || {
+        ask_an_upgraded(cluster.follower()?, true)
+    })?;
     cluster.take_down()
 }
 
@@ -85,6 +93,44 @@ fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
         ensure!(ids(&now) != ids(&first), "{}", summary(&api, &name)?);
         Ok::<_, anyhow::Error>(())
     })
+}
+
+/// What older managers would lose is refused by name, whoever leads; all else works.
+fn ask_an_upgraded(manager: &Host, all_are_upgraded: bool) -> Result<()> {
+    let name = manager.name();
+    let create = "service create -d --no-resolve-image --replicas 0";
+    for known in [
+        format!("{create} --name by-{name} {IMAGE}"),
+        format!("service update -d --force by-{name}"),
+        format!("node update --label-add upgraded=yes {name}"),
+        "swarm update --task-history-limit 4".into(),
+        "network ls".into(),
+        "network create near".into(),
+        "network rm near".into(),
+        format!("service rm by-{name}"),
+    ] {
+        manager.docker_words(&known, &[])?;
+    }
+    for (new, word) in [
+        (format!("{create} --depends-on web {IMAGE}"), "depends on"),
+        (
+            "service update --dry-run --depends-on other web".into(),
+            "depends on",
+        ),
+        (format!("{create} -p 8080:80 {IMAGE}"), "ports"),
+        ("network create -d overlay far".into(), "network"),
+    ] {
+        if all_are_upgraded {
+            manager.cli_words(&new, &[])?;
+        } else {
+            let refusal = manager.cli_refuses(&new, &[])?;
+            ensure!(
+                refusal.contains(word) && refusal.contains("upgrade"),
+                "{new}: {refusal}"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Containers of the service, each with its first process.

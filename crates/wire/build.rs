@@ -62,6 +62,15 @@ struct Field {
 
 /// The files that log entries are made of.
 const FILES: [&str; 2] = ["log.proto", "objects.proto"];
+/// The messages that a search for new fields begins with.
+const ROOTS: [(&str, &str); 6] = [
+    ("PROPOSAL", "log.Proposal"),
+    ("CLUSTER_SPEC", "objects.ClusterSpec"),
+    ("NETWORK_SPEC", "objects.NetworkSpec"),
+    ("NODE_SPEC", "objects.NodeSpec"),
+    ("PAYLOAD_SPEC", "objects.PayloadSpec"),
+    ("SERVICE_SPEC", "objects.ServiceSpec"),
+];
 
 impl Schema {
     fn of(descriptors: &tonic_prost_build::FileDescriptorSet) -> Schema {
@@ -155,11 +164,11 @@ impl Schema {
             out,
             "/// The format of this version.\npub const NEWEST: u32 = {newest};"
         )?;
-        let root = place("log.Proposal").ok_or("entries have no proposals")?;
-        writeln!(
-            out,
-            "const PROPOSAL: usize = {root};\nstatic MESSAGES: &[Message] = &["
-        )?;
+        for (constant, message) in ROOTS {
+            let root = place(message).ok_or(format!("there is no message {message}"))?;
+            writeln!(out, "const {constant}: usize = {root};")?;
+        }
+        writeln!(out, "static MESSAGES: &[Message] = &[")?;
         for (name, fields) in &self.messages {
             writeln!(out, "Message {{ name: {name:?}, fields: &[")?;
             for field in fields {

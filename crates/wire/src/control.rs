@@ -40,7 +40,7 @@ fn read_ids<Id: From<String>>(ids: pb::Ids) -> Vec<Id> {
 }
 
 /// One arm a write, so that a new one does not compile before it is written here.
-fn write_write(write: &Write) -> write_request::Write {
+pub(crate) fn write_write(write: &Write) -> write_request::Write {
     use write_request::Write as Kind;
     match write {
         Write::CreateService(spec) => Kind::CreateService(spec.as_ref().into()),

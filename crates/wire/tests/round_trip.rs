@@ -758,3 +758,27 @@ fn what_an_older_format_lacks_is_named() {
     // New fields are absent when they have their default.
     assert_eq!(formats::news(&proposal(plain), formats::OLDEST), None);
 }
+
+#[test]
+fn what_an_older_leader_would_skip_is_named() {
+    let named = |write: &Write| {
+        assert_eq!(formats::news_of_write(write, formats::NEWEST), None);
+        formats::news_of_write(write, 2).map(|news| news.what)
+    };
+    let mut spec = model::ServiceSpec::default();
+    assert_eq!(named(&Write::CreateService(spec.clone().into())), None);
+    Arc::make_mut(&mut spec.task).container.drain_period = Some(std::time::Duration::ZERO);
+    let update = Write::UpdateService {
+        id: "s".into(),
+        version: 1,
+        spec: spec.into(),
+    };
+    assert_eq!(
+        named(&update).unwrap(),
+        "\"drain period\" in a ContainerSpec"
+    );
+    assert_eq!(
+        named(&Write::RemoveNetwork("n".into())).unwrap(),
+        "networks"
+    );
+}

@@ -1,6 +1,7 @@
 //! The control interface on any manager: carried out here when this manager leads, else handed to the leader.
 
 pub(crate) mod forward;
+mod older;
 mod query;
 mod service;
 
@@ -118,6 +119,8 @@ impl Here {
     /// Runs the loops on a copy of the state, beside everything else: it may take seconds.
     async fn plan(&self, write: &Write) -> Result<Found, ControlError> {
         let state = self.machine.view().clone();
+        let readable = *self.raft.readable().borrow();
+        older::is_known(write, state.format().max(readable))?;
         let (limits, write) = (self.driver.limits(), write.clone());
         let plan = tokio::task::spawn_blocking(move || plan(state, wall(), &limits, write));
         let ended = |_| ControlError::Unavailable("this manager is shutting down".into());
@@ -151,6 +154,7 @@ pub(crate) async fn write(
         match route {
             Route::Here => again(here.write(request.clone()).await),
             Route::There(channel) => {
+                older::admit(here, &channel, &request.write).await?;
                 let mut message = tonic::Request::new(request.into());
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).write(message).await;
@@ -172,6 +176,9 @@ pub(crate) async fn query(
         match route {
             Route::Here => again(here.query(query).await),
             Route::There(channel) => {
+                if let Some(found) = older::answer(here, &channel, query).await? {
+                    return Ok(found);
+                }
                 let mut message = tonic::Request::new(query.into());
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).query(message).await;

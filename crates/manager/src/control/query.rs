@@ -11,6 +11,7 @@ use std::sync::Arc;
 use store::{FindError, Store};
 
 /// What only the leader knows of managers.
+#[derive(Default)]
 pub(crate) struct Managers {
     /// The node that leads.
     pub(crate) leader: Option<NodeId>,

@@ -51,6 +51,15 @@ impl Control for ControlService {
         Ok(Response::new((&result).into()))
     }
 
+    async fn format(
+        &self,
+        request: Request<pb::FormatRequest>,
+    ) -> Result<Response<pb::FormatReply>, Status> {
+        self.gate.manager(&request)?;
+        let reads = wire::log::formats::NEWEST;
+        Ok(Response::new(pb::FormatReply { reads }))
+    }
+
     async fn query(
         &self,
         request: Request<pb::QueryRequest>,

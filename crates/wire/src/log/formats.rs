@@ -8,8 +8,10 @@
 //!
 //! When a version is released: `cargo run -p wire --example format > proto/formats/N.txt`, N being its [`NEWEST`].
 
+use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
 use model::Proposal;
+use model::control::Write;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -17,6 +19,9 @@ include!(concat!(env!("OUT_DIR"), "/formats.rs"));
 
 /// The fields of this version, one in a line: the content of the next `proto/formats/N.txt`.
 pub const FIELDS: &str = include_str!(concat!(env!("OUT_DIR"), "/format.txt"));
+
+/// The first format with networks.
+pub const WITH_NETWORKS: u32 = 3;
 
 struct Message {
     name: &'static str,
@@ -57,6 +62,36 @@ pub fn news(proposal: &Proposal, format: u32) -> Option<News> {
     let bytes = pb::Proposal::from(proposal).encode_to_vec();
     // What we have just written can be read.
     look(PROPOSAL, &bytes, format.max(OLDEST)).ok().flatten()
+}
+
+/// The same for what a client asks of a leader that reads no more than `format`.
+pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
+    if format >= NEWEST {
+        return None;
+    }
+    let (message, bytes) = match crate::control::write_write(write) {
+        Request::CreateService(spec) => (SERVICE_SPEC, spec.encode_to_vec()),
+        Request::UpdateService(it) => (SERVICE_SPEC, it.spec?.encode_to_vec()),
+        Request::UpdateNode(it) => (NODE_SPEC, it.spec?.encode_to_vec()),
+        Request::UpdateCluster(it) => (CLUSTER_SPEC, it.spec?.encode_to_vec()),
+        Request::CreatePayload(it) => (PAYLOAD_SPEC, it.spec?.encode_to_vec()),
+        Request::UpdatePayload(it) => (PAYLOAD_SPEC, it.spec?.encode_to_vec()),
+        Request::CreateNetwork(_) | Request::RemoveNetwork(_) if format < WITH_NETWORKS => {
+            let (what, is_vital) = ("networks".into(), true);
+            return Some(News { what, is_vital });
+        }
+        Request::CreateNetwork(spec) => (NETWORK_SPEC, spec.encode_to_vec()),
+        Request::RemoveService(_)
+        | Request::RollbackService(_)
+        | Request::RestartTasks(_)
+        | Request::Rebalance(_)
+        | Request::RemoveNode(_)
+        | Request::RemovePayload(_)
+        | Request::CreateToken(_)
+        | Request::RemoveToken(_)
+        | Request::RemoveNetwork(_) => return None,
+    };
+    look(message, &bytes, format.max(OLDEST)).ok().flatten()
 }
 
 fn look(message: usize, mut bytes: &[u8], format: u32) -> Result<Option<News>, prost::DecodeError> {

@@ -1,0 +1,65 @@
+//! A leader of an older version, which would skip the fields of a request that it does not know, and report success.
+
+use super::{ATTEMPT_TIMEOUT, Failed, Here, forward, query};
+use crate::clock::wall;
+use model::control::{ControlError, Found, Query, Write};
+use tonic::Code;
+use tonic::transport::Channel;
+use wire::log::formats;
+use wire::pb::control::FormatRequest;
+
+/// Refuses what the leader would not read whole.
+pub(super) async fn admit(here: &Here, leader: &Channel, write: &Write) -> Result<(), Failed> {
+    is_known(write, reads(here, leader).await?).map_err(Failed::Final)
+}
+
+/// Refuses what `format` has no place for.
+pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
+    let Some(news) = formats::news_of_write(write, format) else {
+        return Ok(());
+    };
+    Err(ControlError::FailedPrecondition(format!(
+        "a manager runs a version of starling that does not know {}: upgrade all managers first",
+        news.what
+    )))
+}
+
+/// The answer to a question that the leader would not understand.
+pub(super) async fn answer(
+    here: &Here,
+    leader: &Channel,
+    query: &Query,
+) -> Result<Option<Found>, Failed> {
+    match query {
+        Query::Plan(write) => admit(here, leader, write).await.map(|()| None),
+        // Its cluster has none, so no view of them is behind.
+        Query::Networks(_) if reads(here, leader).await? < formats::WITH_NETWORKS => {
+            let found = query::answer(
+                &here.machine.view(),
+                &query::Managers::default(),
+                wall(),
+                query,
+            );
+            found.map(Some).map_err(Failed::Final)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The newest format that the leader reads. The cluster's own is only the least: this manager's view may be behind.
+async fn reads(here: &Here, leader: &Channel) -> Result<u32, Failed> {
+    if here.machine.view().format() >= formats::NEWEST {
+        return Ok(formats::NEWEST);
+    }
+    let mut message = tonic::Request::new(FormatRequest {});
+    message.set_timeout(ATTEMPT_TIMEOUT);
+    match forward::control(leader.clone()).format(message).await {
+        Ok(reply) => Ok(reply.into_inner().reads),
+        Err(status) if status.code() == Code::Unimplemented => Ok(formats::OLDEST),
+        Err(status) => Err(match forward::failed(&status) {
+            // The request itself was not sent.
+            Failed::Unknown(text) => Failed::Again(text),
+            failed => failed,
+        }),
+    }
+}
