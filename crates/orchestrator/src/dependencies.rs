@@ -67,7 +67,15 @@ pub(crate) fn admit<'a>(
 fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
     let all = service.spec.depends_on.iter();
     let unmet = all.filter_map(|on| Some((on, check(view, on).err()?)));
-    let (on, why) = unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?;
+    // Requests that close a circle are refused, but a rollback or two requests at once can close one. Its members would
+    // copy each other's status for ever.
+    let (on, why) = match circle_through(view, &service.spec, |other| other.hold.is_some()) {
+        Some(on) => (
+            on,
+            Unmet::Stuck("they wait for each other; update one with --depends-on ''".into()),
+        ),
+        None => unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?,
+    };
     let waits = format!("waits for {} to be {}", on.service, on.condition.name());
     let (state, message) = match why {
         Unmet::NotYet => (UpdateState::Updating, waits),
@@ -157,6 +165,14 @@ fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
 
 /// The dependency of `spec` by way of which it would wait for itself.
 pub fn circular<'a>(view: &Store, spec: &'a ServiceSpec) -> Option<&'a Dependency> {
+    circle_through(view, spec, |_| true)
+}
+
+fn circle_through<'a>(
+    view: &Store,
+    spec: &'a ServiceSpec,
+    counts: fn(&Service) -> bool,
+) -> Option<&'a Dependency> {
     let mut seen = BTreeSet::new();
     spec.depends_on.iter().find(|first| {
         let mut open = vec![*first];
@@ -165,7 +181,7 @@ pub fn circular<'a>(view: &Store, spec: &'a ServiceSpec) -> Option<&'a Dependenc
                 return true;
             }
             let other = view.service_by_name(&on.service);
-            let other = other.filter(|other| seen.insert(&other.id));
+            let other = other.filter(|other| counts(other) && seen.insert(&other.id));
             open.extend(other.into_iter().flat_map(|other| &other.spec.depends_on));
         }
         false

@@ -25,6 +25,11 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
             let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
             services.extend(waiting.map(|t| t.service.clone()));
         }
+    }
+    // Also those who wait for these, and so on: a circle may have closed or opened far from them.
+    let mut known = 0;
+    while known < services.len() {
+        known = services.len();
         let concerned = view.held_services().filter(|held| {
             held.spec.depends_on.iter().any(|on| {
                 let other = view.service_by_name(&on.service);

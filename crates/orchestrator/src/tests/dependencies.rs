@@ -146,6 +146,16 @@ fn a_revision_that_only_waited_gives_its_place_to_the_next() {
 }
 
 #[test]
+fn a_circle_is_named_and_comes_to_rest() {
+    let mut world = World::new();
+    world.create(1, |s| after(s, "db", Condition::Healthy));
+    world.create_as("db", Mode::default(), |s| after(s, "s", Condition::Healthy));
+    says(&world, UpdateState::Paused, "they wait for each other");
+    world.update_as("db", |s| s.depends_on.clear());
+    world.check("1:running");
+}
+
+#[test]
 fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
     let mut world = World::new();
     world.create_as("db", Mode::default(), |_| {});

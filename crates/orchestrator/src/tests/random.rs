@@ -4,6 +4,7 @@
 //! `STARLING_SEEDS` asks for more seeds, `STARLING_SEED` for this one.
 
 use super::world::{Behaviour, SECOND, World, constraints, image, reserve};
+use model::dependency::{Condition, Dependency};
 use model::node::DrainConfig;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder};
 use model::task::{ReplaceReason, RestartCondition, RestartPolicy};
@@ -78,9 +79,23 @@ impl Run {
                 self.world.due.clear();
                 self.world.dirty = store::Dirty::everything();
             }
+            let before = self.world.store.clone();
             self.world.decide();
+            self.none_came_early(&before);
             let rng = &mut self.rng;
             self.world.obey_for(|_| !rng.one_in(3));
+        }
+    }
+
+    /// No task is made of a specification that still waits.
+    fn none_came_early(&self, before: &store::Store) {
+        let store = &self.world.store;
+        for task in store.tasks().filter(|t| before.task(&t.id).is_none()) {
+            let service = store.service(&task.service).expect("it has a new task");
+            if service.hold.is_some() {
+                let allowed = service.in_force().map(|(_, version)| version);
+                assert!(Some(task.spec_version) <= allowed, "{}", self.tell(service));
+            }
         }
     }
 
@@ -119,7 +134,7 @@ impl Run {
 
     fn edit(&mut self, spec: &mut ServiceSpec) {
         let rng = &mut self.rng;
-        match rng.below(12) {
+        match rng.below(14) {
             0..=3 => image(spec, rng.pick(&IMAGES)),
             4 => super::force(spec),
             5 => {
@@ -147,6 +162,12 @@ impl Run {
                     max_attempts: rng.pick(&[0, 0, 0, 2, 20]),
                     window: rng.seconds(60),
                 });
+            }
+            11 | 12 => {
+                let condition = rng.pick(&Condition::ALL);
+                let other = self.service().map(|other| other.spec.name.clone());
+                spec.depends_on =
+                    Vec::from_iter(other.map(|service| Dependency { service, condition }));
             }
             _ => {
                 if let Mode::Replicated { replicas } = &mut spec.mode {
@@ -339,12 +360,35 @@ impl Run {
         }
     }
 
+    /// Some dependencies are never met: users take them back. No service has overslept one that is.
+    fn end_waits(&mut self) {
+        let held = |world: &World| -> Vec<_> {
+            world
+                .store
+                .services()
+                .filter(|s| s.hold.is_some())
+                .cloned()
+                .collect()
+        };
+        let waiting = held(&self.world);
+        self.world.change_leader();
+        assert_eq!(held(&self.world), waiting);
+        for service in waiting {
+            let mut spec = ServiceSpec::clone(&service.spec);
+            spec.depends_on.clear();
+            self.world.write(&service, spec);
+        }
+        self.world.settle();
+        self.world.pass(CALM);
+        assert_eq!(held(&self.world), []);
+    }
+
     fn check(&self) {
         let store = &self.world.store;
-        for service in store.services() {
+        for service in store.services().filter(|s| s.in_force().is_some()) {
             let state = service.update_status.as_ref().map(|s| s.state);
             assert!(
-                !state.is_some_and(|s| s.is_under_way()),
+                service.hold.is_some() || !state.is_some_and(|s| s.is_under_way()),
                 "{}",
                 self.tell(service)
             );
@@ -389,7 +433,8 @@ impl Run {
         if service.spec.stopped.is_some() {
             return Vec::new();
         }
-        let suits = |node: &model::Node| crate::suits::Needs::of(&service.spec.task).suit(node);
+        let suits =
+            |node: &model::Node| crate::suits::Needs::of(&service.serving_spec().task).suit(node);
         let nodes = self.world.store.nodes().filter(|node| suits(node));
         match service.spec.mode {
             Mode::Global | Mode::GlobalJob => {
@@ -441,6 +486,8 @@ fn run(seed: u64) {
     let mut run = Run::new(seed);
     run.chaos();
     run.calm();
+    run.check();
+    run.end_waits();
     run.check();
 }
 
