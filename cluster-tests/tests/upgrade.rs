@@ -49,8 +49,8 @@ fn a_cluster_is_upgraded_host_by_host_without_a_lost_write_or_a_restarted_contai
     for host in order {
         story.step(&format!("upgrade {}", host.name()), || {
             upgrade(&cluster, host, new)?;
-            if old_managers.remove(host.name()) && !old_managers.is_empty() {
-                ask_an_upgraded(host, false)?;
+            if old_managers.remove(host.name()) {
+                ask_an_upgraded(host, !old_managers.is_empty(), true)?;
             }
             Ok(())
         })?;
@@ -73,7 +73,7 @@ fn a_cluster_is_upgraded_host_by_host_without_a_lost_write_or_a_restarted_contai
         Ok(())
     })?;
     story.step("what was refused is taken now", || {
-        ask_an_upgraded(cluster.follower()?, true)
+        ask_an_upgraded(cluster.follower()?, false, false)
     })?;
     cluster.take_down()
 }
@@ -95,39 +95,50 @@ fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
     })
 }
 
-/// What older managers would lose is refused by name, whoever leads; all else works.
-fn ask_an_upgraded(manager: &Host, all_are_upgraded: bool) -> Result<()> {
-    let name = manager.name();
+/// What older hosts would lose is refused by name, whoever leads; all else works.
+fn ask_an_upgraded(manager: &Host, old_managers: bool, old_hosts: bool) -> Result<()> {
     let create = "service create -d --no-resolve-image --replicas 0";
     for known in [
-        format!("{create} --name by-{name} {IMAGE}"),
-        format!("service update -d --force by-{name}"),
-        format!("node update --label-add upgraded=yes {name}"),
+        format!(
+            "{create} --name plain --network host --log-driver json-file --log-opt max-size=1m {IMAGE}"
+        ),
+        "service update -d --force plain".into(),
+        "service rm plain".into(),
+        "node update --label-add seen=yes w1".into(),
         "swarm update --task-history-limit 4".into(),
         "network ls".into(),
         "network create near".into(),
         "network rm near".into(),
-        format!("service rm by-{name}"),
     ] {
         manager.docker_words(&known, &[])?;
     }
-    for (new, word) in [
-        (format!("{create} --depends-on web {IMAGE}"), "depends on"),
+    let with = |flags| format!("{create} {flags} {IMAGE}");
+    for (new, word, is_refused) in [
+        (with("--depends-on web"), "depends on", old_managers),
         (
-            "service update --dry-run --depends-on other web".into(),
+            with("--dry-run --depends-on web"),
             "depends on",
+            old_managers,
         ),
-        (format!("{create} -p 8080:80 {IMAGE}"), "ports"),
-        ("network create -d overlay far".into(), "network"),
+        (with("-p 8080:80"), "ports", old_hosts),
+        (with("--network bridge"), "networks", old_hosts),
+        (with("--host up:host-gateway"), "host-gateway", old_hosts),
+        (with("--log-driver local"), "log driver", old_hosts),
+        (
+            format!("network create -d overlay far-{old_hosts}"),
+            "network",
+            old_managers,
+        ),
     ] {
-        if all_are_upgraded {
-            manager.cli_words(&new, &[])?;
-        } else {
+        if is_refused {
             let refusal = manager.cli_refuses(&new, &[])?;
             ensure!(
                 refusal.contains(word) && refusal.contains("upgrade"),
                 "{new}: {refusal}"
             );
+        } else {
+            // The leader may not have heard of the last upgrade yet.
+            eventually(&new, LIMIT, || manager.cli_words(&new, &[]))?;
         }
     }
     Ok(())

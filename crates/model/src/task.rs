@@ -211,6 +211,27 @@ impl TaskSpec {
         let targets = self.networks.iter().map(|network| network.target.as_str());
         targets.filter(|target| predefined_network(target).is_none())
     }
+    /// A value that nodes of 0.1.0 would read, as they have its field, but not act on.
+    pub fn newer_than_0_1(&self) -> Option<&'static str> {
+        let is_new = |log: &Driver| {
+            !matches!(log.name.as_str(), "" | "json-file")
+                || log
+                    .options
+                    .keys()
+                    .any(|key| key != "max-size" && key != "max-file")
+        };
+        let to_gateway = |line: &String| line.trim_start().starts_with("host-gateway");
+        if self.networks.iter().any(|n| !is_host_network(&n.target)) {
+            Some("networks")
+        } else if self.container.hosts.iter().any(to_gateway) {
+            Some("host-gateway")
+        } else {
+            self.log_driver
+                .iter()
+                .any(is_new)
+                .then_some("this log driver or its options")
+        }
+    }
     /// The restart policy with defaults filled in.
     pub fn restart_policy(&self) -> RestartPolicy {
         self.restart.clone().unwrap_or_default()

@@ -112,7 +112,7 @@ pub(crate) fn piece(filter: Filter, count: u64) -> String {
         Filter::Resources => format!("insufficient resources on {nodes}"),
         Filter::Constraint => format!("scheduling constraints not satisfied on {nodes}"),
         Filter::Platform => format!("unsupported platform on {nodes}"),
-        Filter::Networks => format!("networks not supported on {nodes}"),
+        Filter::Version => format!("starling needs an upgrade on {nodes}"),
         Filter::Policy => format!("devices and privileges not allowed on {nodes}"),
         Filter::HostPorts => format!("host-mode port already in use on {nodes}"),
         Filter::MaxReplicas => "max replicas per node limit exceed".into(),

@@ -17,7 +17,7 @@ pub(crate) enum Filter {
     Resources,
     Constraint,
     Platform,
-    Networks,
+    Version,
     Policy,
     HostPorts,
     MaxReplicas,
@@ -29,7 +29,7 @@ impl Filter {
         Filter::Resources,
         Filter::Constraint,
         Filter::Platform,
-        Filter::Networks,
+        Filter::Version,
         Filter::Policy,
         Filter::HostPorts,
         Filter::MaxReplicas,
@@ -45,8 +45,8 @@ pub(crate) struct Demand<'a> {
     platforms: &'a [Platform],
     /// It asks for devices or all rights, which a node has to allow.
     needs_privileges: bool,
-    /// It joins networks of the cluster.
-    pub(crate) needs_networks: bool,
+    /// Nodes of 0.1.0 cannot run it.
+    pub(crate) needs_newer_node: bool,
     /// Ports that it wants to have on its node alone.
     pub(crate) ports: Vec<HostPort>,
     /// 0 is no bound.
@@ -145,7 +145,7 @@ impl<'a> Demand<'a> {
             wishes,
             platforms: placement.map_or(&[], |p| &p.platforms),
             needs_privileges: needs_privileges(spec),
-            needs_networks: needs_networks(spec, endpoint),
+            needs_newer_node: needs_newer_node(spec, endpoint),
             ports: ports::wanted(endpoint).collect(),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
@@ -171,7 +171,7 @@ impl<'a> Demand<'a> {
             }),
             Filter::Platform => self.runs_on(node),
             Filter::Policy => self.is_allowed_on(node),
-            Filter::Networks => self.reaches_networks(node),
+            Filter::Version => self.is_new_enough(node),
             Filter::HostPorts => !seen.ports_taken,
             Filter::MaxReplicas => self.leaves_place(seen.of_service),
         }
@@ -215,7 +215,7 @@ impl<'a> Demand<'a> {
             }
             Filter::Platform => self.platforms.iter().map(Lack::Platform).collect(),
             Filter::Ready
-            | Filter::Networks
+            | Filter::Version
             | Filter::Policy
             | Filter::HostPorts
             | Filter::MaxReplicas => Vec::new(),
@@ -246,7 +246,7 @@ impl<'a> Demand<'a> {
         let has_kind = |g: &GenericResource| kinds.contains(&g.kind);
         constraints.is_some_and(|c| c.shared.iter().all(|c| c.matches(node)))
             && self.runs_on(node)
-            && self.reaches_networks(node)
+            && self.is_new_enough(node)
             && self.is_allowed_on(node)
             && self.generic.iter().all(|g| is_nothing(g) || has_kind(g))
     }
@@ -268,7 +268,7 @@ impl<'a> Demand<'a> {
         [
             Filter::Constraint,
             Filter::Platform,
-            Filter::Networks,
+            Filter::Version,
             Filter::Policy,
         ]
         .into_iter()
@@ -325,9 +325,9 @@ impl<'a> Demand<'a> {
     }
 
     /// Nodes of 0.1.0 know no networks.
-    fn reaches_networks(&self, node: &Node) -> bool {
+    fn is_new_enough(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
-        !self.needs_networks || description.is_some_and(|d| d.has_networks)
+        !self.needs_newer_node || description.is_some_and(|d| d.has_networks)
     }
 
     fn is_allowed_on(&self, node: &Node) -> bool {
@@ -369,10 +369,10 @@ pub(crate) fn needs_privileges(spec: &TaskSpec) -> bool {
     spec.container.privileged || !spec.container.devices.is_empty()
 }
 
-/// It joins networks of the cluster, be it that of published ports.
-pub(crate) fn needs_networks(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> bool {
+/// It asks for what nodes of 0.1.0 cannot do.
+pub(crate) fn needs_newer_node(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> bool {
     let publishes = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty());
-    publishes || spec.joined_networks().next().is_some()
+    publishes || spec.newer_than_0_1().is_some()
 }
 
 fn is_nothing(asked: &GenericResource) -> bool {

@@ -224,7 +224,7 @@ fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String)
     if filter::needs_privileges(spec) {
         add('a', &[]);
     }
-    if filter::needs_networks(spec, endpoint) {
+    if filter::needs_newer_node(spec, endpoint) {
         add('w', &[]);
     }
 }

@@ -183,7 +183,7 @@ pub(crate) async fn query(
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).query(message).await;
                 let reply = reply.map_err(|status| forward::failed(&status))?;
-                again(intelligible(reply.into_inner().try_into())?)
+                again(intelligible(reply.into_inner().try_into())?).map(older::completed)
             }
         }
     };

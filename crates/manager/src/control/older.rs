@@ -15,13 +15,30 @@ pub(super) async fn admit(here: &Here, leader: &Channel, write: &Write) -> Resul
 
 /// Refuses what `format` has no place for.
 pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
-    let Some(news) = formats::news_of_write(write, format) else {
-        return Ok(());
-    };
-    Err(ControlError::FailedPrecondition(format!(
-        "a manager runs a version of starling that does not know {}: upgrade all managers first",
-        news.what
-    )))
+    if let Some(news) = formats::news_of_write(write, format) {
+        return Err(unknown(&news.what));
+    }
+    if let Write::CreateService(spec) | Write::UpdateService { spec, .. } = write
+        && format < formats::WITH_NETWORKS
+        && let Some(what) = spec.task.newer_than_0_1()
+    {
+        return Err(unknown(what));
+    }
+    Ok(())
+}
+
+fn unknown(what: &str) -> ControlError {
+    ControlError::FailedPrecondition(format!(
+        "a manager runs a version of starling that does not know {what}: upgrade all managers first"
+    ))
+}
+
+/// Plans of 0.1.0 do not say whether they fail.
+pub(super) fn completed(mut found: Found) -> Found {
+    if let Some(plan) = &mut found.plan {
+        plan.fails |= !plan.unplaced.is_empty();
+    }
+    found
 }
 
 /// The answer to a question that the leader would not understand.

@@ -35,7 +35,7 @@ fn a_port_of_a_node_belongs_to_one_task() {
     lab.check(
         "next",
         "1: b
-         2: no suitable node (networks not supported on 1 node; host-mode port already in use on 1 node)",
+         2: no suitable node (starling needs an upgrade on 1 node; host-mode port already in use on 1 node)",
     );
     lab.set_node("a");
     lab.global("agent", "port=9100");

@@ -101,8 +101,9 @@ pub(super) fn connect(
     service: Option<&ServiceId>,
     spec: Arc<ServiceSpec>,
 ) -> Result<(Vec<Change>, Arc<ServiceSpec>), Rejected> {
-    if publishes(&spec) || spec.task.joined_networks().next().is_some() {
-        all_have_networks(desk)?;
+    let ports = publishes(&spec).then_some("published ports");
+    if let Some(what) = ports.or(spec.task.newer_than_0_1()) {
+        all_know(desk, what)?;
     }
     ports_are_free(desk, service, &spec)?;
     let mut before = Vec::new();
@@ -165,8 +166,8 @@ fn all_can_encrypt(desk: &Desk<'_>) -> Result<(), Rejected> {
     }
 }
 
-/// A task on a host of an older version would run without its networks.
-fn all_have_networks(desk: &Desk<'_>) -> Result<(), Rejected> {
+/// A task on a host of 0.1.0, the version without networks, would fail or run without `what`.
+fn all_know(desk: &Desk<'_>, what: &str) -> Result<(), Rejected> {
     let described = desk
         .view
         .nodes()
@@ -176,7 +177,7 @@ fn all_have_networks(desk: &Desk<'_>) -> Result<(), Rejected> {
         .find(|description| !description.has_networks)
     {
         Some(old) => precondition(format!(
-            "node {} runs a version of starling that does not know networks: upgrade it first",
+            "node {} runs a version of starling that does not know {what}: upgrade it first",
             old.hostname
         )),
         None => Ok(()),
