@@ -9,18 +9,19 @@ const AT_ONCE: StopOptions = StopOptions {
     timeout: Some(Duration::ZERO),
 };
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_run_has_its_own_end() {
-    let host = Host::new().await;
-    let engine = host.engine();
-    let counts = host.shell("a", "echo >> /runs; exit $(wc -l < /runs)");
-    engine.create(counts).await.unwrap();
-    for run in 1..=20_u8 {
-        let end = engine.wait_for("a", WaitCondition::NextExit).unwrap();
-        engine.start("a").await.unwrap();
-        let state = in_time("its end", end).await;
-        assert_eq!((state.run, state.exit_code), (run.into(), run.into()));
-    }
+#[test]
+fn each_run_has_its_own_end() {
+    on_threads(async |host| {
+        let engine = host.engine();
+        let counts = host.shell("a", "echo >> /runs; exit $(wc -l < /runs)");
+        engine.create(counts).await.unwrap();
+        for run in 1..=20_u8 {
+            let end = engine.wait_for("a", WaitCondition::NextExit).unwrap();
+            engine.start("a").await.unwrap();
+            let state = in_time("its end", end).await;
+            assert_eq!((state.run, state.exit_code), (run.into(), run.into()));
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,41 +59,42 @@ async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn commands_at_the_same_time_leave_whole_runs() {
-    let host = Host::new().await;
-    let engine = host.engine();
-    let config = ContainerConfig {
-        restart: RestartPolicy::Always,
-        ..host.shell("a", "sleep 0.02")
-    };
-    engine.create(config).await.unwrap();
-    let mut events = engine.events();
-    for _ in 0..15 {
-        let all = async {
-            tokio::join!(
-                engine.start("a"),
-                engine.restart("a", AT_ONCE),
-                engine.stop_with("a", AT_ONCE),
-                engine.restart("a", AT_ONCE)
-            )
+#[test]
+fn commands_at_the_same_time_leave_whole_runs() {
+    on_threads(async |host| {
+        let engine = host.engine();
+        let config = ContainerConfig {
+            restart: RestartPolicy::Always,
+            ..host.shell("a", "sleep 0.02")
         };
-        let results = in_time("all commands", all).await;
+        engine.create(config).await.unwrap();
+        let mut events = engine.events();
+        for _ in 0..15 {
+            let all = async {
+                tokio::join!(
+                    engine.start("a"),
+                    engine.restart("a", AT_ONCE),
+                    engine.stop_with("a", AT_ONCE),
+                    engine.restart("a", AT_ONCE)
+                )
+            };
+            let results = in_time("all commands", all).await;
+            assert!(
+                matches!(results, (Ok(_), Ok(()), Ok(()), Ok(()))),
+                "{results:?}"
+            );
+        }
+        engine.remove("a", true).await.unwrap();
+        let told = std::iter::from_fn(|| Some(events.try_recv().ok()?.action.name()));
+        let told: Vec<_> = told
+            .filter(|name| name == "start" || name == "die")
+            .collect();
         assert!(
-            matches!(results, (Ok(_), Ok(()), Ok(()), Ok(()))),
-            "{results:?}"
+            told.len() >= 30 && told.chunks(2).all(|run| run == ["start", "die"]),
+            "{told:?}"
         );
-    }
-    engine.remove("a", true).await.unwrap();
-    let told = std::iter::from_fn(|| Some(events.try_recv().ok()?.action.name()));
-    let told: Vec<_> = told
-        .filter(|name| name == "start" || name == "die")
-        .collect();
-    assert!(
-        told.len() >= 30 && told.chunks(2).all(|run| run == ["start", "die"]),
-        "{told:?}"
-    );
-    assert_eq!(engine.supervisor().list().await.unwrap(), []);
+        assert_eq!(engine.supervisor().list().await.unwrap(), []);
+    });
 }
 
 #[tokio::test]
@@ -166,4 +168,12 @@ async fn a_volume_without_a_record_goes_only_if_nothing_is_in_it() {
     std::fs::write(host.path("data/volumes/empty/volume.json.new"), "{").unwrap();
     host.open().await;
     assert_eq!(host.names_in("volumes"), ["full".to_owned()].into());
+}
+
+/// The threads end before the host, or a task that still holds the engine would replace the killed supervisor.
+fn on_threads(test: impl AsyncFnOnce(&Host)) {
+    let host;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    host = runtime.block_on(Host::new());
+    runtime.block_on(test(&host));
 }

@@ -68,4 +68,6 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
     assert_eq!(node.names().await, ["web"]);
     node.create("after").await;
     node.swarm.shutdown().await;
+    // Before its directory is removed.
+    drop(disk);
 }
