@@ -22,24 +22,41 @@ pub(super) fn find(state: &State, text: &str) -> Result<Arc<ImageRecord>, Lookup
     Ok(known.record.clone())
 }
 
-/// The damaged image of a name, an ID or the beginning of an ID that no other one has.
-pub(super) fn find_damaged(state: &State, text: &str) -> Option<Stored> {
-    let name = match AnyReference::parse(text).ok()? {
-        AnyReference::Id(_) => None,
-        AnyReference::Name(name) => Some(name.or_latest()),
+/// Whether an image that can be used has this name. It is meant by its name then, even if its ID begins with the same letters.
+pub(super) fn is_name(state: &State, text: &str) -> bool {
+    matches!(AnyReference::parse(text), Ok(AnyReference::Name(name)) if by_name(state, &name).is_some())
+}
+
+/// The damaged image of a name.
+pub(super) fn damaged_by_name(state: &State, text: &str) -> Option<Stored> {
+    let AnyReference::Name(name) = AnyReference::parse(text).ok()? else {
+        return None;
     };
+    let name = match name.digest() {
+        Some(digest) => name.with_digest(digest.clone()),
+        None => name.or_latest(),
+    };
+    only(
+        state
+            .damaged()
+            .filter(|stored| stored.names().any(|own| *own == name)),
+    )
+}
+
+/// The damaged image of an ID, or of the beginning of an ID that no other damaged one has.
+pub(super) fn damaged_by_id(state: &State, text: &str) -> Option<Stored> {
+    AnyReference::parse(text).ok()?;
     let prefix = text.strip_prefix("sha256:").unwrap_or(text);
-    let mut matches = state.damaged().filter(|stored| {
-        let has_name = name.as_ref().is_some_and(|name| {
-            let digest = name.digest().map(|digest| name.with_digest(digest.clone()));
-            stored
-                .names()
-                .any(|own| own == digest.as_ref().unwrap_or(name))
-        });
-        has_name || stored.id.hex().starts_with(prefix)
-    });
-    let found = matches.next()?.clone();
-    matches.next().is_none().then_some(found)
+    only(
+        state
+            .damaged()
+            .filter(|stored| stored.id.hex().starts_with(prefix)),
+    )
+}
+
+fn only<'a>(mut matches: impl Iterator<Item = &'a Stored>) -> Option<Stored> {
+    let found = matches.next()?;
+    matches.next().is_none().then(|| found.clone())
 }
 
 /// With a digest, the image that was pulled by it, or the tag's if that has it; a tag alone is taken as it is.

@@ -31,10 +31,15 @@ impl Images {
         in_use: &dyn Fn(&ImageId) -> Vec<ContainerUse>,
     ) -> Result<Vec<Removed>, RemoveError> {
         let write = self.inner.lock_writes();
+        let by_id = !lookup::is_name(&self.inner.state(), name_or_id);
+        let damaged = lookup::damaged_by_name(&self.inner.state(), name_or_id);
+        if let Some(damaged) = damaged.filter(|_| by_id) {
+            return self.remove_damaged(&write, damaged, force, in_use);
+        }
         let id = match self.inspect(name_or_id) {
             Ok(image) => image.id.clone(),
             Err(error) => {
-                let damaged = lookup::find_damaged(&self.inner.state(), name_or_id);
+                let damaged = lookup::damaged_by_id(&self.inner.state(), name_or_id);
                 return self.remove_damaged(&write, damaged.ok_or(error)?, force, in_use);
             }
         };
@@ -44,7 +49,6 @@ impl Images {
         };
         let containers = in_use(&id);
         let mut removed = Vec::new();
-        let by_id = id.as_str().starts_with(name_or_id) || id.hex().starts_with(name_or_id);
         if by_id {
             if is_single(&stored) {
                 self.check(&stored, &containers, force, &[Check::Stopped])?;

@@ -241,3 +241,19 @@ async fn a_damaged_image_can_be_removed() {
         assert_eq!(lengths, [2, 2]);
     }
 }
+
+#[tokio::test]
+async fn the_name_of_a_damaged_image_removes_no_other_whose_id_begins_so() {
+    let store = filled().await;
+    let [other, damaged] = ["a:1", "b:1"].map(|name| store.images.inspect(name).unwrap());
+    let name = &other.id.hex()[..4];
+    store.images.tag("b:1", name).unwrap();
+    std::fs::write(&files_of(&store)[0], "").unwrap();
+    let store = store.reopen();
+    let removed = store.images.remove(name, true, &|_| Vec::new()).unwrap();
+    assert_eq!(
+        removed.last(),
+        Some(&images::Removed::Deleted(damaged.id.to_string()))
+    );
+    assert_eq!(store.images.inspect("a:1").unwrap().id, other.id);
+}

@@ -263,6 +263,31 @@ async fn removal_by_id_takes_one_name_along_but_not_several() {
     assert!(untagged.starts_with("deleted sha256:"), "{untagged}");
 }
 
+/// One in 256 images called `db` has an ID that begins so.
+#[tokio::test]
+async fn a_name_is_removed_as_a_name_even_if_the_id_begins_with_it() {
+    let store = TestStore::new();
+    let id = store.load(simple_archive("1", &[])).await.unwrap()[0]
+        .id
+        .clone();
+    let name = &id.hex()[..2];
+    store.images.tag(id.as_str(), name).unwrap();
+    let refused = remove(&store, name, false, &used(false));
+    assert!(refused.contains("(must force)"), "{refused}");
+    store.images.tag(name, "other").unwrap();
+    assert_eq!(
+        remove(&store, name, true, &nobody),
+        format!("untagged {name}:latest")
+    );
+    assert_eq!(store.images.inspect("other").unwrap().id, id);
+    // Without such a name, it is the beginning of an ID.
+    let by_id = remove(&store, name, false, &nobody);
+    assert!(
+        by_id.starts_with("untagged other:latest\ndeleted"),
+        "{by_id}"
+    );
+}
+
 #[tokio::test]
 async fn an_image_in_use_is_not_removed() {
     let store = TestStore::new();

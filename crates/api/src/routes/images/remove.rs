@@ -27,8 +27,15 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
         let image = api.images.inspect(&name);
         let steps = api.images.remove(&name, force, &|id| users(&api, id));
         let steps = steps.map_err(|e| image_error(e.kind(), e.to_string()))?;
-        // A damaged image was in no list, and needs no event.
-        let Ok(image) = image else {
+        // A damaged image was in no list, and needs no event. Its name may be how another one's id begins.
+        let deleted = steps.iter().find_map(|step| match step {
+            Removed::Deleted(id) => Some(id.as_str()),
+            Removed::Untagged(_) => None,
+        });
+        let Some(image) = image
+            .ok()
+            .filter(|image| deleted.is_none_or(|id| id == image.id.as_str()))
+        else {
             return Ok(steps.into_iter().map(line).collect());
         };
         let mut removals = vec![Removal {
