@@ -128,12 +128,18 @@ impl Tables {
                 .is_none_or(|node| node.status.state == NodeState::Down),
             Holder::Service(_) => false,
             // It may take a while until it has ended; its host keeps the network for so long.
-            Holder::Task(task) => self.tasks.get(task).is_none_or(|task| !task.is_wanted()),
+            Holder::Task(task) => !self.is_meant_to_run(task),
         };
         ensure(
             !wanted && taken.all(|(_, holder)| ends(holder)),
             "a network that is in use cannot be removed",
         )
+    }
+
+    /// The tasks of a service that was just removed still count as wanted, until the orchestrator has had its turn.
+    pub(crate) fn is_meant_to_run(&self, id: &TaskId) -> bool {
+        let task = self.tasks.get(id);
+        task.is_some_and(|task| task.is_wanted() && self.services.contains_key(&task.service))
     }
 
     /// Addresses that an object is to have are those of their networks, and nobody else has them.

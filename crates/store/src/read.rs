@@ -102,6 +102,10 @@ impl Store {
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
         self.tables.tasks.get(id)
     }
+    /// Whether a task is wanted, and its service is not removed.
+    pub fn is_meant_to_run(&self, id: &TaskId) -> bool {
+        self.tables.is_meant_to_run(id)
+    }
     /// All tasks, by id.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Arc<Task>> {
         self.tables.tasks.values()

@@ -72,10 +72,10 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
         .taken_on(&id)
         .filter_map(|(_, holder)| match holder {
             Holder::Service(service) => Some(format!("service {service}")),
-            Holder::Task(task) => {
-                let wanted = desk.view.task(task).is_some_and(|task| task.is_wanted());
-                wanted.then(|| format!("task {task}"))
-            }
+            Holder::Task(task) => desk
+                .view
+                .is_meant_to_run(task)
+                .then(|| format!("task {task}")),
             Holder::Node(_) => None,
             Holder::Guest(node, container) => {
                 let node = desk.view.node(node)?;

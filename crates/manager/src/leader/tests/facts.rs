@@ -188,6 +188,23 @@ fn a_host_knows_the_networks_of_its_tasks_and_no_others() {
     lab.ask(Write::RemoveNetwork(network)).unwrap();
 }
 
+/// As `stack rm` does it.
+#[test]
+fn a_network_can_go_right_behind_its_last_service() {
+    let mut lab = shop();
+    let id = lab.create(web(4));
+    lab.settle();
+    let network = lab.store.network_by_name("shop").unwrap().id.clone();
+    lab.ask(Write::RemoveNetwork(network.clone())).unwrap_err();
+    let unheard = lab.apply(vec![Change::RemoveService { id }]);
+    assert!(lab.store.tasks().all(|task| task.is_wanted()));
+    lab.ask(Write::RemoveNetwork(network)).unwrap();
+    lab.step(unheard);
+    lab.settle();
+    assert_eq!(lab.store.tasks().len(), 0);
+    assert!(lab.agents.values().all(|agent| agent.facts.is_empty()));
+}
+
 fn publishing(name: &str, published: u16) -> ServiceSpec {
     let port = Port {
         name: String::new(),
