@@ -49,9 +49,9 @@ fn line(instruction: &Instruction, escape: char) -> String {
         },
         &arguments,
     ]);
-    // Only the last instruction of a file can end so, and it did by a line that went on into nothing.
+    // A no-break space is trimmed as the line is read, but keeps it from going on into the next one.
     if continued(&out, escape).is_some() {
-        out.extend([' ', escape]);
+        out.push('\u{a0}');
     }
     out
 }

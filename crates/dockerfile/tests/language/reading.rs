@@ -147,6 +147,13 @@ fn modes_change_as_by_chmod() {
     }
 }
 
+#[test]
+fn an_instruction_that_ends_in_the_escape_is_printed_apart_from_the_next() {
+    for text in ["FROM a\nRUN a \\\u{a0}\nRUN b", "FROM a\nRUN a \\ \\"] {
+        assert!(examine(text.as_bytes(), &read("").0), "{text:?}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
