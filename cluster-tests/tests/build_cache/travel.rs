@@ -61,7 +61,7 @@ fn a_base_image_that_is_here_needs_no_registry() -> Result<()> {
         first,
         r#"
         file "FROM $I" 'ENV V=2'; build -t $R/base --push
-        file 'FROM scratch' 'COPY Dockerfile /'; build --platform linux/s390x -t $R/foreign --push"#,
+        file 'FROM scratch' 'COPY Dockerfile /'; build --platform linux/s390x --output type=registry,name=$R/foreign"#,
     )?;
     sh(
         second,

@@ -335,3 +335,22 @@ fn compose_builds_through_both_doors() -> Result<()> {
         Ok(())
     })
 }
+
+/// Of a file, buildx tells only the size and the time.
+#[test]
+fn without_the_cache_every_file_is_sent() -> Result<()> {
+    with_plugins(|host| {
+        write(
+            host,
+            &[("large/Dockerfile", &format!("FROM {IMAGE}\nCOPY file /"))],
+        )?;
+        for word in ["one", "two"] {
+            let script = format!(
+                "(seq 50000; echo {word}) >large/file; touch -d @1000000000 large/file
+                 docker buildx build --no-cache -t large large; docker run --rm large tail -1 /file"
+            );
+            assert_eq!(sh(host, &script)?, word);
+        }
+        Ok(())
+    })
+}

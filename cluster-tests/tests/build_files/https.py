@@ -1,5 +1,6 @@
-"""Serves the files of the working directory, and its repository r.git, over TLS."""
+"""Serves the files of the working directory, and its repository r.git, over TLS; that also as private.git, for a token."""
 
+import base64
 import http.server
 import ssl
 import subprocess
@@ -7,7 +8,7 @@ import subprocess
 
 class Handler(http.server.SimpleHTTPRequestHandler):
     def do_GET(self):
-        if self.path.startswith("/r.git/"):
+        if self.path.startswith(("/r.git/", "/private.git/")):
             self.git("advertisement", b"", "--advertise-refs")
         else:
             super().do_GET()
@@ -16,6 +17,9 @@ class Handler(http.server.SimpleHTTPRequestHandler):
         self.git("result", self.rfile.read(int(self.headers["Content-Length"])))
 
     def git(self, kind, asked, *flags):
+        token = "Basic " + base64.b64encode(b"x-access-token:sesame").decode()
+        if self.path.startswith("/private.git/") and self.headers["Authorization"] != token:
+            return self.send_error(403)
         command = ["env", "GIT_PROTOCOL=version=2", "git", "upload-pack", "--stateless-rpc", *flags, "r.git"]
         answer = subprocess.check_output(command, input=asked)
         self.send_response(200)

@@ -113,3 +113,28 @@ fn the_cache_follows_contents_however_they_come() -> Result<()> {
     project.shell("echo two > a; rm start.sh; : > .dockerignore; build .")?;
     project.shows("cd /app; echo *; cat a", "Dockerfile a secret\ntwo")
 }
+
+/// As the files of one checkout or of npm's packages are.
+#[test]
+fn a_file_of_the_same_size_and_time_is_another_file() -> Result<()> {
+    let project = Project::new()?;
+    project.steps("COPY a /a\nRUN stat -c %y /a > /time")?;
+    for word in ["one", "two"] {
+        project.shell(&format!(
+            "echo {word} > a; touch -d @1000000000.25 a; build ."
+        ))?;
+        project.shows("cat /a; grep -o 40.25 /time", &format!("{word}\n40.25"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_ignore_file_behind_a_link_counts_or_is_named() -> Result<()> {
+    let project = Project::new()?;
+    project.steps("COPY . /app")?.shell(
+        "mkdir app; mv Dockerfile app; echo s > app/secret; echo secret > common; ln -s ../common app/.dockerignore; build app",
+    )?;
+    project.shows("ls /app", "Dockerfile")?;
+    project.says("rm common; build app", ".dockerignore is a link to no file")?;
+    Ok(())
+}

@@ -168,7 +168,19 @@ fn an_authority_of_ones_own_is_trusted_once_the_daemon_is_told() -> Result<()> {
     }
     host.upgrade(&directory.join("told"))?;
     project.steps(&steps.join("\n"))?.shell("build .")?;
-    project.shows("cat /f/a /g/a", "file\ngit")
+    project.shows("cat /f/a /g/a", "file\ngit")?;
+
+    project
+        .steps("ADD https://127.0.0.1:8000/private.git /private")?
+        .says("! build .", "403")?;
+    let header = "Basic $(printf x-access-token:sesame | base64)";
+    for (id, value) in [("GIT_AUTH_TOKEN", "sesame"), ("GIT_AUTH_HEADER", header)] {
+        project.shell(&format!(
+            "DOCKER_BUILDKIT=0 docker builder prune -af; echo {value} >secret; build --secret id={id},src=secret ."
+        ))?;
+        project.shows("cat /private/a", "git")?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -40,6 +40,15 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
         "FROM scratch\nRUN --mount=from=base,source=/bin,target=/bin touch /only",
     )?;
     assert_eq!(app.top_layer()?, "only");
+
+    app.build(
+        "-t parent",
+        "ONBUILD COPY Dockerfile /\nONBUILD RUN tail -1 /Dockerfile >> /log",
+    )?;
+    app.run("test ! -e /Dockerfile")?;
+    app.build("-t child", "FROM parent")?;
+    app.build("", "FROM child\nRUN echo end >> /log")?;
+    assert_eq!(app.run("cat /log")?, "FROM parent\nend");
     app.nothing_is_left()
 }
 

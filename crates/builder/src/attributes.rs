@@ -88,6 +88,8 @@ impl Output {
                 )));
             }
         };
+        // Our command line asks for a tar where it writes a directory.
+        let kind = if kind == "tar" { "tar or local" } else { kind };
         refuse_others("an output", kind, attributes, known)?;
         Ok(output)
     }

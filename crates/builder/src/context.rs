@@ -31,11 +31,11 @@ use crate::files::layer::Layer;
 use crate::files::spool::{Incoming, Scratch};
 use crate::files::tree::{Index, Node, Tree};
 use crate::usage::{Keeper, Record};
-pub use client::{ClientDirectory, Selection, Transfer};
+pub use client::{ClientDirectory, Offered, Selection, Transfer};
 use fetched::Shelf;
 pub(crate) use git::{Checkout, GitSource};
 use mirrors::Mirrors;
-pub(crate) use opened::Opened;
+pub(crate) use opened::{IgnoreFile, Opened};
 
 /// The usual name.
 const DOCKERFILE: &str = "Dockerfile";

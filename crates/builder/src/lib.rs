@@ -23,7 +23,7 @@ mod usage;
 
 pub use builder::{Builder, Checked};
 pub use cache::{Amount, Budget};
-pub use context::{ClientDirectory, Selection, Transfer};
+pub use context::{ClientDirectory, Offered, Selection, Transfer};
 pub use error::{Error, ErrorKind, Location, Result, Source};
 pub use progress::{Event, Progress, VertexId, Warning};
 pub use request::{

@@ -231,7 +231,7 @@ impl<'a> Build<'a> {
             CacheSource::Image(name) => name,
         };
         let images = self.shared.images.clone();
-        if let Ok(here) = images.inspect(name) {
+        if let Ok(here) = images.inspect(&notation::reference::never_a_short_id(name)) {
             return blocking(move |_| Imported::of_image(&images, &here.id)).await;
         }
         let auth = credentials(&*self.session, name, vertex).await;

@@ -43,6 +43,8 @@ pub struct Plan {
     pub paths: BTreeMap<Input, BTreeSet<String>>,
     /// Build arguments that no ARG declares.
     pub unconsumed_args: Vec<String>,
+    /// Warnings about the options, which no check of the file turns off or into an error.
+    pub remarks: Vec<String>,
     /// What the checks found, by line.
     pub warnings: Vec<Warning>,
     /// With `# check=error=true` and a warning: show the warnings, then fail with this and build nothing.

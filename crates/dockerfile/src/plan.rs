@@ -91,6 +91,7 @@ pub fn plan(file: &Dockerfile, options: &Options, bases: &Bases) -> Result<Plann
             .collect(),
         source_date_epoch: globals::epoch(build, &outline.globals)?,
         unconsumed_args: globals::unconsumed(&outline),
+        remarks: outline.unknown_stages(&build.options.no_cache_stages),
         ..Plan::default()
     };
     let mut done = BTreeMap::new();

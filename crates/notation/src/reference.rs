@@ -2,6 +2,7 @@
 
 mod grammar;
 
+use std::borrow::Cow;
 use std::fmt;
 
 pub use grammar::{is_digest, is_tag};
@@ -16,6 +17,8 @@ const LEGACY_DEFAULT_DOMAIN: &str = "index.docker.io";
 const OFFICIAL_PREFIX: &str = "library/";
 /// The longest repository path, in bytes (the distribution project's limit).
 pub const MAX_PATH: usize = 255;
+/// Hex digits from which a word in a file may be the beginning of an ID: as many as lists show.
+const SHORT_ID: usize = 12;
 
 /// Why a text is no reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,6 +106,22 @@ pub fn familiar_name(domain: &str, path: &str) -> String {
         .filter(|name| !name.contains('/'))
         .unwrap_or(path)
         .to_owned()
+}
+
+/// What to look up for an image that a file names: `db` gets its tag, or it would also find any image whose ID begins so.
+///
+/// ```
+/// use notation::reference::never_a_short_id;
+/// assert_eq!(never_a_short_id("db"), "db:latest");
+/// for same in ["web", "db:1", "0123456789ab", "sha256:db", ""] {
+///     assert_eq!(never_a_short_id(same), same);
+/// }
+/// ```
+pub fn never_a_short_id(text: &str) -> Cow<'_, str> {
+    match (1..SHORT_ID).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        true => format!("{text}:{DEFAULT_TAG}").into(),
+        false => text.into(),
+    }
 }
 
 /// Splits off the registry. The first element is one if it has a dot or a colon, is `localhost`, or has an upper-case letter

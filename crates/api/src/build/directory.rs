@@ -2,7 +2,7 @@
 
 use super::client::failed;
 use async_trait::async_trait;
-use builder::{ClientDirectory, Selection, Transfer};
+use builder::{ClientDirectory, Offered, Selection, Transfer};
 use buildkit::grpc::Channel;
 use buildkit::names;
 use buildkit::proto::Stat;
@@ -46,9 +46,13 @@ struct Reading(Receiver);
 
 #[async_trait]
 impl Transfer for Reading {
-    async fn list(&mut self) -> io::Result<Vec<Entry>> {
+    async fn list(&mut self) -> io::Result<Vec<Offered>> {
         let list = self.0.list().await.map_err(failed)?;
-        Ok(list.into_iter().map(entry).collect())
+        let offered = |stat: Stat| Offered {
+            stamp: stat.stamp,
+            entry: entry(stat),
+        };
+        Ok(list.into_iter().map(offered).collect())
     }
 
     fn request(&mut self, files: Vec<usize>) {

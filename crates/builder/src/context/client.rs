@@ -15,6 +15,15 @@ pub struct Selection {
     pub exclude: Vec<String>,
 }
 
+/// A line of a client's list.
+#[derive(Debug)]
+pub struct Offered {
+    /// What it is.
+    pub entry: Entry,
+    /// Another whenever the file was written or replaced. Docker's clients have none, and say 0.
+    pub stamp: u64,
+}
+
 /// A directory that a client offers.
 #[async_trait]
 pub trait ClientDirectory: Send + Sync {
@@ -29,7 +38,7 @@ pub trait ClientDirectory: Send + Sync {
 #[async_trait]
 pub trait Transfer: Send {
     /// All that is selected, in the client's order. A hard link names an earlier entry. The builder checks the names.
-    async fn list(&mut self) -> io::Result<Vec<Entry>>;
+    async fn list(&mut self) -> io::Result<Vec<Offered>>;
 
     /// Asks for the regular files at these places of the list. It does not wait: the client may read requests only while its
     /// data is read.

@@ -30,6 +30,15 @@ pub(crate) struct Definition {
     pub(crate) ignore: Option<Vec<u8>>,
 }
 
+/// What a context has as its `.dockerignore`.
+pub(crate) enum IgnoreFile {
+    /// None that applies.
+    None,
+    Text(Vec<u8>),
+    /// A link to something that the context does not have.
+    Elsewhere,
+}
+
 /// A context from which files can be had.
 pub(crate) enum Opened {
     /// Nothing is here before it is asked for.
@@ -153,15 +162,22 @@ impl Opened {
         .await
     }
 
-    /// The context's own ignore file, if it has one that applies.
-    pub(crate) async fn ignore_file(&self, vertex: &Vertex) -> Result<Option<Vec<u8>>> {
+    /// The context's own ignore file.
+    pub(crate) async fn ignore_file(&self, vertex: &Vertex) -> Result<IgnoreFile> {
         if matches!(self, Self::Remote(_)) {
-            return Ok(None);
+            return Ok(IgnoreFile::None);
         }
         let context = self
             .few(vec![IGNORE_FILE.to_owned()], TRANSFERRING, vertex)
             .await?;
-        blocking(move |_| context.text(IGNORE_FILE)).await
+        blocking(move |_| {
+            Ok(match context.text(IGNORE_FILE)? {
+                Some(text) => IgnoreFile::Text(text),
+                None if context.0.find(IGNORE_FILE.as_bytes()).is_some() => IgnoreFile::Elsewhere,
+                None => IgnoreFile::None,
+            })
+        })
+        .await
     }
 
     /// A context with at least these files, as they are now.
@@ -190,12 +206,14 @@ impl Opened {
         }
     }
 
-    /// A context with at least `paths`, without what is ignored. `dockerfile` is the path of the one that is built.
+    /// A context with at least `paths`, without what is ignored. `dockerfile` is the path of the one that is built. With `anew`
+    /// no file is taken for one that an earlier build has brought.
     pub(crate) async fn load(
         &self,
         paths: &BTreeSet<String>,
         ignore: &Patterns,
         dockerfile: &str,
+        anew: bool,
         vertex: &Vertex,
     ) -> Result<Context> {
         match self {
@@ -228,8 +246,13 @@ impl Opened {
                 };
                 let key = directory.key();
                 let meter = Meter::start(vertex, TRANSFERRING, None);
+                let earlier = if anew {
+                    Vec::new()
+                } else {
+                    contexts.mirrors.of(&key)
+                };
                 let context = contexts
-                    .receive(&**directory, &selection, contexts.mirrors.of(&key), meter)
+                    .receive(&**directory, &selection, earlier, meter)
                     .await?;
                 contexts.mirrors.keep(key, selection, context.clone());
                 Ok(context)

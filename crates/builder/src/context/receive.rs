@@ -9,7 +9,7 @@ use bytes::Bytes;
 use images::tarball::{Entry, EntryKind};
 use tokio::sync::mpsc;
 
-use super::{ClientDirectory, Context, Contexts, Selection};
+use super::{ClientDirectory, Context, Contexts, Offered, Selection};
 use crate::cancel::blocking;
 use crate::error::{Error, Result};
 use crate::files::spool::{Incoming, Scratch, Spool, Stored};
@@ -128,29 +128,30 @@ impl Contexts {
 
 /// What a client has listed. Files are named by their places in `entries`.
 struct Listing {
-    entries: Vec<Entry>,
+    entries: Vec<Offered>,
     contents: BTreeMap<usize, Stored>,
     missing: BTreeSet<usize>,
     scratch: Scratch,
 }
 
 impl Listing {
-    /// A file is known by its path, size, mode and time. That proves little when the time has whole seconds, as archives and
+    /// A file is known by its path, size, mode, time and stamp. That proves little when the time has whole seconds, as archives and
     /// package managers set it, or when another small project with the same key may have been written in the same instant.
     fn recognise(&mut self, earlier: &[Context], unique_key: bool) {
         let may_have_twin = !unique_key && self.entries.len() <= ONE_TICK;
-        let looks = |entry: &Entry| (entry.size, entry.mode, entry.mtime);
-        for (at, entry) in self
+        let looks = |entry: &Entry, stamp| (entry.size, entry.mode, entry.mtime, stamp);
+        for (at, Offered { entry, stamp }) in self
             .entries
             .iter()
             .enumerate()
-            .filter(|(_, entry)| entry.kind == EntryKind::File)
+            .filter(|(_, it)| it.entry.kind == EntryKind::File)
         {
             let doubted = entry.size <= DOUBTED_SIZE && (may_have_twin || entry.mtime.1 == 0);
             let mut namesakes = earlier
                 .iter()
                 .filter_map(|context| context.0.find(&entry.name));
-            let same = namesakes.find(|node| !doubted && looks(&node.entry) == looks(entry));
+            let same = namesakes
+                .find(|node| !doubted && looks(&node.entry, node.stamp) == looks(entry, *stamp));
             if let Some(stored) = same.and_then(|node| node.stored()) {
                 self.contents.insert(at, stored.clone());
             } else {
@@ -205,7 +206,7 @@ impl Listing {
 
     fn into_context(mut self) -> io::Result<Context> {
         let mut index = Index::default();
-        for (at, entry) in self.entries.into_iter().enumerate() {
+        for (at, Offered { entry, stamp }) in self.entries.into_iter().enumerate() {
             let misplaced = |entry: &Entry| {
                 io::Error::other(format!(
                     "the client lists {:?} where it cannot be",
@@ -224,6 +225,7 @@ impl Listing {
                 // With the size that came: the file may have changed since it was listed.
                 Some(stored) => Node {
                     inode: Some((0, at as u64)),
+                    stamp,
                     ..Node::of(entry).with_content(stored)
                 },
                 None if entry.kind == EntryKind::HardLink => {

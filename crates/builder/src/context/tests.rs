@@ -37,13 +37,13 @@ impl ClientDirectory for Client {
 
 #[async_trait]
 impl Transfer for Client {
-    async fn list(&mut self) -> io::Result<Vec<Entry>> {
+    async fn list(&mut self) -> io::Result<Vec<Offered>> {
         let entries = self.files.iter().map(|(name, (text, time))| Entry {
             size: text.len() as u64,
             mtime: (1, *time),
             ..Node::new(name.as_bytes(), EntryKind::File, 0o644).entry
         });
-        Ok(entries.collect())
+        Ok(entries.map(|entry| Offered { entry, stamp: 0 }).collect())
     }
 
     fn request(&mut self, files: Vec<usize>) {
@@ -95,7 +95,9 @@ impl Story {
     async fn load(&self, path: &str) -> Result<Context> {
         let opened = Opened::Directory(self.contexts.clone(), Box::new(self.client.clone()));
         let (paths, vertex) = (BTreeSet::from([path.into()]), Progress::new(drop).start(""));
-        opened.load(&paths, &Patterns::default(), "", &vertex).await
+        opened
+            .load(&paths, &Patterns::default(), "", false, &vertex)
+            .await
     }
 
     /// Which files a build fetches; it must see all as the client has them.

@@ -168,6 +168,10 @@ fn write_header(
             )
         })
         .collect();
+    // Clients' files have nanoseconds. Without them, `make` takes a source for older than an object of the same second.
+    let time = (entry.kind == EntryKind::File && entry.mtime.0 >= 0 && entry.mtime.1 != 0)
+        .then(|| format!("{}.{:09}", entry.mtime.0, entry.mtime.1));
+    records.extend(time.iter().map(|it| ("mtime".to_owned(), it.as_bytes())));
     // By hand, since the library tidies the targets of links.
     let fields = header.as_old_mut();
     for (field, key, value) in [

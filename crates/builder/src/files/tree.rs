@@ -29,6 +29,8 @@ pub(crate) struct Node {
     pub(crate) content: Content,
     /// The same for all names of a file; may be none if it has only one.
     pub(crate) inode: Option<(u64, u64)>,
+    /// Of a client's file: see [`crate::Offered::stamp`].
+    pub(crate) stamp: u64,
 }
 
 /// Where the bytes of a file are.
@@ -46,6 +48,7 @@ impl Node {
             entry,
             content: Content::Text(bytes::Bytes::new()),
             inode: None,
+            stamp: 0,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dockerfile::{ImageRef, Platform};
 use images::{Digest, ImageId, ImageRecord, PullError, WantedPlatform};
+use notation::reference::never_a_short_id;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,9 +14,6 @@ use crate::progress::Vertex;
 use crate::session::credentials;
 use crate::snapshot::Snapshot;
 use crate::{Error, NamedContext, Result};
-
-/// Hex digits from which a name may be the beginning of an ID: `FROM db` means no image that happens to begin so.
-const SHORT_ID: usize = 12;
 
 /// An image, whose layers stay even if it is removed.
 #[derive(Clone)]
@@ -69,21 +67,12 @@ impl Build<'_> {
             }
         }
         let (images, name, platform) = (&self.shared.images, &image.name, wanted(&image.platform)?);
-        let is_word = name.len() < SHORT_ID && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let named = images
-            .inspect(&if is_word {
-                format!("{name}:latest")
-            } else {
-                name.clone()
-            })
-            .ok();
-        let by_id = named.as_ref().is_some_and(|found| {
-            !is_word
-                && found
-                    .id
-                    .hex()
-                    .starts_with(name.trim_start_matches("sha256:"))
-        });
+        let asked = never_a_short_id(name);
+        let named = images.inspect(&asked).ok();
+        let digits = asked.trim_start_matches("sha256:");
+        let by_id = named
+            .as_ref()
+            .is_some_and(|found| found.id.hex().starts_with(digits));
         let fitting = named
             .clone()
             .filter(|found| by_id || platform.fits(found))

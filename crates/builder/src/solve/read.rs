@@ -14,7 +14,7 @@ use super::bases::{Base, host_platform};
 use super::{Build, Origin};
 use crate::cache::hash;
 use crate::cancel::blocking;
-use crate::context::{Context, Opened};
+use crate::context::{Context, IgnoreFile, Opened};
 use crate::progress::Vertex;
 use crate::{ContextSource, Error, Location, NamedContext, NoCache, Result, Source, Warning};
 
@@ -66,8 +66,16 @@ impl File {
     }
 }
 
-fn patterns(file: Option<Vec<u8>>) -> Result<Patterns> {
-    Patterns::parse_ignore_file(&file.unwrap_or_default())
+fn patterns(file: IgnoreFile, vertex: &Vertex) -> Result<Patterns> {
+    let text = match file {
+        IgnoreFile::Text(text) => text,
+        IgnoreFile::None => Vec::new(),
+        IgnoreFile::Elsewhere => {
+            vertex.warn(".dockerignore is a link to no file of the context, so it has no effect here: put a copy in its place");
+            Vec::new()
+        }
+    };
+    Patterns::parse_ignore_file(&text)
         .map_err(|error| Error::invalid(format!("failed to read dockerignore: {error}")))
 }
 
@@ -114,7 +122,7 @@ impl Build<'_> {
         let ignoring = self.progress.expect("[internal] load .dockerignore");
         let (definition, ignore) =
             try_join(definition, ignoring.during(context.ignore_file(&ignoring))).await?;
-        options.ignore = patterns(definition.ignore.or(ignore))?;
+        options.ignore = patterns(definition.ignore.map_or(ignore, IgnoreFile::Text), &vertex)?;
 
         let place = match &request.context {
             ContextSource::Directory(name) => self.session.directory(name)?.key(),
@@ -244,6 +252,9 @@ impl Build<'_> {
         for warning in file.warnings(plan) {
             file.vertex.warning(warning);
         }
+        for remark in &plan.remarks {
+            file.vertex.warn(remark);
+        }
         if let Some(violation) = &plan.violation {
             return Err(file.refusal(violation.clone()));
         }
@@ -279,10 +290,13 @@ impl Build<'_> {
                 &file.source.filename
             };
             return vertex
-                .during(
-                    file.context
-                        .load(paths, &file.options.ignore, inside, &vertex),
-                )
+                .during(file.context.load(
+                    paths,
+                    &file.options.ignore,
+                    inside,
+                    file.options.no_cache,
+                    &vertex,
+                ))
                 .await;
         };
         let Some(NamedContext::Files(source)) = self.request.contexts.get(name) else {
@@ -293,8 +307,10 @@ impl Build<'_> {
             .expect(format!("[context {name}] load from client"));
         let load = async {
             let opened = self.open(source, &vertex).await?;
-            let ignore = patterns(opened.ignore_file(&vertex).await?)?;
-            opened.load(paths, &ignore, "", &vertex).await
+            let ignore = patterns(opened.ignore_file(&vertex).await?, &vertex)?;
+            opened
+                .load(paths, &ignore, "", file.options.no_cache, &vertex)
+                .await
         };
         vertex.during(load).await
     }

@@ -1,6 +1,7 @@
 //! Lists the selected part of a directory.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
@@ -152,6 +153,10 @@ fn describe(
         }
         FileType::RegularFile => {
             stat.size = found.st_size;
+            // Unlike the time of modification, nobody can set these.
+            let mut stamp = DefaultHasher::new();
+            (found.st_ino, found.st_ctime, found.st_ctime_nsec).hash(&mut stamp);
+            stat.stamp = stamp.finish();
             inode = (found.st_nlink > 1).then_some((found.st_dev, found.st_ino));
         }
         _ => {}

@@ -56,7 +56,7 @@ fn named<'a, T>(all: &'a BTreeMap<String, T>, what: &str, name: &str) -> Result<
 }
 
 impl Offer {
-    /// Under this the daemon keeps what it has fetched. It compares only sizes and times, so no other directory may have it.
+    /// Under this the daemon keeps what it has fetched. It compares no contents, so no other directory may have it.
     pub(super) fn shared_key(&self) -> String {
         let machine = std::fs::read("/etc/machine-id").ok();
         let whose = (machine, nix::unistd::gethostname(), nix::unistd::getuid());

@@ -82,6 +82,9 @@ impl Request {
             }
             Dockerfile::Default => {}
         }
+        if is_directory {
+            self.linked_ignore_file(path)?;
+        }
         Ok(())
     }
 
@@ -131,6 +134,21 @@ impl Request {
             self.offer
                 .definition
                 .insert(ignore_name, read(&ignore)?.into());
+        }
+        Ok(())
+    }
+
+    /// The daemon gets nothing from outside the context, so an ignore file behind a link goes as the Dockerfile's own.
+    fn linked_ignore_file(&mut self, context: &Path) -> Result<()> {
+        let (path, files) = (context.join(".dockerignore"), &mut self.offer.definition);
+        // Two are the Dockerfile and its own.
+        if let [name] = &Vec::from_iter(files.keys().cloned())[..]
+            && path.is_symlink()
+            && path.is_file()
+        {
+            let text = File::open(&path).and_then(|file| read_at_most(file, MAX_DEFINITION));
+            let text = text.map_err(Error::file(format!("cannot read {}", path.display())))?;
+            files.insert(format!("{name}.dockerignore"), text.into());
         }
         Ok(())
     }

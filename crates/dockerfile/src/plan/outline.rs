@@ -145,6 +145,21 @@ impl<'a> Outline<'a> {
         Ok(outline)
     }
 
+    /// A warning for each name of `--no-cache-filter` that no stage has.
+    pub(super) fn unknown_stages(&self, names: &BTreeSet<String>) -> Vec<String> {
+        let all = || self.stages.iter().map(|stage| &stage.name);
+        let unknown = names
+            .iter()
+            .filter(|name| !all().any(|it| it.eq_ignore_ascii_case(name)));
+        let remark = |name: &String| {
+            format!(
+                "--no-cache-filter: there is no stage {name:?}{}",
+                did_you_mean(name, "", all())
+            )
+        };
+        unknown.map(remark).collect()
+    }
+
     fn add(
         &mut self,
         from: &'a Instruction,

@@ -205,6 +205,7 @@ pub(crate) fn transcript(file: &[u8], options: &Options, show: &str) -> String {
             .iter()
             .map(|name| format!("unconsumed {name}")),
     );
+    out.extend(plan.remarks.iter().cloned());
     out.extend(plan.warnings.iter().map(Warning::short));
     out.extend(plan.violation.map(|error| format!("error: {error}")));
     out.iter()

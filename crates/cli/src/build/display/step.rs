@@ -118,6 +118,8 @@ impl Step {
     pub(super) fn end_line(&mut self, time: f64) {
         let bytes = std::mem::take(&mut self.partial);
         let text = String::from_utf8_lossy(&bytes);
+        // A word with a line end of Windows, in a message about it.
+        let text = text.replace("\r:", "^M:").replace("\r'", "^M'");
         // Of a bar that was drawn over and over, the last picture.
         let text = text
             .trim_end_matches(['\r', '\n'])

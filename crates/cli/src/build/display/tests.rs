@@ -12,7 +12,7 @@ fn play(mode: Progress) -> (Display, Shared) {
     );
     let at = |seconds| Some(Timestamp { seconds, nanos: 0 });
     for (build, name, output) in [
-        (0, "[2/2] RUN make", "1%\r99%\r\nha"),
+        (0, "[2/2] RUN make", "1%\r99%\r\nsh: cc\r: not found\nha"),
         (1, "[1/1] COPY a /", ""),
         (0, "[2/2] RUN make", "lf\n\x1b[1mend"),
     ] {
@@ -48,6 +48,7 @@ fn a_log_says_whose_lines_follow() {
     let expected = "\
 #1 [web 2/2] RUN make
 #1 2.000 99%
+#1 2.000 sh: cc^M: not found
 #1 ...
 
 #2 [db 1/1] COPY a /
