@@ -4,6 +4,8 @@
 mod commands;
 #[path = "compose/foreground.rs"]
 mod foreground;
+#[path = "compose/images.rs"]
+mod images;
 #[path = "compose/updates.rs"]
 mod updates;
 

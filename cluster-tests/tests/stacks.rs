@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, ids, running, settled, tasks};
+use cluster_tests::hosts::visitors::{Visitors, ask};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
 
@@ -131,6 +132,9 @@ fn stacks() -> Result<()> {
     let story = Story::begin("stacks");
     let cluster = Cluster::builder().workers(1).start()?;
     let desk = Desk(cluster.host("m1"));
+    // Tasks are to keep their ids, also if the machine stalls.
+    desk.0
+        .cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     story.step("a change of tool restarts nothing", || both_tools(&desk))?;
     story.step("what is refused or only tried changes nothing", || {
         refusals(&desk)
@@ -165,6 +169,10 @@ fn one_node() -> Result<()> {
         held(desk.0)
     })?;
     story.step("a task and its host reach each other", || own_host(&desk))?;
+    story.step(
+        "an update loses no request, and prunes nothing of a profile",
+        || under_load(&cluster, &desk),
+    )?;
     cluster.take_down()
 }
 
@@ -266,6 +274,10 @@ fn both_tools(desk: &Desk) -> Result<()> {
         host.cli_words(&deploy, &["--detach=false"])?,
         &["Service old_web is up to date"],
     )?;
+    let file = host.dir().join("stack.yaml");
+    let understood = host.cli_words("stack config -c", &[&file.to_string_lossy()])?;
+    let understood = desk.write("elsewhere/understood.yaml", &understood)?;
+    host.cli_words(DEPLOY, &["-c", &understood, "old"])?;
     ensure!(desk.objects()? == before, "something was written");
     for line in [
         "stack ls",
@@ -299,8 +311,8 @@ fn refusals(desk: &Desk) -> Result<()> {
         ),
         (
             "attachable: true",
-            "ipam: {config: [{subnet: x}]}",
-            "network bad_front: invalid",
+            "ipam: {config: [{subnet: 10.9.0.0/24, gateway: 10.8.0.1}]}",
+            "network bad_front: ",
         ),
         (
             "site: {file: key",
@@ -324,9 +336,11 @@ fn refusals(desk: &Desk) -> Result<()> {
         "labels: {of: service}",
         "placement: {constraints: [node.labels.a == b]}",
     );
+    let line = desk.deploy("bad", &nowhere)? + " --dry-run";
+    let tried = desk.0.try_cli(&Vec::from_iter(line.split(' ')))?;
+    assert_eq!(tried.status.code(), Some(3));
     says(
-        desk.0
-            .cli_refuses(&desk.deploy("bad", &nowhere)?, &["--dry-run"])?,
+        String::from_utf8(tried.stderr)?,
         &["would not come to run: bad_web"],
     )?;
     let plan = desk.0.cli_words(&desk.release(1, "one")?, &["--dry-run"])?;
@@ -419,6 +433,12 @@ fn endings(desk: &Desk) -> Result<()> {
         host.cli_refuses(&desk.deploy("shop", undone)?, &["--detach=false"])?,
         &["shop_db: service update rolled back", "without --prune"],
     )?;
+    // While the rollback is still watched.
+    let good = "services: {db: {<<: *base, healthcheck: {test: 'true', interval: 200ms}}}";
+    says(
+        host.cli_words(&desk.deploy("shop", good)?, &["--detach=false"])?,
+        &["shop_db is up to date", "shop_db: converged"],
+    )?;
     let crashes = desk.deploy(
         "shop",
         "services: {crash: {<<: *base, command: sh -c 'exit 7', healthcheck: {test: 'false'}}}",
@@ -480,6 +500,35 @@ services:
         )?;
     }
     Ok(())
+}
+
+fn under_load(cluster: &Cluster, desk: &Desk) -> Result<()> {
+    let host = desk.0;
+    let file = r#"
+services:
+  web:
+    <<: *base
+    init: true
+    command: sh -c "echo $PAGE > /tmp/index.html; exec httpd -f -h /tmp"
+    ports: ["8090:80"]
+    deploy: {update_config: {order: start-first, monitor: 200ms}}
+  tools: {<<: *base, profiles: [debug]}
+"#;
+    let deploy = |page: &str, flag: &str| {
+        let variables = desk.write("page.env", &format!("PAGE={page}"))?;
+        host.cli_words(
+            &desk.deploy("load", file)?,
+            &["--detach=false", "--env-file", &variables, flag],
+        )
+    };
+    deploy("one", "--profile=debug")?;
+    let page = || host.in_network(|| ask("127.0.0.1:8090".parse()?));
+    eventually("the port answers", LIMIT, || says(page()?, &["one"]))?;
+    let visitors = Visitors::start(cluster, cluster.managers(), 8090)?;
+    deploy("two", "--prune")?;
+    eventually("the new page is served", LIMIT, || says(page()?, &["two"]))?;
+    visitors.stop()?.all_answered()?;
+    settled(&host.api(), "load_tools", 1, LIMIT).map(drop)
 }
 
 #[test]

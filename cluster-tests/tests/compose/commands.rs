@@ -81,8 +81,26 @@ fn a_project_lives_in_the_order_of_its_dependencies() -> Result<()> {
         app.compose("kill web")?;
         app.exits(137, "wait web")?;
         app.compose("rm -f web")?;
+        app.compose(&format!(
+            "run -d --no-deps --service-ports --name once -v {dir}/note:/more web"
+        ))?;
+        has(
+            &app.host.cli_words("port once", &[])?,
+            "80/tcp -> 0.0.0.0:8080",
+        )?;
+        assert_eq!(app.host.cli_words("exec once cat /more", &[])?, "hello");
+        has(&app.compose("stats --no-stream db")?, "app-db-1")?;
+        app.host.cli_words("rm -f once", &[])?;
         app.compose("create")?;
         has(&app.states()?, "app-web-1=created")?;
+
+        let before = app.states()?;
+        has(
+            &app.compose("down -v --dry-run")?,
+            "remove   volume app_data",
+        )?;
+        assert_eq!(app.states()?, before);
+        app.host.cli_words("volume inspect app_data", &[])?;
 
         // Without the file.
         app.host.cli_words("compose -p app stop", &[])?;
@@ -137,6 +155,52 @@ fn what_cannot_start_says_why() -> Result<()> {
 }
 
 #[test]
+fn wait_is_for_all_services_and_an_optional_dependency_holds_up_none() -> Result<()> {
+    story(|_, app| {
+        let sick = |retries| {
+            format!(
+                "a: {{<<: *idle, healthcheck: {{test: 'false', interval: 100ms, retries: {retries}}}}}"
+            )
+        };
+        app.describe(&format!("services: {{{}}}", sick(100_000)))?;
+        app.compose("up -d")?;
+        has(
+            &app.exits(1, "up --wait --wait-timeout 1")?,
+            "not healthy after 1s",
+        )?;
+        app.describe(&format!("services: {{{}}}", sick(1)))?;
+        has(&app.exits(1, "up --wait")?, "app-a-1 is unhealthy")?;
+
+        let needs = "depends_on: {a: {condition: service_healthy, required: false}}";
+        app.describe(&format!(
+            "services: {{{}, b: {{<<: *idle, {needs}}}}}",
+            sick(1)
+        ))?;
+        has(&app.exits(0, "up -d")?, "optional dependency \"a\" failed")?;
+        has(&app.states()?, "app-b-1=running")
+    })
+}
+
+#[test]
+fn a_dependency_may_crash_a_few_times_before_it_is_healthy() -> Result<()> {
+    story(|_, app| {
+        for (runs, code) in [(3, 0), (1000, 1)] {
+            app.describe(&format!(r#"
+services:
+  db:
+    <<: *idle
+    command: sh -c "echo >> /runs; test $$(wc -l < /runs) = {runs} && touch /ready && exec sleep 600"
+    restart: always
+    healthcheck: {{test: test -e /ready, interval: 50ms, retries: 1000}}
+  web: {{<<: *idle, depends_on: {{db: {{condition: service_healthy}}}}}}
+"#))?;
+            app.exits(code, "up -d")?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
     story(|_, app| {
         let other = App {
@@ -167,58 +231,5 @@ fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
         has(&other.exits(0, "down -v")?, "volume rm app_data")?;
         assert_eq!(app.compose("run --rm a ls /data")?, "kept");
         has(&app.exits(0, "down -v")?, "Volume app_data Removed")
-    })
-}
-
-/// Needs docker-registry.
-#[test]
-fn images_are_built_pushed_and_pulled_by_their_policy() -> Result<()> {
-    story(|_, app| {
-        let dir = app.dir.display();
-        app.write("registry.yml", &format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {dir}/blobs}}}}\nhttp: {{addr: '127.0.0.1:5000'}}"))?;
-        let registry = app.host.run(
-            "registry",
-            &["docker-registry", "serve", &format!("{dir}/registry.yml")],
-        )?;
-        app.write("token", "sesame")?;
-        app.write("src/Other", "FROM base\nARG WORD\nRUN --mount=type=secret,id=token echo $WORD $(wc -c < /run/secrets/token) >> /word")?;
-        app.describe(r#"
-services:
-  base:
-    build: {context: src, dockerfile_inline: "FROM IMAGE\nRUN echo base > /word"}
-    scale: 0
-  web:
-    image: 127.0.0.1:5000/web:1
-    build: {context: src, dockerfile: Other, args: [WORD=one], secrets: [token], additional_contexts: {base: "service:base"}}
-secrets: {token: {file: token}}
-"#)?;
-        app.compose("build --build-arg WORD=two web")?;
-        says(&registry, "listening on")?;
-        app.compose("push")?;
-        assert_eq!(
-            app.compose("run --rm --build web cat /word")?,
-            "base\none 6"
-        );
-        has(
-            &app.compose("config --resolve-image-digests")?,
-            "web:1@sha256:",
-        )?;
-        app.compose("pull")?;
-        assert_eq!(app.compose("run --rm web cat /word")?, "base\ntwo 6");
-        app.compose("down --rmi all")?;
-        for (policy, pulls) in [
-            ("missing", true),
-            ("missing", false),
-            ("daily", false),
-            ("always", true),
-        ] {
-            app.describe(&format!("services: {{web: {{<<: *idle, image: '127.0.0.1:5000/web:1', pull_policy: {policy}}}}}"))?;
-            assert_eq!(
-                app.exits(0, "create")?.contains("Pulled"),
-                pulls,
-                "{policy}"
-            );
-        }
-        registry.stop()
     })
 }

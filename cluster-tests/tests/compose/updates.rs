@@ -124,3 +124,98 @@ fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn replicas_without_a_check_follow_one_another_as_the_file_says() -> Result<()> {
+    story(|_, app| {
+        let describe = |version| {
+            let update = "{order: start-first, parallelism: 2, delay: 1s, monitor: 200ms}";
+            app.describe(&format!("services: {{a: {{<<: *idle, environment: [V={version}], deploy: {{replicas: 3, update_config: {update}}}}}}}"))
+        };
+        describe(1)?;
+        app.compose("up -d")?;
+        describe(2)?;
+        app.compose("up -d")?;
+        has(&app.compose("exec --index 3 a env")?, "V=2")?;
+        let line = "events --since 1 --until 0s -f type=container -f event=start -f event=die --format {{.Action}},{{.TimeNano}}";
+        let events = app.host.cli_words(line, &[])?;
+        let (actions, times): (Vec<&str>, Vec<&str>) = events
+            .lines()
+            .skip(3)
+            .filter_map(|it| it.split_once(','))
+            .unzip();
+        assert_eq!(actions, ["start", "start", "die", "die", "start", "die"]);
+        let pause = Duration::from_nanos(times[4].parse::<u64>()? - times[3].parse::<u64>()?);
+        ensure!(pause >= Duration::from_secs(1), "{events}");
+        Ok(())
+    })
+}
+
+#[test]
+fn an_up_that_fails_says_so_and_leaves_the_old_version_running() -> Result<()> {
+    story(|_, app| {
+        app.describe(
+            r#"
+services:
+  db: {<<: *idle, environment: [DB]}
+  migrate: {image: IMAGE, command: "${MIGRATE:-true}"}
+  web:
+    <<: *idle
+    user: "${WEB_USER:-0}"
+    ports: ["8080:80"]
+    volumes: [/data]
+    links: [db:database]
+    env_file: web.env
+    depends_on: {migrate: {condition: service_completed_successfully}}
+networks: {default: {labels: {round: "${ROUND:-1}"}}}
+"#,
+        )?;
+        app.write("web.env", "")?;
+        app.compose("up -d")?;
+        app.shell("web", "echo kept > /data/file")?;
+        let web = |format| app.host.cli_words("inspect app-web-1 -f", &[format]);
+        let (id, started) = (web("{{.Id}}")?, web("{{.State.StartedAt}}")?);
+        let all_is_well = || {
+            assert_eq!(
+                app.states()?,
+                "app-db-1=running app-migrate-1=exited app-web-1=running"
+            );
+            has(
+                &app.shell("web", "ping -c1 database && cat /data/file")?,
+                "kept",
+            )
+        };
+
+        // Although nothing is to be done for the one that needs it.
+        app.write(".env", "MIGRATE=false")?;
+        has(&app.exits(1, "up -d")?, "didn't complete successfully")?;
+
+        // The restart for a new `db` is owed until the migration works.
+        app.write(".env", "MIGRATE=false\nDB=2")?;
+        app.exits(1, "up -d")?;
+        assert_eq!(web("{{.State.StartedAt}}")?, started);
+        app.write(".env", "DB=2")?;
+        app.compose("up -d")?;
+        assert_ne!(web("{{.State.StartedAt}}")?, started);
+        has(&app.compose("up --plan")?, "keep     container app-web-1")?;
+
+        app.write(".env", "DB=2\nWEB_USER=nobdy")?;
+        has(
+            &app.exits(1, "up -d")?,
+            "app-web-1 is not replaced and runs again",
+        )?;
+        assert_eq!(web("{{.Id}}")?, id);
+        all_is_well()?;
+
+        // A one-off that makes the network anew takes the service off it, for a moment.
+        app.write(".env", "DB=2\nROUND=2")?;
+        app.compose("run --rm web true")?;
+        all_is_well()?;
+
+        fs::remove_file(app.dir.join("web.env"))?;
+        has(&app.exits(1, "up -d")?, "web.env: no such file")?;
+        app.compose("down")?;
+        assert_eq!(app.states()?, "");
+        Ok(())
+    })
+}

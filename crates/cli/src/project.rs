@@ -91,18 +91,6 @@ impl Source {
         Ok(load(session, &self.options(services)?)?)
     }
 
-    /// The same, but none where no file is named or found.
-    pub(crate) fn load_if_any(
-        &self,
-        session: &Session,
-        services: &[String],
-    ) -> Result<Option<Project>> {
-        match load(session, &self.options(services)?) {
-            Err(compose::Error::NoFile(_)) => Ok(None),
-            loaded => Ok(Some(loaded?)),
-        }
-    }
-
     /// The project's name, if it is known without a file.
     pub(crate) fn given_name(&self) -> Option<String> {
         let name = self

@@ -42,6 +42,8 @@ pub struct Options {
     pub services: Vec<String>,
     /// The project is a stack, whose name may have capitals. Without `name`, it and its parts get no names.
     pub is_stack: bool,
+    /// The command is about containers that are there: an `env_file` or a `label_file` that is gone is only a warning.
+    pub makes_nothing: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).
     pub no_interpolation: bool,
     /// Leaves relative paths so.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::problem::suggestion;
-use crate::{Error, Files, Payload, Project, Service};
+use crate::{Condition, Error, Files, Payload, Project, Service};
 
 impl Project {
     /// An enabled service.
@@ -42,6 +42,13 @@ impl Project {
                 order.push(name);
             }
         }
+    }
+
+    /// Whether others need a service to complete. Disabled ones count, so that no profile makes it another kind of service.
+    pub fn is_awaited(&self, name: &str) -> bool {
+        let all = self.services.values().chain(self.disabled.values());
+        let mut needs = all.filter_map(|other| other.depends_on.get(name));
+        needs.any(|it| it.condition == Condition::Completed)
     }
 
     /// Disables all services but these and, if asked, what they depend on. Without names, none is disabled.
@@ -93,8 +100,13 @@ impl Project {
         });
     }
 
-    /// The bytes of a secret or a config that is not external.
-    pub fn content_of(&self, payload: &Payload, files: &dyn Files) -> Result<Vec<u8>, Error> {
+    /// The bytes of a secret or a config that is not external. `key` is such as `secrets.token`.
+    pub fn content_of(
+        &self,
+        key: &str,
+        payload: &Payload,
+        files: &dyn Files,
+    ) -> Result<Vec<u8>, Error> {
         let Payload {
             name,
             file,
@@ -105,7 +117,8 @@ impl Project {
         let bytes = if let Some(content) = content {
             Ok(content.clone().into_bytes())
         } else if !environment.is_empty() {
-            let value = self.environment.get(environment).cloned();
+            let variables = self.included.get(key).map_or(&self.environment, |it| it);
+            let value = variables.get(environment).cloned();
             value
                 .map(String::into_bytes)
                 .ok_or_else(|| format!("the variable {environment} is not set"))

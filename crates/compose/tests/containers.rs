@@ -204,3 +204,27 @@ fn no_label_depends_on_a_password() {
     });
     assert_eq!(one, other);
 }
+
+#[test]
+fn a_secret_of_an_included_project_is_from_its_own_variables() {
+    let mut files = Texts::from([(
+        "/app/compose.yaml".into(),
+        "include: [a/c.yaml, b/c.yaml]".into(),
+    )]);
+    for name in ["a", "b"] {
+        let text = format!(
+            "services: {{{name}: {{image: i, secrets: [{name}]}}}}\nsecrets: {{{name}: {{environment: WORD}}}}"
+        );
+        files.insert(format!("/app/{name}/c.yaml"), text);
+        files.insert(format!("/app/{name}/.env"), format!("WORD={name}"));
+    }
+    let options = Options {
+        working_directory: "/app".into(),
+        ..Options::default()
+    };
+    let project = compose::load(&options, &files).unwrap().project;
+    let templates = templates(&project, &files, &mut Vec::new()).unwrap();
+    for name in ["a", "b"] {
+        assert_eq!(templates[name].files[0].content, name.as_bytes());
+    }
+}

@@ -281,6 +281,6 @@ fn secret(project: &Project, used: FileUse, remarks: &mut Remarks<'_>) -> Result
         .ok_or_else(|| remarks.error(&key, "a build takes secrets from file or environment"))?;
     Ok((
         if target.is_empty() { source } else { target },
-        Secret::Value(project.content_of(payload, &Disk)?),
+        Secret::Value(project.content_of(&key, payload, &Disk)?),
     ))
 }

@@ -54,7 +54,7 @@ impl Convergence<'_> {
             .stops
             .iter()
             .map(|(it, _)| it)
-            .filter(|it| it.is_replica() && !site.has(it));
+            .filter(|it| it.is_replica() && !self.templates.contains_key(it.service()));
         site.all(bystanders.map(|it| async move { site.start(it.service(), &it.peer()).await }))
             .await?;
 
@@ -148,7 +148,8 @@ impl Convergence<'_> {
 impl Work<'_> {
     async fn run(&self, made: &BTreeMap<String, Peer>) -> Result<Vec<Peer>> {
         let (service, steps) = (&self.template.service, self.whole.steps(self.template));
-        if !self.whole.up.wishes.no_start && steps.iter().any(|step| step.action != Action::Keep) {
+        // Also for those that stay: their migration may be new, and its failure is this command's.
+        if !self.whole.up.wishes.no_start && !steps.is_empty() {
             self.site.await_dependencies(service, self.peers).await?;
         }
         let replaces = |step: &Step| matches!(step.action, Action::Recreate | Action::Relieve);
@@ -195,6 +196,9 @@ impl Work<'_> {
             (None, _, Some(made)) => made.clone(),
             (None, _, None) => self.make(step).await?,
             (Some(old), Action::Relieve, _) => return self.relieve(step, old, prepares).await,
+            (Some(old), Action::Recreate, _) if self.may_return_to(old) => {
+                return self.exchange(step, old, prepares).await;
+            }
             (Some(old), Action::Recreate, _) => {
                 self.replace(step, old, self.make(step).await?).await?
             }
@@ -256,22 +260,52 @@ impl Work<'_> {
                 .insert(SUCCEEDS.to_owned(), old.id.clone());
         }
         self.site
-            .create(
-                self.template,
-                &format!("{:.12}_{}", old.id, step.name),
-                &request,
-            )
+            .create(self.template, &aside(&old.id, step), &request)
             .await
     }
 
-    async fn replace(&self, step: &Step, old: &Existing, new: Peer) -> Result<Peer> {
-        if self
-            .whole
-            .plan
-            .stops
-            .iter()
-            .all(|(it, _)| it.summary.id != old.summary.id)
+    fn is_in_the_way(&self, old: &Existing) -> bool {
+        let mut stops = self.whole.plan.stops.iter();
+        stops.any(|(it, _)| it.summary.id == old.summary.id)
+    }
+
+    fn may_return_to(&self, old: &Existing) -> bool {
+        old.summary.state == "running" && !self.whole.up.wishes.no_start && !self.is_in_the_way(old)
+    }
+
+    /// The old one stops first, but goes only when the new one has started. If that cannot, the old one runs again.
+    async fn exchange(&self, step: &Step, old: &Existing, prepares: bool) -> Result<Peer> {
+        let (site, service) = (self.site, &self.template.name);
+        let new = self.make(step).await?;
+        site.stop(old, self.whole.up.grace).await?;
+        site.order(&old.peer(), "/rename", &[("name", &aside(&new.id, step))])
+            .await?;
+        let new = self.rename(new, step).await?;
+        site.progress.say(CONTAINER, &step.name, "Recreated");
+        let started = self.start(&new, prepares).await;
+        // A `post_start` that fails leaves it running.
+        if let Err(err) = &started
+            && site
+                .until(&new, |state| Some(Ok(state.status == "created")))
+                .await?
         {
+            site.delete(&new, true).await?;
+            let back = async {
+                site.order(&old.peer(), "/rename", &[("name", old.name())])
+                    .await?;
+                site.start(service, &old.peer()).await
+            };
+            return Err(Error::Failed(match back.await {
+                Ok(()) => format!("{} is not replaced and runs again: {err}", old.name()),
+                Err(other) => format!("{err}\nThe old one does not start again: {other}"),
+            }));
+        }
+        site.delete(&old.peer(), false).await?;
+        started.map(|()| new)
+    }
+
+    async fn replace(&self, step: &Step, old: &Existing, new: Peer) -> Result<Peer> {
+        if !self.is_in_the_way(old) {
             self.site.stop(old, self.whole.up.grace).await?;
         }
         self.site.delete(&old.peer(), false).await?;
@@ -340,4 +374,9 @@ impl Work<'_> {
             .observe_for(new, monitor.unwrap_or_default().max(DRAIN))
             .await
     }
+}
+
+/// The name of a container while the one with the id `other` has the replica's.
+fn aside(other: &str, step: &Step) -> String {
+    format!("{other:.12}_{}", step.name)
 }

@@ -140,9 +140,7 @@ async fn leftovers(
             .filter(|_| which == "all" && !has_file)
             .map(|it| it.summary.image.clone());
         let names = services.map(|(name, _)| project.image_of(name)).chain(used);
-        let found = site
-            .look_up::<api_types::image::Image>("/images", names, "/json")
-            .await?;
+        let found = site.images_named(names).await?;
         all.extend(found.into_keys().map(|name| ("Image", name)));
     }
     Ok(all)
@@ -214,7 +212,9 @@ impl Site {
         let names = labelled
             .map(str::to_owned)
             .chain(mounted.map(|it| it.name.clone()));
-        let mut found = self.look_up::<Volume>("/volumes", names, "").await?;
+        let mut found = self
+            .look_up::<Volume>(names, |name| object("/volumes", name, ""))
+            .await?;
         found.retain(|_, volume| volume.labels.iter().any(|it| it.contains_key(ANONYMOUS)));
         Ok(found.into_keys().collect())
     }

@@ -7,11 +7,12 @@ use super::{ComposeArgs, Services};
 use crate::error::{Error, Result};
 use crate::image::{self, ImageCommand};
 use crate::reference::Reference;
-use crate::session::Session;
+use crate::session::{Session, object};
 use api_types::Timestamp;
 use api_types::image::Image;
 use clap::Args;
 use compose::{PullPolicy, Service};
+use notation::reference::never_a_short_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -141,8 +142,18 @@ impl Site {
 
     /// Those of the project's that are there.
     pub(super) async fn images(&self) -> Result<BTreeMap<String, Image>> {
-        self.look_up("/images", self.uses().into_keys(), "/json")
-            .await
+        self.images_named(self.uses().into_keys()).await
+    }
+
+    /// Those of these that are there.
+    pub(super) async fn images_named(
+        &self,
+        names: impl IntoIterator<Item = String>,
+    ) -> Result<BTreeMap<String, Image>> {
+        self.look_up(names, |name| {
+            object("/images", &never_a_short_id(name), "/json")
+        })
+        .await
     }
 
     async fn pull(&self, image: &str, platform: Option<&str>, quiet: bool) -> Result<()> {

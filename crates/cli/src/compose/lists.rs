@@ -11,7 +11,6 @@ use crate::session::{Session, filters};
 use crate::table::{align, short_id};
 use crate::units::{human_duration, human_size};
 use api_types::container::Port;
-use api_types::image::Image;
 use api_types::usage::Top;
 use api_types::{Filters, Timestamp};
 use clap::Args;
@@ -246,7 +245,7 @@ pub(super) async fn images(
 ) -> Result<()> {
     let (site, containers) = args.services.containers(session, all).await?;
     let ids = containers.iter().map(|it| it.summary.image_id.clone());
-    let images = site.look_up::<Image>("/images", ids, "/json").await?;
+    let images = site.images_named(ids).await?;
     let entry = |container: &Existing| {
         let (id, name) = (&container.summary.image_id, container.name().to_owned());
         let image = images.get(id).cloned().unwrap_or_default();

@@ -35,11 +35,14 @@ impl Site {
         let wanted = &self.project.networks;
         let (containers, mut networks, volumes) = tokio::try_join!(
             containers,
-            self.look_up::<Network>("/networks", wanted.values().map(|it| it.name.clone()), ""),
-            self.look_up(
-                "/volumes",
-                self.project.volumes.values().map(|it| it.name.clone()),
+            self.look_up::<Network>(wanted.values().map(|it| it.name.clone()), |name| object(
+                "/networks",
+                name,
                 ""
+            )),
+            self.look_up(
+                self.project.volumes.values().map(|it| it.name.clone()),
+                |name| object("/volumes", name, "")
             ),
         )?;
         // A name such as `db` may be how another one's id begins.
@@ -63,16 +66,13 @@ impl Site {
     /// Those of these names that are there.
     pub(super) async fn look_up<T: DeserializeOwned>(
         &self,
-        kind: &str,
         names: impl IntoIterator<Item = String>,
-        rest: &str,
+        path_of: fn(&str) -> Result<String>,
     ) -> Result<BTreeMap<String, T>> {
         let each = BTreeSet::from_iter(names)
             .into_iter()
             .map(|name| async move {
-                let found = self
-                    .in_turn(self.client.get(&object(kind, &name, rest)?, &[]))
-                    .await;
+                let found = self.in_turn(self.client.get(&path_of(&name)?, &[])).await;
                 Ok(if_there(found)?.map(|found: T| (name, found)))
             });
         Ok(self.all(each).await?.into_iter().flatten().collect())
@@ -82,7 +82,10 @@ impl Site {
         let found = look(&self.client, &container.summary.id).await?;
         container.config = found.config.unwrap_or_default();
         container.log_options = found.host_config.unwrap_or_default().log_config.config;
-        container.exit_code = found.state.unwrap_or_default().exit_code;
+        let state = found.state.unwrap_or_default();
+        container.created_at = found.created.parse().unwrap_or_default();
+        container.started_at = state.started_at.parse().unwrap_or_default();
+        container.exit_code = state.exit_code;
         // By their content, so that nothing about a secret has to be written down.
         for file in &template.files {
             match self

@@ -11,7 +11,12 @@ use clap::Args;
 use compose::Condition;
 use compose::containers::{Peer, Peers, is_one_shot};
 use futures_util::future::try_join_all;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+/// So often a container may be restarted by its policy before it is healthy: some end until what they need is there.
+const CRASHES_FORGIVEN: usize = 3;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct WaitFlags {
@@ -126,8 +131,17 @@ impl Site {
             .flatten()
             .map(|peer| async move {
                 self.progress.say(CONTAINER, &peer.name, "Waiting");
+                let crashes = RefCell::new(BTreeSet::new());
                 let reached = self
-                    .until(peer, |state| judge(service, peer, goal, state))
+                    .until(peer, |state| {
+                        if state.status == "restarting" && state.health.is_some() {
+                            crashes.borrow_mut().insert(state.finished_at.clone());
+                            if crashes.borrow().len() <= CRASHES_FORGIVEN {
+                                return None;
+                            }
+                        }
+                        judge(service, peer, goal, state)
+                    })
                     .await;
                 self.progress
                     .say(CONTAINER, &peer.name, reached.as_ref().unwrap_or(&"Error"));

@@ -4,13 +4,14 @@ use super::ComposeArgs;
 use super::progress::Progress;
 use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::project;
 use crate::registry::ConfigFile;
 use crate::session::Session;
 use api_types::Filters;
 use api_types::container::Summary;
 use api_types::volume::Volume;
-use compose::Project;
 use compose::containers::{Existing, Peers, labels};
+use compose::{Options, Project};
 use futures_util::future::join_all;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +55,15 @@ impl Site {
         services: &[String],
     ) -> Result<(Site, Vec<Existing>)> {
         let source = &all.source;
+        let load = || {
+            let options = Options {
+                makes_nothing: true,
+                ..source.options(services)?
+            };
+            Ok::<_, Error>(project::load(session, &options))
+        };
         let Some(name) = source.given_name().filter(|_| source.files.is_empty()) else {
-            let site = Site::new(session, all, source.load(session, services)?).await?;
+            let site = Site::new(session, all, load()??).await?;
             let containers = site.containers().await?;
             return Ok((site, containers));
         };
@@ -84,7 +92,10 @@ impl Site {
                     .is_some_and(|it| it == "compose" || it == "docker-compose")
         };
         let loaded = match source.project_name.is_none() || containers.iter().any(is_from_here) {
-            true => source.load_if_any(session, services)?,
+            true => match load()? {
+                Err(compose::Error::NoFile(_)) => None,
+                loaded => Some(loaded?),
+            },
             false => None,
         };
         site.project = loaded.unwrap_or_else(|| {

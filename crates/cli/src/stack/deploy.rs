@@ -28,6 +28,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     let mut survey = survey(session, args, &stack).await?;
     let plan = stack::plan(&stack, &survey.found, args.prune)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
+    crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
         session.console.complain(format!(
             "WARNING: not in the files, and left running without --prune: {}",

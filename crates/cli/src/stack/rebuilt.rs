@@ -1,5 +1,6 @@
 //! Images without a digest that have changed under their name. No spec shows that; the containers of this host do.
 
+use notation::reference::never_a_short_id;
 use std::collections::BTreeMap;
 
 use api_types::container::Summary;
@@ -39,7 +40,7 @@ pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Fou
     for (name, mut services) in users {
         let image: Image = match session
             .client
-            .get(&object("/images", name, "/json")?, &[])
+            .get(&object("/images", &never_a_short_id(name), "/json")?, &[])
             .await
         {
             Err(err) if err.is_not_found() => continue,

@@ -1,6 +1,7 @@
 //! Whole commands against a daemon that answers what the test tells it to: what is asked, what is printed, how it ends.
 
 mod bodies;
+mod config;
 mod containers;
 mod daemon;
 mod nodes;

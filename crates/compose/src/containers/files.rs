@@ -94,7 +94,7 @@ pub(super) fn apply(
                 uid: id(uid)?,
                 gid: id(gid)?,
                 mode: mode.unwrap_or(DEFAULT_MODE),
-                content: project.content_of(payload, disk)?,
+                content: project.content_of(&key, payload, disk)?,
                 key,
                 target,
             });

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::Timestamp;
 use api_types::container::{Config, Summary};
 use api_types::image::Image;
 use api_types::network::Network;
@@ -9,7 +10,7 @@ use api_types::volume::{Volume, VolumeCreateRequest};
 
 use super::slots::Slots;
 use super::{NetworkStep, Peer, Templates, labels, networks, shared};
-use crate::{Condition, Error, Project, Texts, Warning};
+use crate::{Error, Project, Texts, Warning};
 
 /// A container of the project.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +21,11 @@ pub struct Existing {
     pub config: Config,
     /// Those of its log driver.
     pub log_options: Texts,
+    /// By the daemon's clock.
+    pub created_at: Timestamp,
     /// Of its last run.
+    pub started_at: Timestamp,
+    /// Likewise.
     pub exit_code: i64,
     /// The keys of the [`File`](super::File)s that it lacks, or has with other content.
     pub other_files: Vec<String>,
@@ -181,9 +186,7 @@ pub struct Plan {
 
 /// Whether a service is meant to end.
 pub fn is_one_shot(project: &Project, name: &str) -> bool {
-    let all = project.services.values().chain(project.disabled.values());
-    let mut needs = all.filter_map(|other| other.depends_on.get(name));
-    needs.any(|it| it.condition == Condition::Completed)
+    project.is_awaited(name)
         || project
             .services
             .get(name)

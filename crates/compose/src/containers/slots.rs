@@ -154,8 +154,13 @@ impl Slots<'_> {
                         Action::Recreate | Action::Relieve | Action::Restart => {
                             how.restart || is_inside
                         }
-                        Action::Start => is_inside,
-                        _ => false,
+                        Action::Start if is_inside => true,
+                        // An earlier `up` has got no further than to the other one.
+                        _ => step.old.iter().any(|it| {
+                            let is_replacement = !it.label(labels::REPLACE).is_empty();
+                            (how.restart && is_replacement && it.created_at > old.started_at)
+                                || (is_inside && it.started_at > old.started_at)
+                        }),
                     })
             });
         match (old.summary.state.as_str(), renewed) {

@@ -14,6 +14,10 @@ pub(super) fn fill(root: &mut Node, base: Option<&str>, is_stack: bool) -> Resul
         let done = match path {
             ["services" | "volumes" | "secrets" | "configs", name] => check_name(name),
             ["services", _, key @ ..] => of_service(key, node, is_stack),
+            // The daemon would refuse it only when the old network is gone.
+            ["networks", _, "ipam", "config", _, key] => {
+                check_pool(key, node.text().unwrap_or_default())
+            }
             _ => Ok(()),
         };
         done.map_err(|why| node.error(&path.join("."), why))
@@ -48,6 +52,26 @@ fn check_name(name: &str) -> Result<(), String> {
     {
         true => Ok(()),
         false => Err("a name has letters, digits and . _ - only".to_owned()),
+    }
+}
+
+fn check_pool(key: &str, text: &str) -> Result<(), String> {
+    let is_subnet = || {
+        let (address, length) = text.split_once('/')?;
+        let bits = if address.parse::<IpAddr>().ok()?.is_ipv4() {
+            32
+        } else {
+            128
+        };
+        Some(length.parse::<u8>().ok()? <= bits)
+    };
+    match key {
+        _ if text.is_empty() => Ok(()),
+        "subnet" | "ip_range" if is_subnet() != Some(true) => {
+            Err(format!("invalid subnet {text}: write it as 10.1.0.0/24"))
+        }
+        "gateway" if text.parse::<IpAddr>().is_err() => Err(format!("invalid IP address: {text}")),
+        _ => Ok(()),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Many documents as one tree: variables, `include` and `extends`.
 
+use std::sync::Arc;
+
 use super::find::local;
 use super::long::Lengthener;
 use super::{Loader, defaults, merge, text};
@@ -197,9 +199,16 @@ impl Loader<'_> {
         let mut tree = self.gather(documents, &directory, &variables)?;
         self.trail.pop();
         defaults::fill_contexts(&mut tree, self.base(&directory));
-        // Its secrets and the files of its services may name them.
-        for (name, value) in variables {
-            self.project.environment.entry(name).or_insert(value);
+        // Its secrets and the files of its services may name them. The innermost project comes first here.
+        let variables = Arc::new(variables);
+        for section in ["services", "secrets", "configs"] {
+            for (name, _) in tree.get(section).into_iter().flat_map(Node::entries) {
+                let key = format!("{section}.{name}");
+                self.project
+                    .included
+                    .entry(key)
+                    .or_insert_with(|| variables.clone());
+            }
         }
         Ok(tree)
     }

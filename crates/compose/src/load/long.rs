@@ -4,7 +4,7 @@ use super::short;
 use crate::paths::{is_address, join};
 use crate::schema::Field;
 use crate::yaml::{Node, Value};
-use crate::{Error, ExtraHost, Texts, Warning};
+use crate::{Condition, Error, ExtraHost, Texts, Warning};
 
 /// Modes that programs write as decimal numbers, and that could be read as octal ones.
 const USUAL_MODES: [u32; 6] = [0o400, 0o555, 0o640, 0o644, 0o777, 0o1777];
@@ -96,7 +96,18 @@ impl Lengthener<'_> {
                     pairs(node, path)?;
                 }
             }
-            (["depends_on"], _) => pairs(node, path)?,
+            (["depends_on"], _) => {
+                let is_list = matches!(node.value, Value::List(_));
+                pairs(node, path)?;
+                // A list says the condition, too, over that of an earlier file.
+                if let (true, Value::Map(entries)) = (is_list, &mut node.value) {
+                    for (_, it) in entries.iter_mut().filter(|it| it.1.is_null()) {
+                        it.value = Value::Map(Vec::new());
+                        it.fill("condition", Value::text(Condition::Started.as_str()));
+                        it.fill("required", Value::bare(true));
+                    }
+                }
+            }
             (["environment", name] | ["build", "args", name], _)
                 if node.is_null() && !self.is_raw =>
             {

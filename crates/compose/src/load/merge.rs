@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use crate::paths::join;
+use crate::schema::*;
 use crate::yaml::{Node, Tag, Value};
 
 /// A document over those before.
@@ -31,6 +32,16 @@ pub(super) fn merge(base: &mut Node, mut over: Node, path: &[&str]) {
         }
         _ => false,
     };
+    // In development it is a file, in production the cluster has it.
+    if matches!(path, ["secrets" | "configs", _])
+        && over
+            .get("external")
+            .is_some_and(|it| bool::read(it, "").unwrap_or(false))
+    {
+        for source in ["file", "environment", "content"] {
+            base.take(source);
+        }
+    }
     match (&mut base.value, &mut over.value) {
         _ if is_replaced || over.tag != Tag::Merge => *base = over,
         (_, Value::Null) => {}

@@ -84,6 +84,10 @@ impl Loader<'_> {
             }
         }
         let mut active = self.given_or(&self.options.profiles, "COMPOSE_PROFILES", ",");
+        // As in Docker, the empty name is the profile that is on when no other is.
+        if active.is_empty() {
+            active.push(String::new());
+        }
         for name in &self.options.services {
             active.extend(self.project.service(name)?.profiles.clone());
         }
@@ -105,9 +109,13 @@ impl Loader<'_> {
             let why = format!("the name {name:?} ends with a space: write NAME=value");
             Remarks::new(&path, &mut self.warnings).warn("environment", why);
         }
+        let variables = self
+            .project
+            .included
+            .get(&path)
+            .map_or(&self.project.environment, |it| it);
         let outer = |name: &str| {
-            self.project
-                .environment
+            variables
                 .get(name)
                 .or_else(|| service.environment.get(name)?.as_ref())
                 .cloned()
@@ -127,6 +135,10 @@ impl Loader<'_> {
                 let file = join(&self.project.directory, &file);
                 let text = match required {
                     Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
+                    _ if self.options.makes_nothing => text(self.files, &file).or_else(|why| {
+                        Remarks::new(&path, reader.warnings).warn(key, why.to_string());
+                        Ok(String::new())
+                    }),
                     _ => text(self.files, &file),
                 };
                 let text = text.map_err(|why| {

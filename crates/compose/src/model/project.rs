@@ -1,5 +1,7 @@
 //! A project, and what its services share.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::schema::*;
 
@@ -16,6 +18,8 @@ pub struct Project {
     pub env_files: Vec<String>,
     /// The client's variables over those of `.env`.
     pub environment: Texts,
+    /// The same over those of the included project that a service, secret or config is from, by keys such as `secrets.token`.
+    pub included: BTreeMap<String, Arc<Texts>>,
     /// The services that profiles leave enabled.
     pub services: BTreeMap<String, Service>,
     /// The others. Their containers are no orphans.

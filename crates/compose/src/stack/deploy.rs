@@ -30,11 +30,7 @@ pub(super) fn convert(
         placement,
         endpoint_mode,
     } = service.deploy.clone();
-    let mut wishes = project
-        .services
-        .values()
-        .filter_map(|it| it.depends_on.get(name));
-    let is_awaited = wishes.any(|it| it.condition == Condition::Completed);
+    let is_awaited = project.is_awaited(name);
     let (is_global, is_job) = (
         mode.starts_with("global"),
         is_awaited || mode.ends_with("-job"),

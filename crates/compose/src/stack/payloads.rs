@@ -135,13 +135,14 @@ pub(super) fn convert(
                 environment: _,
                 content: _,
             } = payload.clone();
-            let remarks = Remarks::new(format!("{}s.{key}", kind.name()), warnings);
+            let path = format!("{}s.{key}", kind.name());
+            let remarks = Remarks::new(&path, warnings);
             remarks.refuse("driver", &driver, "the cluster keeps it itself")?;
             remarks.refuse("driver_opts", &driver_opts, "the cluster keeps it itself")?;
             let data = if external {
                 Vec::new()
             } else {
-                project.content_of(payload, files)?
+                project.content_of(&path, payload, files)?
             };
             if !external && data.is_empty() {
                 return Err(Error::new(format!(

@@ -7,7 +7,7 @@ use api_types::starling::{Change, Difference};
 use api_types::swarm::Platform;
 
 use super::{Kind, PLATFORM, Stack, compare};
-use crate::{Error, Texts};
+use crate::{Error, Texts, Warning};
 
 /// What the cluster and the registries have of a stack.
 #[derive(Debug, Default)]
@@ -83,6 +83,8 @@ pub struct Step {
 pub struct Plan {
     /// The names of those that the files no longer have. If they are pruned, that comes first.
     pub orphans: Vec<String>,
+    /// To be said first.
+    pub warnings: Vec<Warning>,
     /// In the order of writing.
     pub steps: Vec<Step>,
 }
@@ -112,7 +114,10 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
         }
         let mut spec = resolved(wanted.clone(), found);
         let action = match found.service(name) {
-            Some(current) => action(current, &mut spec, found)?,
+            Some(current) => {
+                warn_of_volumes(&current.spec, &spec, &mut plan.warnings);
+                action(current, &mut spec, found)?
+            }
             None => Action::Create,
         };
         plan.steps.push(Step {
@@ -122,6 +127,37 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
         });
     }
     Ok(plan)
+}
+
+/// A node makes a volume once, by the first task that has it.
+fn warn_of_volumes(old: &ServiceSpec, new: &ServiceSpec, warnings: &mut Vec<Warning>) {
+    let drivers = |spec: &ServiceSpec| {
+        let mounts = spec
+            .task_template
+            .container_spec
+            .iter()
+            .flat_map(|it| &it.mounts);
+        let named = mounts.filter(|it| it.kind == "volume" && !it.source.is_empty());
+        BTreeMap::from_iter(named.map(|it| {
+            let driver = it
+                .volume_options
+                .as_ref()
+                .and_then(|it| it.driver_config.as_ref());
+            (
+                it.source.clone(),
+                driver.map(|it| it.options.clone()).unwrap_or_default(),
+            )
+        }))
+    };
+    let before = drivers(old);
+    for (name, options) in drivers(new) {
+        if before.get(&name).is_some_and(|it| *it != options) {
+            warnings.push(Warning {
+                about: format!("service {}", new.name),
+                message: format!("on nodes that have the volume {name}, it keeps its driver_opts and its data: give it another name to have it made anew"),
+            });
+        }
+    }
 }
 
 fn ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {

@@ -1,8 +1,9 @@
 //! The scenarios of `plans.txt`. Each has a title; `was` a file that was brought up; what has happened `then`; the file as it `is`,
 //! if it is another; and the plan. In a file, `*i` stands for an image.
 
+use api_types::Timestamp;
 use api_types::container::{Port, Summary, SummaryNetworkSettings};
-use compose::containers::{Existing, Found, Peers, Wishes, plan};
+use compose::containers::{Existing, Found, Peers, Wishes, labels, plan};
 use serde_json::json;
 
 fn file(line: &str) -> String {
@@ -69,6 +70,12 @@ fn happen(found: &mut Found, line: &str) {
         "is gone" => found.containers.retain(|it| it.name() != name),
         "has an older image" => summary.image_id = "older".into(),
         "lacks its secret" => container.other_files.push("secrets.key".into()),
+        "was replaced" => {
+            summary.labels.insert(labels::REPLACE.into(), name.into());
+            container.created_at = Timestamp::new(1, 0);
+            container.started_at = Timestamp::new(1, 0);
+        }
+        "was restarted" => container.started_at = Timestamp::new(2, 0),
         "is of docker-compose 1.29" => {
             summary
                 .labels

@@ -95,6 +95,23 @@ fn verdict(example: &str, is_stack: bool) -> &'static str {
     }
 }
 
+fn section(title: &str) -> &'static str {
+    let mut sections = MANUAL.split("\n### ");
+    sections
+        .find(|it| it.lines().next() == Some(title))
+        .expect(title)
+}
+
+#[test]
+fn the_table_of_build_has_all_its_keys() {
+    for key in Build::KEYS {
+        assert!(
+            section("`build`").contains(&format!("`{key}`")),
+            "no row for {key}"
+        );
+    }
+}
+
 #[test]
 fn the_table_is_true() {
     let of_service = [Service::KEYS, Service::WORKED_IN].concat();
@@ -112,10 +129,7 @@ fn the_table_is_true() {
         ("A volume", Volume::KEYS, "volumes: {one: {@}}"),
         ("A config or a secret", Payload::KEYS, "configs: {one: {@}}"),
     ] {
-        let section = MANUAL
-            .split("\n### ")
-            .find(|it| it.lines().next() == Some(title))
-            .expect(title);
+        let section = section(title);
         wrong.extend(
             keys.iter()
                 .filter(|key| !section.contains(&format!("\n| `{key}:")))

@@ -88,6 +88,7 @@ impl Case {
     fn deploy(&mut self, stack: &stack::Stack, prunes: bool) -> Result<String, Error> {
         let plan = stack::plan(stack, &self.cluster, prunes)?;
         let mut text = Vec::from_iter(plan.orphans.iter().map(|it| format!("{it}: an orphan\n")));
+        text.extend(plan.warnings.iter().map(|it| format!("warning: {it}\n")));
         for stack::Step { action, spec, .. } in plan.steps {
             match action {
                 Action::Update(all) => {

@@ -15,7 +15,6 @@ use crate::container::look;
 use crate::error::{Error, Result};
 use crate::parse::flag;
 use crate::session::{Session, object};
-use api_types::image::Image;
 use changes::{Changes, Paths};
 use clap::Args;
 use compose::Hook;
@@ -195,11 +194,7 @@ impl<'a> Watcher<'a> {
         };
         up.prepare(site, site.templates()?).await?.run().await?;
         let old = site
-            .look_up::<Image>(
-                "/images",
-                before.filter(|_| self.prunes).map(|it| it.id),
-                "/json",
-            )
+            .images_named(before.filter(|_| self.prunes).map(|it| it.id))
             .await?;
         for image in old.values().filter(|it| it.repo_tags.is_empty()) {
             // Another container may have it.

@@ -31,6 +31,8 @@ enum State {
 struct Member {
     watch: Watch,
     is_written: bool,
+    /// At the first look it was on its way back, or back, to what is asked for now.
+    was_rolled_back: Option<bool>,
     /// The tasks whose end was seen; none before the first look.
     ended: Option<BTreeSet<String>>,
     /// The slot of each failure.
@@ -74,6 +76,7 @@ pub(crate) async fn wait_for_all(
     let member = |(name, is_written)| Member {
         watch: Watch::new(Wait::new(name, true)),
         is_written,
+        was_rolled_back: None,
         ended: None,
         failures: Vec::new(),
         no_node_since: None,
@@ -135,9 +138,23 @@ impl Member {
     async fn state(&mut self, session: &mut Session) -> Result<State> {
         let mut look = look(session, &self.watch.wait.name).await?;
         // How an earlier update ended says nothing of today.
-        look.service
+        if let Some(status) = look
+            .service
             .update_status
-            .take_if(|it| !self.is_written && it.state.ends_with("completed"));
+            .as_mut()
+            .filter(|_| !self.is_written)
+        {
+            let is_earlier = *self
+                .was_rolled_back
+                .get_or_insert(status.state.starts_with("rollback"));
+            match (status.state.as_str(), is_earlier) {
+                ("rollback_started", true) => "updating".clone_into(&mut status.state),
+                ("completed", _) | ("rollback_completed", true) => {
+                    look.service.update_status = None
+                }
+                _ => {}
+            }
+        }
         let status = look.service.update_status.clone().unwrap_or_default();
         let is_held = status.message.starts_with("waits for ");
         if lasts(
