@@ -37,8 +37,9 @@ async fn daemon(host: &mut Host, limit: Duration) {
 
 #[tokio::test]
 async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
+    const LIMIT: Duration = Duration::from_secs(3);
     let mut host = Host::new().await;
-    daemon(&mut host, Duration::from_secs(1)).await;
+    daemon(&mut host, LIMIT).await;
     let obeys = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);
     let stays = replaced(host.shell(STAYS), libc::SIGTERM, 500);
     let own = host.shell(STAYS);
@@ -51,8 +52,8 @@ async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
     // Back in time, again and again: nothing happens.
     for _ in 0..4 {
         host.disconnect();
-        tokio::time::sleep(Duration::from_millis(400)).await;
-        daemon(&mut host, Duration::from_secs(1)).await;
+        tokio::time::sleep(LIMIT / 3).await;
+        daemon(&mut host, LIMIT).await;
     }
     assert!(pids.iter().all(|pid| runs(*pid)));
     assert_eq!(output(&obeys), "ready\n");

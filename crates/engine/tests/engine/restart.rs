@@ -2,6 +2,7 @@
 
 use crate::support::{Host, eventually, in_time};
 use engine::{EXIT_UNKNOWN, Phase};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::time::Duration;
 
 async fn started(host: &Host, name: &str, script: &str) -> String {
@@ -18,7 +19,15 @@ async fn started(host: &Host, name: &str, script: &str) -> String {
 async fn containers_outlive_the_daemon() {
     let mut host = Host::new().await;
     let runs = started(&host, "runs", "echo before; sleep 1000").await;
-    let ends = started(&host, "ends", "sleep 0.3; echo last words; exit 7").await;
+    let script = "trap 'echo last words; exit 7' USR1; echo waits; sleep 1000 & wait";
+    let ends = started(&host, "ends", script).await;
+    in_time("its trap is set", async {
+        while host.output(&ends).await.is_empty() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    let ending = host.engine().inspect(&ends).unwrap().state.pid;
     let made = host
         .engine()
         .create(host.shell("made", "true"))
@@ -26,13 +35,16 @@ async fn containers_outlive_the_daemon() {
         .unwrap();
     let pid = host.engine().inspect(&runs).unwrap().state.pid;
     host.close();
-    tokio::time::sleep(Duration::from_millis(600)).await;
+    let process = Pid::from_raw(ending.try_into().unwrap()).unwrap();
+    kill_process(process, Signal::USR1).unwrap();
+    eventually("it has ended", || test_kill_process(process).is_err()).await;
     host.open().await;
     let state = host.engine().inspect(&runs).unwrap().state;
     assert_eq!((state.phase, state.pid), (Phase::Running, pid));
+    in_time("its end", host.engine().wait(&ends)).await.unwrap();
     let state = host.engine().inspect(&ends).unwrap().state;
     assert_eq!((state.phase, state.exit_code), (Phase::Exited, 7));
-    assert_eq!(host.output(&ends).await, "last words\n");
+    assert_eq!(host.output(&ends).await, "waits\nlast words\n");
     let state = host.engine().inspect(&made).unwrap().state;
     assert_eq!(state.phase, Phase::Created);
     // They are led on as if nothing had been.
