@@ -65,7 +65,7 @@ pub(crate) fn admit<'a>(
 
 /// The status of a service that has to wait; what is stuck is named before what is on its way.
 fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
-    let all = service.spec.depends_on.iter();
+    let all = needs(view, &service.spec).into_iter();
     let unmet = all.filter_map(|on| Some((on, check(view, on).err()?)));
     // Requests that close a circle are refused, but a rollback or two requests at once can close one. Its members would
     // copy each other's status for ever.
@@ -92,6 +92,30 @@ fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStat
         replaced_at: None,
         progressed_at: None,
     })
+}
+
+/// Its own dependencies, and the jobs that those wait for in turn: a migration may be new while what lies between is not.
+fn needs<'a>(view: &'a Store, spec: &'a ServiceSpec) -> Vec<&'a Dependency> {
+    let mut all = Vec::from_iter(&spec.depends_on);
+    if circular(view, spec).is_some() {
+        return all;
+    }
+    let (mut open, mut seen) = (all.clone(), BTreeSet::new());
+    while let Some(on) = open.pop() {
+        let other = view
+            .service_by_name(&on.service)
+            .filter(|other| seen.insert(&other.id));
+        for next in other.into_iter().flat_map(|other| &other.spec.depends_on) {
+            // A job that was removed after its work holds up only those that name it.
+            if next.condition == Condition::Completed
+                && view.service_by_name(&next.service).is_some()
+            {
+                all.push(next);
+            }
+            open.push(next);
+        }
+    }
+    all
 }
 
 fn check(view: &Store, on: &Dependency) -> Result<(), Unmet> {

@@ -19,26 +19,26 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     for node in &dirty.nodes {
         services.extend(view.tasks_on_node(node).map(|t| t.service.clone()));
     }
-    if !services.is_empty() {
-        // One service's move that has ended is another one's turn.
-        for node in view.nodes().filter(|node| drain::is_in_turns(node)) {
-            let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
-            services.extend(waiting.map(|t| t.service.clone()));
-        }
+    if services.is_empty() {
+        return services;
     }
-    // Also those who wait for these, and so on: a circle may have closed or opened far from them.
-    let mut known = 0;
-    while known < services.len() {
-        known = services.len();
-        let concerned = view.held_services().filter(|held| {
-            held.spec.depends_on.iter().any(|on| {
-                let other = view.service_by_name(&on.service);
-                other.is_none_or(|other| services.contains(&other.id))
+    // One service's move that has ended is another one's turn.
+    for node in view.nodes().filter(|node| drain::is_in_turns(node)) {
+        let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
+        services.extend(waiting.map(|t| t.service.clone()));
+    }
+    // Also those who wait for these, or for one that has dependencies itself: far from them a job may have ended, or a circle
+    // may have closed or opened.
+    let concerned = view.held_services().filter(|held| {
+        held.spec.depends_on.iter().any(|on| {
+            let other = view.service_by_name(&on.service);
+            other.is_none_or(|other| {
+                services.contains(&other.id) || !other.spec.depends_on.is_empty()
             })
-        });
-        let concerned: Vec<ServiceId> = concerned.map(|held| held.id.clone()).collect();
-        services.extend(concerned);
-    }
+        })
+    });
+    let concerned: Vec<ServiceId> = concerned.map(|held| held.id.clone()).collect();
+    services.extend(concerned);
     services
 }
 

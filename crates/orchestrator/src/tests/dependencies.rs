@@ -178,3 +178,28 @@ fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
     after(&mut db, "S", Condition::Started);
     assert_eq!(crate::circular(&world.store, &db), db.depends_on.last());
 }
+
+#[test]
+fn a_migration_holds_up_those_behind_a_service_that_does_not_change() {
+    let mut world = World::new();
+    world.create_as("migrate", JOB, |s| {
+        image(s, "short");
+        restart(s, RestartCondition::None, 0);
+    });
+    world.create_as("api", Mode::default(), |s| {
+        after(s, "migrate", Condition::Completed)
+    });
+    world.create(1, |s| after(s, "api", Condition::Healthy));
+    world.pass(5 * SECOND);
+    world.update_as("migrate", |s| image(s, "bad"));
+    world.update(|s| image(s, "v2"));
+    says(
+        &world,
+        UpdateState::Paused,
+        "waits for migrate to be completed",
+    );
+    assert_eq!(images(&world), ["good"]);
+    world.update_as("migrate", |s| image(s, "short"));
+    world.pass(5 * SECOND);
+    assert_eq!(images(&world), ["v2"]);
+}
