@@ -35,7 +35,7 @@ async fn containers_outlive_the_daemon() {
         .unwrap();
     let pid = host.engine().inspect(&runs).unwrap().state.pid;
     host.close();
-    let process = Pid::from_raw(ending.try_into().unwrap()).unwrap();
+    let process = Pid::from_raw(ending).unwrap();
     kill_process(process, Signal::USR1).unwrap();
     eventually("it has ended", || test_kill_process(process).is_err()).await;
     host.open().await;
