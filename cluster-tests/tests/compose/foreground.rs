@@ -155,3 +155,30 @@ services:
         watch.stop()
     })
 }
+
+#[test]
+fn the_exit_code_is_not_that_of_the_container_that_was_replaced() -> Result<()> {
+    story(|_, app| {
+        app.describe("services: {test: *idle}")?;
+        app.compose("up -d")?;
+        app.describe("services: {test: {<<: *idle, command: sh -c 'sleep 0.2; exit 5', post_start: [{command: sleep 600}]}}")?;
+        app.exits(5, "up --exit-code-from test").map(drop)
+    })
+}
+
+#[test]
+fn the_exit_code_is_that_of_the_replica_that_ended_and_no_dependency_cuts_it_short() -> Result<()> {
+    story(|_, app| {
+        app.describe(r#"
+services:
+  init: {image: IMAGE, command: "true"}
+  test: {<<: *idle, scale: 2, depends_on: [init], command: sh -c "test -e /fail || exec sleep 600; sleep 0.5; exit 7"}
+"#)?;
+        app.compose("create")?;
+        app.compose(&format!(
+            "cp --index 2 {}/compose.yaml test:/fail",
+            app.dir.display()
+        ))?;
+        app.exits(7, "up --exit-code-from test test").map(drop)
+    })
+}

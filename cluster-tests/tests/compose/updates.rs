@@ -219,3 +219,55 @@ networks: {default: {labels: {round: "${ROUND:-1}"}}}
         Ok(())
     })
 }
+
+#[test]
+fn those_that_hang_on_a_container_follow_it_forth_and_back() -> Result<()> {
+    story(|_, app| {
+        app.describe(
+            r#"
+services:
+  owner: {<<: *idle, user: "${OWNER:-0}"}
+  side: {<<: *idle, network_mode: "service:owner"}
+  db: {<<: *idle, network_mode: bridge, environment: [DB]}
+  web: {<<: *idle, network_mode: bridge, links: ["db:base"]}
+"#,
+        )?;
+        app.compose("up -d")?;
+        app.write(".env", "OWNER=nobdy\nDB=2")?;
+        has(
+            &app.exits(1, "up -d")?,
+            "app-owner-1 is not replaced and runs again",
+        )?;
+        let namespace = |service| app.shell(service, "readlink /proc/self/ns/net");
+        assert_eq!(namespace("side")?, namespace("owner")?);
+        has(&app.shell("web", "cat /etc/hosts")?, "base")
+    })
+}
+
+#[test]
+fn a_replacement_that_is_slow_or_cut_short_leaves_one_version_running() -> Result<()> {
+    story(|_, app| {
+        let describe = |version, grace| {
+            app.describe(&format!("services: {{a: {{image: IMAGE, command: sleep 600, environment: [V={version}], stop_grace_period: {grace}}}}}"))
+        };
+        describe(1, "2s")?;
+        app.compose("up -d")?;
+        describe(2, "10m")?;
+        has(
+            &app.exits(1, "up --wait --wait-timeout 1")?,
+            "not healthy after 1s",
+        )?;
+        assert_eq!(app.shell("a", "echo $V")?, "2");
+
+        describe(3, "0s")?;
+        let interrupted = app.begin("interrupted", "up -d")?;
+        says(&interrupted, "Stopping")?;
+        interrupted.stop()?;
+        app.compose("kill")?;
+        app.exits(137, "wait a")?;
+        app.compose("start")?;
+        assert_eq!(app.compose("ps --format {{.Name}}")?, "app-a-1");
+        assert_eq!(app.shell("a", "echo $V")?, "2");
+        Ok(())
+    })
+}

@@ -3,7 +3,7 @@
 use super::converge::Convergence;
 use super::follow::{Exit, Follower, Range, daemon_time};
 use super::printer::{LineFlags, Printer};
-use super::site::{Site, replicas};
+use super::site::{Site, one_of_each};
 use super::{Grace, watch};
 use crate::container::{exit, look};
 use crate::error::{Error, Result};
@@ -151,6 +151,7 @@ pub(super) async fn stay(
         follow: true,
         ..Range::default()
     };
+    // What the named services only need may end without ending anything.
     let awaited: Vec<String> = match named {
         [] => site.project.services.keys().cloned().collect(),
         _ => [&shown[..], &convergence.up.wishes.named].concat(),
@@ -169,7 +170,7 @@ pub(super) async fn stay(
     };
     let mut culprit = None;
     let mut aborts = |exit: &Exit| {
-        if culprit.is_none() && flags.aborts(site, exit) {
+        if culprit.is_none() && awaited.contains(&exit.service) && flags.aborts(site, exit) {
             culprit = Some((exit.service.clone(), exit.code));
         }
         culprit.is_some()
@@ -212,12 +213,12 @@ pub(super) async fn stay(
     follower.catch_up(|_| false).await?;
     Interrupts::listen()?.unless(follower.finish()).await?;
     ended?;
-    exit(
-        code_of(site, flags)
-            .await?
-            .or(culprit.map(|it| it.1))
-            .unwrap_or(0),
-    )
+    exit(match (culprit, &flags.exit_code_from) {
+        // Its other replicas have only been stopped.
+        (Some((service, code)), Some(named)) if service == *named => code,
+        (_, Some(named)) => code_of(site, named).await?,
+        (culprit, None) => culprit.map_or(0, |it| it.1),
+    })
 }
 
 async fn stop(site: &Site, grace: Grace, interrupts: &mut Interrupts) -> Result<()> {
@@ -237,13 +238,12 @@ async fn stop(site: &Site, grace: Grace, interrupts: &mut Interrupts) -> Result<
 }
 
 /// That of the service which was named for it. One that never ran has not succeeded.
-async fn code_of(site: &Site, flags: &AttachFlags) -> Result<Option<i32>> {
-    let Some(service) = &flags.exit_code_from else {
-        return Ok(None);
-    };
+async fn code_of(site: &Site, service: &str) -> Result<i32> {
     let containers = site.containers().await?;
-    let ended = replicas(&containers, service).find(|it| it.summary.state == "exited");
+    let ended = one_of_each(&containers, service).find(|it| it.summary.state == "exited");
     let ended = ended.ok_or_else(|| Error::Failed(format!("service {service:?} has not run")))?;
     let state = look(&site.client, &ended.summary.id).await?.state;
-    Ok(state.and_then(|it| i32::try_from(it.exit_code).ok()))
+    Ok(state
+        .and_then(|it| i32::try_from(it.exit_code).ok())
+        .unwrap_or(1))
 }

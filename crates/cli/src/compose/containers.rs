@@ -260,7 +260,7 @@ impl Site {
     async fn run_to_end(&self, peer: &Peer) -> Result<i32> {
         let waiting = Waiting::begin(&self.client, &peer.id, "next-exit").await?;
         self.order(peer, "/start", &[]).await?;
-        let code = waiting.code().await?;
+        let code = self.in_time(waiting.code()).await?;
         if code != 0 {
             self.show_last_words(peer, false).await;
         }

@@ -1,13 +1,13 @@
 //! Carries a plan out. A container is stopped only when its replacement is made and all that this needs is ready.
 
 use super::containers::{CONTAINER, about};
-use super::site::{Site, if_there, peers};
+use super::site::{Site, aside, if_there, peers};
 use super::up::Up;
 use crate::error::{Error, Result};
 use crate::session::object;
 use compose::containers::{
     Action, Existing, Found, Peer, Peers, Plan, Step, Template, Templates, inherit_volumes, labels,
-    needs_peers,
+    namespaces, needs_peers,
 };
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -50,12 +50,14 @@ impl Convergence<'_> {
         site.all(plan.stops.iter().map(|(it, _)| site.stop(it, grace)))
             .await?;
         self.make_shared().await?;
-        let bystanders = plan
-            .stops
-            .iter()
-            .map(|(it, _)| it)
-            .filter(|it| it.is_replica() && !self.templates.contains_key(it.service()));
-        site.all(bystanders.map(|it| async move { site.start(it.service(), &it.peer()).await }))
+        let stopped = || {
+            plan.stops
+                .iter()
+                .map(|(it, _)| it)
+                .filter(|it| it.is_replica())
+        };
+        let again = async |it: &Existing| site.start(it.service(), &it.peer()).await;
+        site.all(stopped().filter(|it| !site.has(it)).map(&again))
             .await?;
 
         let made = self.make_new().await?;
@@ -65,6 +67,13 @@ impl Convergence<'_> {
                 let peers = known.borrow().clone();
                 let own = self.work(template, &peers).run(&made).await?;
                 known.borrow_mut().insert(name.to_owned(), own);
+            } else if stopped().any(|it| it.service() == name) {
+                // The service of a one-off has no steps.
+                let peers = known.borrow().clone();
+                site.await_dependencies(site.project.service(name)?, &peers)
+                    .await?;
+                site.all(stopped().filter(|it| it.service() == name).map(&again))
+                    .await?;
             }
             Ok(())
         };
@@ -260,7 +269,7 @@ impl Work<'_> {
                 .insert(SUCCEEDS.to_owned(), old.id.clone());
         }
         self.site
-            .create(self.template, &aside(&old.id, step), &request)
+            .create(self.template, &aside(&old.id, &step.name), &request)
             .await
     }
 
@@ -270,7 +279,13 @@ impl Work<'_> {
     }
 
     fn may_return_to(&self, old: &Existing) -> bool {
-        old.summary.state == "running" && !self.whole.up.wishes.no_start && !self.is_in_the_way(old)
+        let is_there = |id| self.peers.values().flatten().any(|peer| peer.id == id);
+        old.summary.state == "running"
+            && !self.whole.up.wishes.no_start
+            && !self.is_in_the_way(old)
+            && old.shares().all(is_there)
+            // There, others' links follow a container that is renamed, and would end with it.
+            && !old.is_on("bridge")
     }
 
     /// The old one stops first, but goes only when the new one has started. If that cannot, the old one runs again.
@@ -278,8 +293,12 @@ impl Work<'_> {
         let (site, service) = (self.site, &self.template.name);
         let new = self.make(step).await?;
         site.stop(old, self.whole.up.grace).await?;
-        site.order(&old.peer(), "/rename", &[("name", &aside(&new.id, step))])
-            .await?;
+        site.order(
+            &old.peer(),
+            "/rename",
+            &[("name", &aside(&new.id, &step.name))],
+        )
+        .await?;
         let new = self.rename(new, step).await?;
         site.progress.say(CONTAINER, &step.name, "Recreated");
         let started = self.start(&new, prepares).await;
@@ -293,7 +312,25 @@ impl Work<'_> {
             let back = async {
                 site.order(&old.peer(), "/rename", &[("name", old.name())])
                     .await?;
-                site.start(service, &old.peer()).await
+                site.order(&old.peer(), "/start", &[]).await?;
+                // They are those of the new version, and may not fit.
+                if let Err(err) = site
+                    .hooks(service, &old.peer(), "post_start", |it| &it.post_start)
+                    .await
+                {
+                    site.progress.warn(err);
+                }
+                // Its namespaces have ended with its run.
+                let inside = self.whole.found.containers.iter().filter(|it| {
+                    let template = self.whole.templates.get(it.service());
+                    it.is_up()
+                        && it.shares().any(|id| id == old.summary.id)
+                        && template
+                            .is_some_and(|it| namespaces(&it.service).any(|it| it == service))
+                });
+                site.all(inside.map(|it| site.restart(it, self.whole.up.grace)))
+                    .await
+                    .map(drop)
             };
             return Err(Error::Failed(match back.await {
                 Ok(()) => format!("{} is not replaced and runs again: {err}", old.name()),
@@ -374,9 +411,4 @@ impl Work<'_> {
             .observe_for(new, monitor.unwrap_or_default().max(DRAIN))
             .await
     }
-}
-
-/// The name of a container while the one with the id `other` has the replica's.
-fn aside(other: &str, step: &Step) -> String {
-    format!("{other:.12}_{}", step.name)
 }

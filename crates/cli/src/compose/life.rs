@@ -3,7 +3,7 @@
 use super::containers::CONTAINER;
 use super::down::{DownArgs, down};
 use super::ready::WaitFlags;
-use super::site::{Site, peers, replicas};
+use super::site::{Site, one_of_each, peers, replicas};
 use super::{ComposeArgs, Grace, Services};
 use crate::container::{Waiting, exit};
 use crate::error::{Error, Result};
@@ -77,7 +77,8 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
         )));
     }
     let service = async |name: &str| {
-        let (up, down): (Vec<_>, Vec<_>) = replicas(&containers, name).partition(|it| it.is_up());
+        let (up, down): (Vec<_>, Vec<_>) =
+            one_of_each(&containers, name).partition(|it| it.is_up());
         let down: Vec<Peer> = down.into_iter().map(Existing::peer).collect();
         if !down.is_empty() {
             site.await_dependencies(site.project.service(name)?, peers)
@@ -208,7 +209,7 @@ impl Site {
         let service = async |name: &str| {
             self.await_dependencies(self.project.service(name)?, &peers)
                 .await?;
-            self.all(replicas(containers, name).map(|it| self.restart(it, grace)))
+            self.all(one_of_each(containers, name).map(|it| self.restart(it, grace)))
                 .await
                 .map(drop)
         };

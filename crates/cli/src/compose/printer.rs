@@ -1,6 +1,6 @@
 //! The lines of many containers on one output, each with its container's name before it.
 
-use super::site::Site;
+use super::site::{Site, own_name};
 use crate::client::{Download, FrameDecoder, Stream};
 use crate::console::Console;
 use crate::error::{Error, Result};
@@ -13,8 +13,6 @@ const COLOURS: [&str; 10] = [
 ];
 /// A line without an end is broken here, so that it does not fill the memory.
 const MAX_LINE_BYTES: usize = 1 << 20;
-/// The short id and the underscore before the name of a replacement.
-const TEMPORARY_PREFIX: usize = 13;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct LineFlags {
@@ -54,14 +52,7 @@ impl<'a> Printer<'a> {
 
     /// Makes room for a container; its name without the project's.
     pub(super) fn enlist(&self, name: &str) -> String {
-        let is_id = |text: &str| {
-            text.strip_suffix('_')
-                .is_some_and(|id| id.bytes().all(|it| it.is_ascii_hexdigit()))
-        };
-        let name = name
-            .split_at_checked(TEMPORARY_PREFIX)
-            .filter(|it| is_id(it.0))
-            .map_or(name, |it| it.1);
+        let name = own_name(name);
         let short = name
             .strip_prefix(self.project)
             .and_then(|rest| rest.strip_prefix(['-', '_']));

@@ -14,6 +14,7 @@ use futures_util::future::try_join_all;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// So often a container may be restarted by its policy before it is healthy: some end until what they need is there.
 const CRASHES_FORGIVEN: usize = 3;
@@ -35,29 +36,32 @@ impl WaitFlags {
         site: &Site,
         start: impl Future<Output = Result<Peers>>,
     ) -> Result<()> {
-        let work = async {
-            let peers = start.await?;
-            let each = site
-                .project
-                .services
-                .keys()
-                .filter(|_| self.wait)
-                .map(|name| {
-                    let goal = if is_one_shot(&site.project, name) {
-                        Goal::Completed
-                    } else {
-                        Goal::Well
-                    };
-                    site.await_service(name, goal, &peers)
-                });
-            try_join_all(each).await.map(drop)
+        let seconds = self.wait_timeout.filter(|seconds| *seconds > 0);
+        let deadline = |seconds| {
+            Some((
+                Instant::now().checked_add(Duration::from_secs(seconds))?,
+                seconds,
+            ))
         };
-        match self.wait_timeout.filter(|seconds| *seconds > 0) {
-            None => work.await,
-            Some(seconds) => tokio::time::timeout(Duration::from_secs(seconds), work)
-                .await
-                .map_err(|_| Error::Failed(format!("application not healthy after {seconds}s")))?,
-        }
+        site.deadline.set(seconds.and_then(deadline));
+        let peers = start.await?;
+        let each = site
+            .project
+            .services
+            .keys()
+            .filter(|_| self.wait)
+            .map(|name| {
+                let goal = if is_one_shot(&site.project, name) {
+                    Goal::Completed
+                } else {
+                    Goal::Well
+                };
+                site.await_service(name, goal, &peers)
+            });
+        try_join_all(each).await?;
+        // `--watch` goes on.
+        site.deadline.set(None);
+        Ok(())
     }
 }
 
@@ -70,6 +74,15 @@ enum Goal {
 }
 
 impl Site {
+    /// A wait that `--wait-timeout` ends. It cuts nothing else short, or a replacement would be left half done.
+    pub(super) async fn in_time<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some((end, seconds)) = self.deadline.get() else {
+            return wait.await;
+        };
+        let late = |_| Error::Failed(format!("application not healthy after {seconds}s"));
+        tokio::time::timeout_at(end, wait).await.map_err(late)?
+    }
+
     /// Until `judge` has something to say.
     pub(super) async fn until<T>(
         &self,
@@ -132,17 +145,16 @@ impl Site {
             .map(|peer| async move {
                 self.progress.say(CONTAINER, &peer.name, "Waiting");
                 let crashes = RefCell::new(BTreeSet::new());
-                let reached = self
-                    .until(peer, |state| {
-                        if state.status == "restarting" && state.health.is_some() {
-                            crashes.borrow_mut().insert(state.finished_at.clone());
-                            if crashes.borrow().len() <= CRASHES_FORGIVEN {
-                                return None;
-                            }
+                let reached = self.until(peer, |state| {
+                    if state.status == "restarting" && state.health.is_some() {
+                        crashes.borrow_mut().insert(state.finished_at.clone());
+                        if crashes.borrow().len() <= CRASHES_FORGIVEN {
+                            return None;
                         }
-                        judge(service, peer, goal, state)
-                    })
-                    .await;
+                    }
+                    judge(service, peer, goal, state)
+                });
+                let reached = self.in_time(reached).await;
                 self.progress
                     .say(CONTAINER, &peer.name, reached.as_ref().unwrap_or(&"Error"));
                 reached
@@ -157,7 +169,7 @@ impl Site {
             (None, None) => Some(Ok(false)),
             (None, Some(health)) => (health.status == "healthy").then_some(Ok(true)),
         };
-        self.until(peer, judge).await
+        self.in_time(self.until(peer, judge)).await
     }
 
     /// Fails as soon as it does within this time.

@@ -13,14 +13,17 @@ use api_types::volume::Volume;
 use compose::containers::{Existing, Peers, labels};
 use compose::{Options, Project};
 use futures_util::future::join_all;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 /// Calls at once: each has a connection, and a process has about a thousand descriptors.
 const AT_ONCE: usize = 64;
+/// Digits of an id in a temporary name, as Docker's Compose writes it.
+const SHORT_ID: usize = 12;
 
 /// Clones differ in their projects only.
 #[derive(Clone)]
@@ -30,6 +33,8 @@ pub(super) struct Site {
     pub(super) progress: Rc<Progress>,
     /// Ids of the containers that this command has stopped: their end is no news.
     pub(super) stopped: Rc<RefCell<BTreeSet<String>>>,
+    /// When waits for containers end, with the seconds that `--wait-timeout` has given.
+    pub(super) deadline: Rc<Cell<Option<(Instant, u64)>>>,
     pub(super) colours: bool,
     is_named: bool,
     config: Option<PathBuf>,
@@ -134,6 +139,7 @@ impl Site {
             client: Rc::new(session.client.under("")),
             progress: Rc::new(Progress::new(&session.console, all.progress, &all.ansi)),
             stopped: Rc::default(),
+            deadline: Rc::default(),
             colours: all.ansi == "always"
                 || all.ansi == "auto"
                     && session.console.redraws
@@ -357,13 +363,43 @@ pub(super) fn replicas<'a>(
         .filter(move |it| it.is_replica() && it.service() == service)
 }
 
+/// Where an update has left two containers of a replica, the one that runs, or else the one that has its name.
+pub(super) fn one_of_each<'a>(
+    containers: &'a [Existing],
+    service: &str,
+) -> impl Iterator<Item = &'a Existing> {
+    let mut all = Vec::from_iter(replicas(containers, service));
+    all.sort_by_key(|it| (it.number(), !it.is_up(), own_name(it.name()) != it.name()));
+    all.dedup_by_key(|it| it.number());
+    all.into_iter()
+}
+
+/// The name of a container while the one with the id `other` has the replica's `name`.
+pub(super) fn aside(other: &str, name: &str) -> String {
+    format!("{other:.SHORT_ID$}_{name}")
+}
+
+/// Without what [`aside`] puts before it.
+pub(super) fn own_name(name: &str) -> &str {
+    let is_id =
+        |text: &str| text.len() == SHORT_ID && text.bytes().all(|it| it.is_ascii_hexdigit());
+    name.split_once('_')
+        .filter(|it| is_id(it.0))
+        .map_or(name, |it| it.1)
+}
+
 pub(super) fn peers(containers: &[Existing]) -> Peers {
     let mut peers = Peers::new();
-    for container in containers.iter().filter(|it| it.is_replica()) {
-        peers
-            .entry(container.service().to_owned())
-            .or_default()
-            .push(container.peer());
+    for service in containers
+        .iter()
+        .filter(|it| it.is_replica())
+        .map(Existing::service)
+    {
+        peers.entry(service.to_owned()).or_insert_with(|| {
+            one_of_each(containers, service)
+                .map(Existing::peer)
+                .collect()
+        });
     }
     peers
 }

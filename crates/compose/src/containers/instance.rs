@@ -45,7 +45,8 @@ pub(super) fn shared(service: &Service) -> impl Iterator<Item = &str> {
     namespaces(service).chain(volumes.filter_map(|it| it.split(':').next()))
 }
 
-pub(super) fn namespaces(service: &Service) -> impl Iterator<Item = &str> {
+/// The services whose namespaces it shares.
+pub fn namespaces(service: &Service) -> impl Iterator<Item = &str> {
     let modes = [
         &service.network_mode,
         &service.ipc,

@@ -15,7 +15,7 @@ mod template;
 
 pub use files::File;
 pub use fingerprint::hash;
-pub use instance::{Peer, Peers, container_name, inherit_volumes, needs_peers};
+pub use instance::{Peer, Peers, container_name, inherit_volumes, namespaces, needs_peers};
 pub use mounts::source as mount_source;
 pub use plan::{Action, Existing, Found, Plan, Step, Wishes, is_one_shot, plan};
 pub use shared::NetworkStep;

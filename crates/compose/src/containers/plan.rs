@@ -72,6 +72,11 @@ impl Existing {
         self.label(labels::ONE_OFF) == "False"
     }
 
+    /// The ids of the containers whose namespaces or volumes it shares.
+    pub fn shares(&self) -> impl Iterator<Item = &str> {
+        self.label(labels::SHARES).split_terminator(',')
+    }
+
     /// There is something to stop.
     pub fn is_up(&self) -> bool {
         matches!(

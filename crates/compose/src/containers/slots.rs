@@ -159,7 +159,9 @@ impl Slots<'_> {
                         _ => step.old.iter().any(|it| {
                             let is_replacement = !it.label(labels::REPLACE).is_empty();
                             (how.restart && is_replacement && it.created_at > old.started_at)
-                                || (is_inside && it.started_at > old.started_at)
+                                || (is_inside
+                                    && it.started_at > old.started_at
+                                    && old.shares().any(|id| id == it.summary.id))
                         }),
                     })
             });
