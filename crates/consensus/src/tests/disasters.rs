@@ -250,7 +250,8 @@ async fn a_leader_is_found_while_disks_are_slow() {
 /// The state needs several times as long as a new member may be without progress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_joins_over_a_slow_line() {
-    const PATIENCE_TO_JOIN: Duration = Duration::from_secs(1);
+    // One message with entries is on this line for half a second, and shows no progress until it is on the disk.
+    const PATIENCE_TO_JOIN: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::tuned(|config| {
         config.compaction.snapshot_every = 8;
         config.compaction.keep_entries = 0;
@@ -258,7 +259,7 @@ async fn a_member_joins_over_a_slow_line() {
     })
     .with_links();
     cluster.form(1).await;
-    for number in 0..24_u8 {
+    for number in 0..48_u8 {
         cluster.write(&vec![number; 256 << 10]).await;
     }
     cluster.links().throttle(1, Some(2 << 20));
@@ -269,7 +270,7 @@ async fn a_member_joins_over_a_slow_line() {
     let joined = cluster.nodes[0].raft().add_member(member).await;
     joined.expect("it makes progress all the time");
     let took = start.elapsed();
-    println!("6 MiB over 2 MiB/s: {took:?}");
+    println!("12 MiB over 2 MiB/s: {took:?}");
     assert!(took > PATIENCE_TO_JOIN * 2, "not slow enough: {took:?}");
-    assert_eq!(cluster.nodes[second].toy().entries().len(), 24);
+    assert_eq!(cluster.nodes[second].toy().entries().len(), 48);
 }
