@@ -86,7 +86,7 @@ fn only_what_has_changed_is_done_again_even_after_a_kill() -> Result<()> {
         build --build-arg V=new -t a; grep -A1 'COPY --link' log | grep CACHED
         same "$(inside a cat v source | xargs)" 'new two'
 
-        build --build-arg SOURCE_DATE_EPOCH=86400 -t a; same "$(starling inspect -f '{{.Created}}' a)" 1970-01-02T00:00:00Z"#,
+        build --build-arg SOURCE_DATE_EPOCH=86400 -t a; same "$(starling image inspect -f '{{.Created}}' a)" 1970-01-02T00:00:00Z"#,
     )
 }
 

@@ -102,7 +102,7 @@ fn a_full_disk_and_lost_files_cost_only_their_steps() -> Result<()> {
         not cat /dev/zero >../data/ballast
         not build -t a; said 'No space left'; said 'builder prune'
         truncate -s -3000000 ../data/ballast
-        not build -t a; ran first large; said 'No space left'; not starling inspect a
+        not build -t a; ran first large; said 'No space left'; not starling image inspect a:latest
         empty() { same "$(ls ../data/images/tmp)" ''; }; soon empty
         rm ../data/ballast; build -t a; ran large; starling rmi a"#,
     )?;

@@ -73,7 +73,7 @@ fn a_base_image_that_is_here_needs_no_registry() -> Result<()> {
     sh(
         second,
         r#"
-        build -f c/Foreign --platform linux/s390x -t f; same "$(starling inspect -f '{{.Architecture}}' f)" s390x
+        build -f c/Foreign --platform linux/s390x -t f; same "$(starling image inspect -f '{{.Architecture}}' f)" s390x
         build; ran
         build --pull; ran; said 'its registry does not answer'
         starling rmi $R/base; not build; said 'the image is not on this host'"#,
