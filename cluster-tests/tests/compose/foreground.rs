@@ -161,7 +161,18 @@ fn the_exit_code_is_not_that_of_the_container_that_was_replaced() -> Result<()> 
     story(|_, app| {
         app.describe("services: {test: *idle}")?;
         app.compose("up -d")?;
-        app.describe("services: {test: {<<: *idle, command: sh -c 'sleep 0.2; exit 5', post_start: [{command: sleep 600}]}}")?;
+        // The hook keeps the old container there until the other service aborts it all.
+        app.describe(
+            r#"
+services:
+  test:
+    <<: *idle
+    command: sh -c "trap 'exit 5' TERM; touch /gate/open; sleep 600 & wait"
+    post_start: [{command: sleep 600}]
+    volumes: [./gate:/gate]
+  other: {image: IMAGE, command: sh -c "until test -e /gate/open; do sleep 0.05; done", volumes: [./gate:/gate]}
+"#,
+        )?;
         app.exits(5, "up --exit-code-from test").map(drop)
     })
 }
