@@ -1,4 +1,4 @@
-//! Has a released binary store one of everything, for `tests/released.rs`. Run it once for each release, as root:
+//! Has a released binary store one of everything, for `tests/swarm/released.rs`. Run it once for each release, as root:
 //!
 //!     cargo run -p cluster-tests --example store -- /path/to/released/starling cluster-tests/data/VERSION.json
 //!

@@ -1,6 +1,4 @@
-//! Several hosts on one machine, faults, the seeded simulator, architecture rules.
+//! Several hosts on one machine, for tests, benchmarks and the demo.
 #![forbid(unsafe_code)]
 
 pub mod hosts;
-#[cfg(feature = "simulator")]
-pub mod sim;

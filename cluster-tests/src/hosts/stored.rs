@@ -1,9 +1,8 @@
 //! What a released version stored, for the test that every later version opens it whole: `examples/store.rs` has the
-//! released binary write it, `tests/released.rs` opens it.
+//! released binary write it, `tests/swarm/released.rs` opens it.
 
 use std::fs::File;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
@@ -11,9 +10,11 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::cluster::{Builder, Cluster};
+use super::host::Host;
 use super::image;
 use super::service::{serves, update};
 use super::wait::eventually;
+use test_support::DEADLINE;
 
 /// Name of the stored image.
 const STORED_IMAGE: &str = "stored:1";
@@ -25,7 +26,6 @@ const TRUE: &str = "/true";
 pub const VOLUME: &str = "keep";
 /// The file in it.
 pub const VOLUME_FILE: &str = "kept";
-const LIMIT: Duration = Duration::from_secs(40);
 
 /// One host of a cluster: the stored data knows its name and its address.
 pub fn one_host() -> Builder {
@@ -57,11 +57,14 @@ pub fn fill(cluster: &Cluster) -> Result<()> {
     for spec in services(&secret["ID"], &config["ID"]) {
         api.post("/services/create", &spec)?;
     }
-    serves(&api, "web", 2, LIMIT)?;
+    if has_engine(&api)? {
+        fill_engine(host)?;
+    }
+    serves(&api, "web", 2, DEADLINE)?;
     update(&api, "web", |spec| {
         spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=2"]);
     })?;
-    eventually("everything is as asked for", LIMIT, || {
+    eventually("everything is as asked for", DEADLINE, || {
         let services = api.get("/services?status=true")?;
         let web = api.get("/services/web")?;
         ensure!(
@@ -73,6 +76,34 @@ pub fn fill(cluster: &Cluster) -> Result<()> {
         ensure!(job["ServiceStatus"]["CompletedTasks"] == 3, "{job}");
         Ok::<_, anyhow::Error>(())
     })
+}
+
+/// Version 0.1.0 has no networks, builds or containers outside of services.
+fn has_engine(api: &Api) -> Result<bool> {
+    Ok(api.get("/version")?["Version"] != "0.1.0")
+}
+
+fn fill_engine(host: &Host) -> Result<()> {
+    let context = host.dir().join("context");
+    std::fs::create_dir(&context)?;
+    let dockerfile =
+        format!("FROM {STORED_IMAGE}\nCOPY Dockerfile /\nRUN [\"{TRUE}\"]\nLABEL a=b\n");
+    std::fs::write(context.join("Dockerfile"), dockerfile)?;
+    host.cli_words("build -q -t built:1", &[&context.to_string_lossy()])?;
+    for command in [
+        "network create --subnet 172.30.0.0/24 --label a=b near".to_owned(),
+        "network create -d overlay --attachable --opt encrypted far".to_owned(),
+        format!("run --name ended --network near -e A=1 built:1 {TRUE}"),
+        format!(
+            "run -d --name always --restart always -p 8081:80 -v {VOLUME}:/data built:1 {PAUSE}"
+        ),
+        format!(
+            "service create -d --no-resolve-image --name port --network far -p 8080:80 --stop-signal SIGKILL built:1 {PAUSE}"
+        ),
+    ] {
+        host.cli_words(&command, &[])?;
+    }
+    serves(&host.api(), "port", 1, DEADLINE).map(drop)
 }
 
 fn services(secret: &Value, config: &Value) -> Vec<Value> {
@@ -125,7 +156,7 @@ pub fn seen(api: &Api) -> Result<Value> {
     let swarm = api.get("/swarm")?;
     let ended = super::service::tasks(api, "job")?;
     let ended = ended.iter().filter(|t| t["Status"]["State"] == "complete");
-    Ok(json!({
+    let mut seen = json!({
         "swarm": {"ID": swarm["ID"], "Spec": swarm["Spec"], "JoinTokens": swarm["JoinTokens"]},
         "nodes": each("/nodes", &["ID", "CreatedAt", "Spec"])?,
         "services": each("/services", &["ID", "CreatedAt", "Spec", "PreviousSpec"])?,
@@ -135,7 +166,38 @@ pub fn seen(api: &Api) -> Result<Value> {
         "configs": each("/configs", &["ID", "CreatedAt", "Spec"])?,
         "volumes": each("/volumes", &["Name", "CreatedAt", "Driver", "Labels", "Options"])?,
         "images": each("/images/json", &["Id", "Created", "RepoTags", "Labels"])?,
-    }))
+    });
+    if has_engine(api)? {
+        let mut networks = each(
+            "/networks",
+            &["Id", "Name", "Driver", "Scope", "IPAM", "Labels", "Options"],
+        )?;
+        // Each start makes these again.
+        rows(&mut networks).retain(|row| {
+            !["bridge", "host", "none"]
+                .iter()
+                .any(|name| row["Name"] == *name)
+        });
+        let mut containers = each(
+            "/containers/json?all=1",
+            &["Id", "Names", "ImageID", "Command", "Created", "Labels"],
+        )?;
+        rows(&mut containers).retain(|row| row["Labels"].get("com.docker.swarm.task.id").is_none());
+        for container in rows(&mut containers) {
+            let whole = api.get(&format!("/containers/{}/json", text(container, "Id")?))?;
+            for part in ["Config", "HostConfig", "Mounts"] {
+                container[part] = whole[part].clone();
+            }
+        }
+        seen["networks"] = networks;
+        seen["containers"] = containers;
+        seen["endpoints"] = each("/services", &["ID", "Endpoint"])?;
+    }
+    Ok(seen)
+}
+
+fn rows(list: &mut Value) -> &mut Vec<Value> {
+    list.as_array_mut().expect("`seen` made it a list")
 }
 
 /// Says where `now` lacks something of `before` or has another value. New fields are none of its business.

@@ -11,14 +11,13 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use consensus::{Config, Connector, Member, Raft, Restored, SnapshotEncoder, StateMachine};
+use test_support::DEADLINE;
 
 const ROUNDS: u32 = 20;
 /// Names the child's directory, and makes a test run a child.
 const DIR: &str = "CONSENSUS_KILL9_CHILD_DIR";
 /// Proposals in flight at a time.
 const WRITERS: u64 = 8;
-/// How long a start may take, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
 fn what_was_acknowledged_survives_sigkill() {
@@ -38,7 +37,7 @@ fn what_was_acknowledged_survives_sigkill() {
         if early {
             std::thread::sleep(life);
         } else {
-            let held = child.wait_until_ready(PATIENCE);
+            let held = child.wait_until_ready(DEADLINE);
             starts.push(started.elapsed());
             let lost: Vec<_> = acknowledged.difference(&held).collect();
             assert!(
@@ -51,7 +50,7 @@ fn what_was_acknowledged_survives_sigkill() {
         }
         acknowledged.extend(child.kill());
     }
-    let held = Spawned::new(dir.path()).wait_until_ready(PATIENCE);
+    let held = Spawned::new(dir.path()).wait_until_ready(DEADLINE);
     let lost: Vec<_> = acknowledged.difference(&held).collect();
     assert!(
         lost.is_empty(),

@@ -1,13 +1,8 @@
 //! The readers of tars and of JSON documents, fed with good input that is damaged by chance. They may refuse, but not panic,
 //! and what they accept must be sound.
-//!
-//! `STARLING_FUZZ_SECONDS` is the time for all of them together; `STARLING_SEED` runs the one case that a failure names.
-//! Seeds count up from `STARLING_FUZZ_FROM` (0), so that a short run is the beginning of each longer one.
 
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tar::{EntryType, Header};
@@ -19,10 +14,8 @@ use crate::pull::platform::Wanted;
 use crate::store::Store;
 use crate::tarball::TarReader;
 
-/// The tests of this file, which share the time.
-const TARGETS: u32 = 3;
-/// Cases that run however slow the machine is: enough for both outcomes.
-const LEAST_CASES: u64 = 100;
+/// Of each target in the gate: a few seconds.
+const CASES: u64 = 1000;
 const NUMBERS: [&str; 12] = [
     "0",
     "1",
@@ -89,27 +82,7 @@ impl Dice {
 
 /// `case` tells whether its input was accepted.
 fn fuzz(case: impl Fn(&mut Dice) -> bool) {
-    let setting = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().expect(name))
-    };
-    if let Some(seed) = setting("STARLING_SEED") {
-        case(&mut Dice(seed));
-        return;
-    }
-    let end = Instant::now()
-        + Duration::from_secs(setting("STARLING_FUZZ_SECONDS").unwrap_or(2)) / TARGETS;
-    let (first, mut cases, mut accepted) = (setting("STARLING_FUZZ_FROM").unwrap_or(0), 0, 0);
-    while cases < LEAST_CASES || Instant::now() < end {
-        let seed = first + cases;
-        let outcome = catch_unwind(AssertUnwindSafe(|| case(&mut Dice(seed))));
-        accepted +=
-            u64::from(outcome.unwrap_or_else(|_| panic!("again with STARLING_SEED={seed}")));
-        cases += 1;
-    }
-    println!("{cases} cases, {accepted} accepted");
-    assert!(0 < accepted && accepted < cases, "the cases are all alike");
+    test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
 }
 
 /// Headers are damaged before they get their checksums, or the reader would look no further.

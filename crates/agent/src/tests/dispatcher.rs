@@ -6,6 +6,7 @@ use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
 use model::{Payload, TaskId, TaskState, TaskStatus};
 use std::sync::Arc;
 use std::time::Duration;
+use test_support::in_time;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinHandle;
@@ -16,14 +17,6 @@ use wire::pb::dispatcher::dispatcher_server::{Dispatcher, DispatcherServer};
 use wire::pb::dispatcher::to_agent::Message as ToAgentKind;
 use wire::pb::dispatcher::to_manager::Message as ToManagerKind;
 use wire::pb::dispatcher::{LogFrames, LogsTaken, ToAgent, ToManager, Welcome};
-
-/// Longest wait for what takes milliseconds on an idle machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
-
-pub(super) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(PATIENCE, future).await;
-    result.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
-}
 
 /// How a manager answers to a new session.
 #[derive(Clone)]

@@ -1,8 +1,9 @@
 //! The leader asks for the ways to other nodes.
 
-use super::dispatcher::{Answer, Manager, in_time};
+use super::dispatcher::{Answer, Manager};
 use super::fakes::Node;
 use model::doctor::Examination;
+use test_support::in_time;
 use wire::pb::dispatcher::Examine;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;

@@ -1,7 +1,8 @@
 //! Logs on their way to the leader.
 
-use super::dispatcher::{Answer, Manager, Session, in_time};
+use super::dispatcher::{Answer, Manager, Session};
 use super::fakes::Node;
+use test_support::in_time;
 use tonic::Streaming;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::{LogFrame, LogFrames, LogsStart, LogsStop};

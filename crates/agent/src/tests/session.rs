@@ -1,9 +1,10 @@
 //! Finding the leader and keeping the session.
 
-use super::dispatcher::{Answer, Manager, in_time};
+use super::dispatcher::{Answer, Manager};
 use super::fakes::Node;
 use crate::Leave;
 use std::time::{Duration, Instant};
+use test_support::{expect_within, in_time};
 use tokio::net::TcpListener;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
@@ -54,10 +55,10 @@ async fn a_manager_that_is_off_delays_nothing() {
         .start(&[&silent_addr, "127.0.0.1:1", &leader.addr])
         .await;
     leader.session().await;
-    assert!(
-        asked.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        asked.elapsed()
+    expect_within(
+        "finding the leader",
+        asked.elapsed(),
+        Duration::from_secs(2),
     );
 }
 

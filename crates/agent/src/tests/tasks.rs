@@ -11,17 +11,8 @@ use model::service::RegistryAuth;
 use model::{Payload, PayloadSpec, TaskState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use test_support::eventually;
 use tokio::sync::watch;
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    super::dispatcher::in_time(what, async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    })
-    .await;
-}
 
 async fn begin(manager: &Manager) -> Session {
     manager.session().await.0
@@ -43,8 +34,8 @@ async fn a_task_runs_is_stopped_and_removed() {
     let status = session.reaches("a", TaskState::Shutdown).await;
     assert_eq!(status.container.unwrap().exit_code, 143);
     session.assign(4, true, &[]).await;
-    until("removal", || node.host.called("remove a")).await;
-    until("an empty journal", || {
+    eventually("removal", || node.host.called("remove a")).await;
+    eventually("an empty journal", || {
         node.journal.rows.lock().unwrap().len() == 1
     })
     .await;
@@ -83,7 +74,7 @@ async fn a_stop_cancels_a_preparation_that_takes_for_ever() {
     let _agent = node.start(&[&manager.addr]).await;
     let mut session = begin(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
-    until("the preparation", || node.host.called("prepare a")).await;
+    eventually("the preparation", || node.host.called("prepare a")).await;
     session.assign(2, true, &[task("a", Shutdown)]).await;
     session.reaches("a", TaskState::Shutdown).await;
 }
@@ -98,7 +89,7 @@ async fn many_tasks_start_beside_one_another_and_share_journal_writes() {
         .map(|n| task(&format!("t{n:03}"), Running))
         .collect();
     session.assign(1, true, &tasks).await;
-    until("all to run", || node.host.running().len() == tasks.len()).await;
+    eventually("all to run", || node.host.running().len() == tasks.len()).await;
     let mut running = std::collections::BTreeSet::new();
     while running.len() < tasks.len() {
         let known = running.clone();
@@ -137,7 +128,7 @@ async fn a_restarted_agent_adopts_what_runs() {
     session
         .assign(7, true, &[task("a", Running), task("b", Running)])
         .await;
-    until("both to run", || node.host.running() == ["a", "b"]).await;
+    eventually("both to run", || node.host.running() == ["a", "b"]).await;
     session.reaches("b", TaskState::Running).await;
     agent.shutdown().await;
     drop(session);
@@ -179,7 +170,7 @@ async fn nothing_begins_before_the_journal_is_written() {
     let _agent = node.start(&[&manager.addr]).await;
     let mut session = begin(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
-    until("a failed write", || {
+    eventually("a failed write", || {
         node.journal.failures.load(Ordering::SeqCst) == 0
     })
     .await;

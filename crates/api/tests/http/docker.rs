@@ -41,7 +41,7 @@ async fn fails(server: &Server, args: &[&str]) -> String {
 async fn with_docker() -> Option<(Server, crate::Fake)> {
     let (server, fake) = start();
     let Some(output) = docker(&server, &["version"]).await else {
-        eprintln!("skipped: there is no docker command line here");
+        test_support::not_checked("there is no docker command line here");
         return None;
     };
     assert!(output.status.success(), "docker version: {output:?}");

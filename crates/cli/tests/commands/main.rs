@@ -4,6 +4,7 @@ mod bodies;
 mod config;
 mod containers;
 mod daemon;
+mod flags;
 mod nodes;
 mod registry;
 mod services;

@@ -1,19 +1,14 @@
 //! The loader, fed with the scenarios' files damaged by chance. It may refuse, but not panic, and what it accepts must be
 //! printed and loaded again.
-//!
-//! They take a tenth of `STARLING_FUZZ_SECONDS`; `STARLING_SEED` runs the one case that a failure names.
 
 use std::panic::{RefUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
 use compose::{Loaded, Texts};
 
 use super::load;
 
-/// The part of the time that each of the two tests gets.
-const SHARE: u32 = 20;
-/// Cases that run however slow the machine is: enough for both outcomes.
-const LEAST_CASES: u64 = 300;
+/// Of each target in the gate: a few seconds.
+const CASES: u64 = 1000;
 const SCENARIOS: [&str; 2] = [
     include_str!("scenarios/files.txt"),
     include_str!("scenarios/stacks.txt"),
@@ -47,12 +42,7 @@ fn damaged(ending: &str, mut seed: u64) -> String {
 }
 
 fn fuzz(ending: &str, load: impl Fn(&str) -> Option<Loaded> + RefUnwindSafe) {
-    let setting = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().expect(name))
-    };
-    let is_accepted = |seed| {
+    test_support::fuzz(CASES, |seed| {
         let text = damaged(ending, seed);
         let outcome = catch_unwind(|| {
             let project = load(&text)?.project;
@@ -64,22 +54,9 @@ fn fuzz(ending: &str, load: impl Fn(&str) -> Option<Loaded> + RefUnwindSafe) {
             ))
         });
         outcome
-            .unwrap_or_else(|_| panic!("again with STARLING_SEED={seed}:\n{text}"))
+            .unwrap_or_else(|_| panic!("the input:\n{text}"))
             .is_some()
-    };
-    if let Some(seed) = setting("STARLING_SEED") {
-        is_accepted(seed);
-        return;
-    }
-    let end =
-        Instant::now() + Duration::from_secs(setting("STARLING_FUZZ_SECONDS").unwrap_or(2)) / SHARE;
-    let (first, mut cases, mut accepted) = (setting("STARLING_FUZZ_FROM").unwrap_or(0), 0, 0);
-    while cases < LEAST_CASES || Instant::now() < end {
-        accepted += u64::from(is_accepted(first + cases));
-        cases += 1;
-    }
-    println!("{cases} cases, {accepted} accepted");
-    assert!(0 < accepted && accepted < cases, "the cases are all alike");
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! The loader, and the conversion to stacks.
+//! The loader, and the conversion to containers and stacks.
 
+mod containers;
 mod fuzz;
 mod keys;
 mod properties;

@@ -13,9 +13,7 @@ use super::toy::{Plain, Toy};
 use crate::{
     Applied, Config, Halt, Leadership, Member, MembershipError, ProposeError, Raft, StartError,
 };
-
-/// How long a test waits for what must come.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::{DEADLINE, eventually_some};
 
 type Tune = Arc<dyn Fn(&mut Config) + Send + Sync>;
 
@@ -150,7 +148,7 @@ impl Cluster {
             .build()
             .expect("a runtime");
         let started = runtime.spawn(async move {
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + DEADLINE;
             // A killed member lets go of its directory when its last task has ended.
             let raft = loop {
                 match Raft::start_on(
@@ -205,7 +203,7 @@ impl Cluster {
 
     /// Adds a member that runs. On a busy machine the leader may change meanwhile.
     async fn join(&self, position: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             let leader = self.nodes[self.leader().await].raft();
             let member = self.nodes[position].member.clone();
@@ -228,7 +226,7 @@ impl Cluster {
     }
 
     pub(super) async fn leader_but(&self, but: Option<usize>) -> usize {
-        eventually("a leader", || {
+        eventually_some("a leader", async || {
             self.nodes.iter().enumerate().position(|(at, node)| {
                 Some(at) != but && node.running.is_some() && node.leadership().i_lead
             })
@@ -238,7 +236,7 @@ impl Cluster {
 
     /// Proposes at whoever leads until it is accepted.
     pub(super) async fn write(&self, entry: &[u8]) -> Applied {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             for node in self.running() {
                 match node.raft().propose(entry.to_vec()).await {
@@ -258,7 +256,7 @@ impl Cluster {
 
     /// Waits until all running members have applied `index`.
     pub(super) async fn settle(&self, index: u64) {
-        eventually("all members to apply", || {
+        eventually_some("all members to apply", async || {
             self.running()
                 .all(|node| node.raft().applied_index() >= index)
                 .then_some(())
@@ -273,21 +271,9 @@ impl Cluster {
     }
 }
 
-/// Waits for a condition, with a limit.
-pub(super) async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = condition() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
-
 /// Waits until a member has stopped for `why`.
 pub(super) async fn halted(node: &Node, why: &Halt) {
-    eventually("the member to stop", || {
+    eventually_some("the member to stop", async || {
         (node.leadership().halted.as_ref() == Some(why)).then_some(())
     })
     .await;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, PATIENCE, eventually, free_addr};
+use super::cluster::{Cluster, free_addr};
 use super::toy::{Plain, SLOW, Toy};
 use crate::{Config, Halt, Member, Raft, StartError, force_new_group};
+use test_support::{DEADLINE, eventually_some, expect_within};
 
 /// Three members, the third of which is new and takes the state in as a snapshot.
 async fn joining() -> (Cluster, usize, tokio::task::JoinHandle<()>) {
@@ -40,7 +41,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 async fn a_member_that_dies_while_it_takes_a_snapshot_in_starts_again() {
     let (mut cluster, third, joins) = joining().await;
     for round in 0..2 {
-        eventually("the snapshot to arrive", || {
+        eventually_some("the snapshot to arrive", async || {
             let toy = cluster.nodes[third].toy();
             toy.restoring.load(Ordering::SeqCst).then_some(())
         })
@@ -91,7 +92,7 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
             raft.initialize().await.expect("initializes");
         }
         let mut leads = raft.leadership();
-        let leads = tokio::time::timeout(PATIENCE, leads.wait_for(|now| now.i_lead));
+        let leads = tokio::time::timeout(DEADLINE, leads.wait_for(|now| now.i_lead));
         leads.await.expect("in time").expect("it leads");
         for entry in &acknowledged {
             assert!(toy.holds(entry), "round {round}");
@@ -100,7 +101,7 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
         acknowledged.push(vec![round]);
         broken.store(true, Ordering::SeqCst);
         raft.propose(b"lost".to_vec()).await.expect_err("no room");
-        eventually("the member to stop", || {
+        eventually_some("the member to stop", async || {
             let halted = raft.leadership().borrow().halted.clone();
             matches!(halted, Some(Halt::Failed(_))).then_some(())
         })
@@ -187,7 +188,7 @@ async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it(
 
 /// A killed member lets go of its directory when its last task has ended.
 async fn eventually_forced(dir: &std::path::Path, old: u64, me: &Member) -> Vec<Member> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     loop {
         match force_new_group(dir, old, me.clone()).await {
             Err(StartError::InUse(_)) if Instant::now() < deadline => {
@@ -233,9 +234,10 @@ async fn a_leader_is_found_while_disks_are_slow() {
         raft.read_barrier().await.expect("reads");
         let terms = cluster.nodes[heir].leadership().term - term;
         println!("syncs of {millis} ms: a new leader after {found:?}, {terms} terms");
-        assert!(
-            found < Duration::from_secs(2) + Duration::from_millis(millis) * 8,
-            "{found:?}"
+        expect_within(
+            "the election",
+            found,
+            Duration::from_secs(2) + Duration::from_millis(millis) * 8,
         );
         assert!(terms <= 4, "a storm of elections: {terms} terms");
         // It stays, while there is something to do.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, PATIENCE, eventually, halted, p50_max};
+use super::cluster::{Cluster, halted, p50_max};
 use crate::{Halt, ProposeError, StartError};
+use test_support::{DEADLINE, eventually_some, expect_within};
 
 /// Rounds of killing the leader; `CONSENSUS_KILLS` asks for more.
 const KILLS: usize = 10;
@@ -89,7 +90,7 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
         terms <= 4 * (rounds as u64 + 1),
         "a storm of elections: {terms} terms"
     );
-    assert!(max < Duration::from_secs(5), "{max:?}");
+    expect_within("the slowest fail-over", max, Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,7 +111,7 @@ async fn a_leader_that_is_back_at_once_leads_on_or_is_replaced() {
         cluster.settle(last).await;
         let leader = cluster.leader().await;
         let id = cluster.nodes[leader].id();
-        eventually("all members to know the leader", || {
+        eventually_some("all members to know the leader", async || {
             let knows =
                 |known: Option<crate::Member>| known.is_some_and(|known| known.raft_id == id);
             cluster
@@ -154,7 +155,7 @@ async fn a_change_of_members_survives_its_leader() {
             );
         }
         // Adding is idempotent from whatever is left, and then all goes its way.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         for step in ["add", "remove"] {
             loop {
                 let leader = cluster.leader().await;
@@ -189,7 +190,7 @@ async fn a_change_of_members_survives_its_leader() {
     }
     let (p50, max) = p50_max(times);
     println!("leader kill amid a change of members to the next leader: p50 {p50:?}, max {max:?}");
-    assert!(max < Duration::from_secs(3), "{max:?}");
+    expect_within("the slowest fail-over", max, Duration::from_secs(3));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -229,17 +230,17 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
     let id = cluster.nodes[old].id();
     cluster.links().isolate(id, true);
     let start = Instant::now();
-    let pending = tokio::time::timeout(PATIENCE, raft.propose(b"pending".to_vec()));
+    let pending = tokio::time::timeout(DEADLINE, raft.propose(b"pending".to_vec()));
     let pending = pending.await.expect("it ends");
     assert!(
         matches!(pending, Err(ProposeError::Unknown)),
         "never success: {pending:?}"
     );
     let waited = start.elapsed();
-    println!("a cut-off leader's pending proposal ended after {waited:?}");
-    assert!(
-        waited < crate::ELECTION_MAX + Duration::from_millis(400),
-        "{waited:?}"
+    expect_within(
+        "a cut-off leader's pending proposal",
+        waited,
+        crate::ELECTION_MAX + Duration::from_millis(400),
     );
     assert!(!raft.leadership().borrow().i_lead);
     assert!(matches!(
@@ -261,7 +262,7 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
     tokio::time::sleep(crate::ELECTION_MAX * 3).await;
     cluster.links().isolate(id, false);
     let healed = Instant::now();
-    eventually("the old leader to follow", || {
+    eventually_some("the old leader to follow", async || {
         let known = raft
             .leadership()
             .borrow()
@@ -367,10 +368,7 @@ async fn a_large_entry_on_a_slow_link_causes_no_election() {
         took > crate::ELECTION_MAX * 2,
         "the link was not slow enough for the test: {took:?}"
     );
-    assert!(
-        took < Duration::from_secs(9),
-        "sent more than once: {took:?}"
-    );
+    expect_within("sending it once", took, Duration::from_secs(9));
     cluster.links().throttle(cluster.nodes[leader].id(), None);
     cluster.settle(applied.index).await;
     assert_eq!(cluster.nodes[leader].leadership().term, term);
@@ -470,11 +468,11 @@ async fn a_broken_disk_stops_the_member_and_says_why() {
     let mut cluster = Cluster::new().with_sync(sync);
     cluster.form(1).await;
     fuse.store(1, Ordering::SeqCst);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     while cluster.nodes[0].raft().propose(b"x".to_vec()).await.is_ok() {
         assert!(Instant::now() < deadline, "the disk is not full");
     }
-    let text = eventually("the member to stop", || {
+    let text = eventually_some("the member to stop", async || {
         match cluster.nodes[0].leadership().halted {
             Some(Halt::Failed(text)) => Some(text),
             _ => None,

@@ -2,8 +2,9 @@
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-use super::cluster::{Cluster, eventually};
+use super::cluster::Cluster;
 use crate::{Halt, ProposeError};
+use test_support::eventually_some;
 
 /// Bytes of the disk: some segments, not many.
 const DISK: &str = "size=1m,mode=0700";
@@ -20,7 +21,7 @@ impl Drop for Mounted {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_stops_the_member_and_loses_nothing() {
     if !nix::unistd::geteuid().is_root() {
-        println!("skipped: needs root to mount a tmpfs");
+        test_support::not_checked("needs root to mount a tmpfs");
         return;
     }
     let mut cluster = Cluster::tuned(|config| config.segment_bytes = 64 << 10);
@@ -55,7 +56,7 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
         matches!(error, ProposeError::Unknown | ProposeError::Stopped { .. }),
         "{error}"
     );
-    let text = eventually("the member to stop", || {
+    let text = eventually_some("the member to stop", async || {
         match cluster.nodes[at].leadership().halted {
             Some(Halt::Failed(text)) => Some(text),
             _ => None,

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, eventually, halted, p50_max};
+use super::cluster::{Cluster, halted, p50_max};
 use crate::{Compaction, Halt, InitializeError, Member, MembershipError, ProposeError, StartError};
+use test_support::eventually_some;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_writes_restarts_and_finds_everything() {
@@ -121,7 +122,7 @@ async fn three_members_agree() {
     for node in cluster.running() {
         assert_eq!(node.toy().entries(), cluster.nodes[0].toy().entries());
         assert_eq!(node.raft().members(), cluster.nodes[0].raft().members());
-        eventually("members_changed", || {
+        eventually_some("members_changed", async || {
             (node.toy().members() == node.raft().members()).then_some(())
         })
         .await;
@@ -134,7 +135,7 @@ async fn three_members_agree() {
 
     // Followers point to the leader, and serve nothing themselves.
     let follower = cluster.nodes[1].raft();
-    let leader = eventually("the leader to be known", || {
+    let leader = eventually_some("the leader to be known", async || {
         follower.leadership().borrow().leader.clone()
     })
     .await;
@@ -294,7 +295,7 @@ async fn members_come_go_and_move() {
 
     // With one of three away, removing the other would leave one of two.
     cluster.nodes[2].kill();
-    eventually("member 3 to be missed", || {
+    eventually_some("member 3 to be missed", async || {
         raft.reachability().contains(&(3, false)).then_some(())
     })
     .await;
@@ -386,5 +387,5 @@ async fn the_log_is_cut_as_it_is_set_while_the_member_runs() {
         keep_entries: 5,
     });
     // Without another write.
-    eventually("a snapshot", || has_snapshot(&cluster).then_some(())).await;
+    eventually_some("a snapshot", async || has_snapshot(&cluster).then_some(())).await;
 }

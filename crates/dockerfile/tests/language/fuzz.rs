@@ -1,20 +1,12 @@
 //! Good Dockerfiles and ignore files, damaged by chance. They may be refused, but without a panic, and what is accepted must
 //! be sound.
-//!
-//! Together they take a tenth of `STARLING_FUZZ_SECONDS`. Seeds count up from `STARLING_FUZZ_FROM` (0); `STARLING_SEED` runs
-//! the one case that a failure names.
-
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
 use dockerfile::{Dockerfile, Input, Op, Options, Patterns};
 
 use crate::transcript::{read, solve};
 
-/// Each of the two targets gets one such part of the time.
-const PARTS: u32 = 20;
-/// Cases that run however slow the machine is: enough for both outcomes.
-const LEAST_CASES: u64 = 500;
+/// Of each target in the gate: a few seconds.
+const CASES: u64 = 3000;
 pub(crate) const PIECES: &[&str] = &[
     " ",
     " ",
@@ -91,27 +83,7 @@ impl Dice {
 }
 
 fn fuzz(case: impl Fn(&mut Dice) -> bool) {
-    let setting = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().unwrap())
-    };
-    if let Some(seed) = setting("STARLING_SEED") {
-        case(&mut Dice(seed));
-        return;
-    }
-    let end =
-        Instant::now() + Duration::from_secs(setting("STARLING_FUZZ_SECONDS").unwrap_or(2)) / PARTS;
-    let (first, mut cases, mut accepted) = (setting("STARLING_FUZZ_FROM").unwrap_or(0), 0, 0);
-    while cases < LEAST_CASES || Instant::now() < end {
-        let seed = first + cases;
-        let outcome = catch_unwind(AssertUnwindSafe(|| case(&mut Dice(seed))));
-        accepted +=
-            u64::from(outcome.unwrap_or_else(|_| panic!("again with STARLING_SEED={seed}")));
-        cases += 1;
-    }
-    println!("{cases} cases, {accepted} accepted");
-    assert!(0 < accepted && accepted < cases, "the cases are all alike");
+    test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
 }
 
 /// Checks what holds of any file; says whether it has a plan.

@@ -6,10 +6,7 @@ use model::logs::LogStream;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::Duration;
-
-/// Longest wait for a line that has been written.
-const PATIENCE: Duration = Duration::from_secs(10);
+use test_support::DEADLINE;
 
 struct Bench {
     watches: Watches,
@@ -118,11 +115,11 @@ fn number(line: &LogLine) -> u64 {
 
 async fn collect(stream: BoxStream<'static, LogLine>) -> Vec<u64> {
     let all = stream.map(|line| number(&line)).collect();
-    tokio::time::timeout(PATIENCE, all).await.unwrap()
+    tokio::time::timeout(DEADLINE, all).await.unwrap()
 }
 
 async fn next(stream: &mut BoxStream<'static, LogLine>) -> u64 {
-    let line = tokio::time::timeout(PATIENCE, stream.next()).await.unwrap();
+    let line = tokio::time::timeout(DEADLINE, stream.next()).await.unwrap();
     number(&line.unwrap())
 }
 
@@ -319,7 +316,7 @@ async fn a_follower_can_be_told_where_the_past_ends() {
     let mut stream = bench.open(options);
     assert_eq!(next(&mut stream).await, 0);
     assert_eq!(next(&mut stream).await, 1);
-    let mark = tokio::time::timeout(PATIENCE, stream.next()).await.unwrap();
+    let mark = tokio::time::timeout(DEADLINE, stream.next()).await.unwrap();
     assert_eq!(mark.unwrap().data, b"");
     bench.lines(2..3);
     bench.ends();

@@ -1,8 +1,9 @@
 //! Health checks in real containers.
 
-use crate::support::{Host, eventually, in_time};
+use crate::support::Host;
 use engine::{ContainerAction, ContainerConfig, HealthConfig, HealthStatus, Phase};
 use std::time::Duration;
+use test_support::{eventually, in_time};
 
 /// Short enough for a test, long enough for a busy machine to run a shell.
 const INTERVAL: Duration = Duration::from_millis(100);

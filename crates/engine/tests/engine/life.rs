@@ -1,8 +1,9 @@
 //! Starting, stopping, ending, removing.
 
-use crate::support::{Host, in_time};
+use crate::support::Host;
 use engine::{ContainerAction, ContainerConfig, Phase, ResourceConfig, StopError};
 use std::time::{Duration, Instant};
+use test_support::{eventually, in_time};
 
 async fn started(host: &Host, config: ContainerConfig) -> String {
     let id = host.engine().create(config).await.unwrap();
@@ -172,7 +173,7 @@ async fn many_containers_start_and_go_beside_one_another() {
     }
     assert!(engine.list().is_empty());
     assert!(host.names_in("rootfs").is_empty());
-    crate::support::eventually("an empty trash", || host.names_in("trash").is_empty()).await;
+    eventually("an empty trash", || host.names_in("trash").is_empty()).await;
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Whatever happens to the files that say what containers are, no container and no volume goes because of it.
 
-use crate::support::{Host, eventually, in_time};
+use crate::support::Host;
 use engine::{ContainerConfig, MountConfig, MountKind, Phase, VolumeMount};
 use std::path::PathBuf;
 use std::process::Command;
+use test_support::{eventually, in_time};
 
 /// A container with a volume of its own, in which it writes a file before it goes on.
 fn with_volume(host: &Host, name: &str, then: &str) -> ContainerConfig {

@@ -1,9 +1,10 @@
 //! What is found again after the daemon, the supervisor or the host died.
 
-use crate::support::{Host, eventually, in_time};
+use crate::support::Host;
 use engine::{EXIT_UNKNOWN, Phase};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::time::Duration;
+use test_support::{eventually, in_time};
 
 async fn started(host: &Host, name: &str, script: &str) -> String {
     let id = host

@@ -1,8 +1,9 @@
 //! Containers that run more than once.
 
-use crate::support::{Host, eventually, in_time};
+use crate::support::Host;
 use engine::{ContainerConfig, Phase, RestartPolicy, StopOptions, WaitCondition};
 use std::time::Duration;
+use test_support::{eventually, in_time};
 
 const AT_ONCE: StopOptions = StopOptions {
     signal: None,

@@ -11,13 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use test_support::{DEADLINE, eventually, in_time};
 
 const BUSYBOX: &str = "/bin/busybox";
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// Name of the image that every host has.
 pub(crate) const IMAGE: &str = "busybox:1";
-/// Bound of every wait for what takes milliseconds on an idle machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Host {
     pub(crate) engine: Option<Engine>,
@@ -204,7 +203,7 @@ impl Host {
     }
 
     fn kill_orphans(&self) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + DEADLINE;
         while let Err(error) = sandbox::kill_orphans(&self.exec_root()) {
             if Instant::now() > end {
                 eprintln!("containers are left: {error}");
@@ -271,19 +270,4 @@ fn tar(directory: &Path, archive: &Path) {
         .arg(".")
         .status();
     assert!(made.unwrap().success());
-}
-
-pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(PATIENCE, future).await;
-    result.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
-}
-
-/// Looks until the condition holds.
-pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    in_time(what, async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    })
-    .await;
 }

@@ -1,11 +1,12 @@
 //! Volumes: made, filled, shared, kept and removed.
 
-use crate::support::{Host, eventually, in_time};
+use crate::support::Host;
 use engine::{
     ANONYMOUS_LABEL, ContainerConfig, Engine, MountConfig, MountKind, Phase, VolumeError,
     VolumeMount, VolumeRequest,
 };
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use test_support::{eventually, in_time};
 
 fn volume(name: &str, target: &str) -> MountConfig {
     with(target, |volume| volume.name = name.into())

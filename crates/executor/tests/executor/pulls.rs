@@ -1,12 +1,13 @@
 //! When registries are asked, and as whom.
 
 use crate::Host;
-use crate::support::{IMAGE, in_time};
+use crate::support::IMAGE;
 use crate::tasks::{prepare_with, task};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use executor::Payloads;
 use model::service::RegistryAuth;
 use std::sync::{Arc, Mutex};
+use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

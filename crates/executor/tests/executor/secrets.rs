@@ -1,7 +1,7 @@
 //! Secrets of tasks.
 
 use crate::Host;
-use crate::support::{IMAGE, in_time};
+use crate::support::IMAGE;
 use crate::tasks::{prepare_with, task};
 use executor::Payloads;
 use model::assignment::AssignedTask;
@@ -9,6 +9,7 @@ use model::payload::{FileTarget, PayloadData, SecretEnv, SecretRef};
 use model::{Payload, PayloadKind, PayloadSpec};
 use std::sync::Arc;
 use std::time::Duration;
+use test_support::in_time;
 
 fn secret(id: &str, data: &str) -> Arc<Payload> {
     Arc::new(Payload {

@@ -1,7 +1,7 @@
 //! Containers of tasks, by task.
 
 use crate::Host;
-use crate::support::{IMAGE, in_time};
+use crate::support::IMAGE;
 use executor::{NodeContext, Payloads, TASK_ID_LABEL};
 use executor::{Tasks, outcome};
 use futures_util::StreamExt;
@@ -12,6 +12,7 @@ use model::task::{HOST_NETWORK_ID, NetworkAttachment, Platform};
 use model::{DesiredState, TaskId, TaskSpec};
 use std::sync::Arc;
 use std::time::Duration;
+use test_support::in_time;
 
 pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
     let mut spec = TaskSpec::default();

@@ -97,7 +97,7 @@ impl FakeAgent {
 
     /// Takes the next message in.
     pub(super) async fn next(&mut self) -> to_agent::Message {
-        let message = tokio::time::timeout(PATIENCE, self.incoming.message()).await;
+        let message = tokio::time::timeout(DEADLINE, self.incoming.message()).await;
         let message = message
             .expect("a message in time")
             .unwrap()
@@ -222,7 +222,7 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
     let found = node.swarm.query(tasks.clone()).await.unwrap().tasks;
     assert!(found.iter().any(|t| !t.up_to_date));
     // The agent does what it is told until all that is wanted is of the new spec.
-    let patience = tokio::time::Instant::now() + PATIENCE;
+    let patience = tokio::time::Instant::now() + DEADLINE;
     loop {
         agent.report_all().await;
         agent.next().await;
@@ -255,12 +255,12 @@ async fn a_node_whose_session_ends_is_disconnected_at_once() {
     let agent = FakeAgent::open(&membership.connector, &node.addr()).await;
     let manager = node.swarm.manager().unwrap();
     let state = || manager.local(|view| view.nodes().next().unwrap().status.state);
-    eventually("ready", async || {
+    eventually_some("ready", async || {
         (state() == NodeState::Ready).then_some(())
     })
     .await;
     drop(agent);
-    eventually("disconnected", async || {
+    eventually_some("disconnected", async || {
         (state() == NodeState::Disconnected).then_some(())
     })
     .await;
@@ -272,7 +272,7 @@ async fn an_older_agent_is_not_examined() {
     let node = TestNode::founder().await;
     let membership = node.swarm.membership().borrow().clone().unwrap();
     let _agent = FakeAgent::open(&membership.connector, &node.addr()).await;
-    let unchecked = eventually("a session", async || {
+    let unchecked = eventually_some("a session", async || {
         let found = node.swarm.query(Query::Diagnosis).await.unwrap();
         let diagnosis = found.diagnosis.unwrap();
         diagnosis.findings.is_empty().then_some(diagnosis.unchecked)

@@ -15,7 +15,7 @@ async fn three() -> Vec<TestNode> {
 }
 
 async fn leader(nodes: &[TestNode]) -> usize {
-    eventually("a leader", async || nodes.iter().position(TestNode::leads)).await
+    eventually_some("a leader", async || nodes.iter().position(TestNode::leads)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,7 +102,7 @@ async fn a_manager_leaves_the_group_and_the_rest_goes_on() {
             .count();
         (managers == 2).then_some(())
     };
-    eventually("two managers", count).await;
+    eventually_some("two managers", count).await;
     // It is a manager no longer, so that it can be removed.
     let write = Write::RemoveNode { id, force: true };
     nodes[0].swarm.write(write).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_manager_that_is_down_can_be_removed_by_force() {
         // The new leader waits for the node to come back before it calls it down.
         nodes[0].swarm.write(write).await.ok()
     };
-    eventually("the node is removed", remove).await;
+    eventually_some("the node is removed", remove).await;
     let found = nodes[1].swarm.query(Query::Nodes(Selector::All)).await;
     let left = found.unwrap().nodes;
     assert!(
@@ -174,7 +174,7 @@ async fn agents_find_the_new_leader() {
                 .is_some_and(|n| n.status.state == NodeState::Ready)
         })
     };
-    eventually("ready", async || nodes.iter().all(ready).then_some(())).await;
+    eventually_some("ready", async || nodes.iter().all(ready).then_some(())).await;
     let dead = nodes.remove(leader(&nodes).await);
     dead.swarm.shutdown().await;
     drop(agent);

@@ -39,7 +39,7 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
         assert!(made < 100, "the disk is not full");
     };
     let failed = async || (node.swarm.info().state == LocalState::Error).then_some(());
-    eventually("the manager has stopped", failed).await;
+    eventually_some("the manager has stopped", failed).await;
     assert!(error.contains("may or may not have been done"), "{error}");
     let info = node.swarm.info();
     assert!(!info.error.is_empty() && info.node.is_some(), "{info:?}");
@@ -64,7 +64,7 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
         std::fs::remove_file(filler).unwrap();
     }
     let back = async || (node.swarm.info().state == LocalState::Active).then_some(());
-    eventually("the manager is back", back).await;
+    eventually_some("the manager is back", back).await;
     assert_eq!(node.names().await, ["web"]);
     node.create("after").await;
     node.swarm.shutdown().await;

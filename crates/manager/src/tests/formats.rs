@@ -16,7 +16,7 @@ async fn managers_that_read_the_newest_format_get_it_and_others_do_not_join() {
     let second = TestNode::joined(&founder, Role::Manager).await;
     for node in [&founder, &second] {
         let newest = async || (format(node) == formats::NEWEST).then_some(());
-        eventually("the newest format", newest).await;
+        eventually_some("the newest format", newest).await;
     }
 
     // A manager of 0.1.0 does not say what it reads.

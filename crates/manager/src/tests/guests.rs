@@ -24,7 +24,7 @@ async fn network(leader: &TestNode, name: &str, attachable: bool) -> NetworkId {
             .await
             .ok()
     };
-    match eventually("a network", create).await {
+    match eventually_some("a network", create).await {
         Written::Network(id) => id,
         other => panic!("no id: {other:?}"),
     }

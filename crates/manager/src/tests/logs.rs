@@ -91,14 +91,14 @@ async fn lines_come_from_all_tasks_and_what_is_missing_is_said() {
             .logs(selector.clone(), options(false))
             .await
             .unwrap();
-        let lines = tokio::time::timeout(PATIENCE, read.collect::<Vec<_>>())
+        let lines = tokio::time::timeout(DEADLINE, read.collect::<Vec<_>>())
             .await
             .unwrap();
         let notice = lines.last().unwrap().as_ref().unwrap_err().clone();
         let expected = format!("node {} is not available", membership.node);
         notice.contains(&expected).then_some(())
     };
-    eventually("the node is missing", sessions_end).await;
+    eventually_some("the node is missing", sessions_end).await;
     for node in [follower, leader] {
         node.swarm.shutdown().await;
     }
@@ -121,7 +121,7 @@ async fn following_takes_new_tasks_in_and_ends_with_its_reader() {
     agent.report_all().await;
     let next = async {
         for _ in 0..2 {
-            let line = tokio::time::timeout(PATIENCE, read.next()).await.unwrap();
+            let line = tokio::time::timeout(DEADLINE, read.next()).await.unwrap();
             line.unwrap().unwrap();
         }
     };
@@ -157,7 +157,7 @@ async fn follow(agent: &mut FakeAgent, time: i64) -> LogOptions {
 }
 
 async fn next_line(read: &mut crate::LogStream) -> (i64, String) {
-    let line = tokio::time::timeout(PATIENCE, read.next()).await.unwrap();
+    let line = tokio::time::timeout(DEADLINE, read.next()).await.unwrap();
     let line = line.unwrap().unwrap();
     (line.time.0, String::from_utf8(line.data).unwrap())
 }
@@ -213,7 +213,7 @@ async fn a_node_whose_daemon_restarts_is_waited_for() {
     let manager = leader.swarm.manager().unwrap();
     let state = || manager.local(|view| view.nodes().next().unwrap().status.state);
     let away = || async { (state() == model::NodeState::Disconnected).then_some(()) };
-    eventually("disconnected", away).await;
+    eventually_some("disconnected", away).await;
     let read = leader.swarm.logs(selector, options(false)).await.unwrap();
     let back = async {
         let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
@@ -236,7 +236,7 @@ async fn logs_go_on_when_the_leader_changes() {
     let membership = worker.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &nodes[0].addr()).await;
     let selector = one_task(&nodes[0], &mut agent).await;
-    let at = eventually("a leader", async || nodes.iter().position(TestNode::leads)).await;
+    let at = eventually_some("a leader", async || nodes.iter().position(TestNode::leads)).await;
     let dead = nodes.remove(at);
     let mut read = nodes[0].swarm.logs(selector, options(true)).await.unwrap();
     follow(&mut agent, 100).await;

@@ -21,9 +21,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-
-/// Longest wait of a test for something that takes well below a second on an idle machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::{DEADLINE, eventually_some};
 
 /// A node with a directory of its own.
 struct TestNode {
@@ -145,23 +143,5 @@ fn service(name: &str, replicas: u64) -> ServiceSpec {
             replicas: Some(replicas),
         },
         ..ServiceSpec::default()
-    }
-}
-
-/// Waits until `condition` gives something.
-async fn eventually<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    mut condition: impl FnMut() -> F,
-) -> T {
-    let patience = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        if let Some(value) = condition().await {
-            return value;
-        }
-        assert!(
-            tokio::time::Instant::now() < patience,
-            "not in time: {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -237,7 +237,7 @@ async fn a_manager_whose_port_is_taken_comes_back_when_it_is_free() {
     assert!(node.swarm.membership().borrow().is_some());
     drop(taken);
     let active = || async { (node.swarm.info().state == LocalState::Active).then_some(()) };
-    eventually("the manager is back", active).await;
+    eventually_some("the manager is back", active).await;
     assert_eq!(node.names().await, ["web"]);
     node.swarm.shutdown().await;
 }
@@ -269,6 +269,6 @@ async fn a_client_that_goes_away_leaves_nothing_half_made() {
     let init = tokio::time::timeout(Duration::ZERO, node.swarm.init(loopback())).await;
     assert!(init.is_err());
     let active = || async { (node.swarm.info().state == LocalState::Active).then_some(()) };
-    eventually("the swarm is made nevertheless", active).await;
+    eventually_some("the swarm is made nevertheless", active).await;
     node.swarm.shutdown().await;
 }

@@ -28,13 +28,13 @@ async fn ask(manager: &TestNode, node: &NodeId, role: Role) -> Result<(), Contro
 /// Waits until the leader has given `node` its role, and tells the node, as its agent does.
 async fn tell(manager: &TestNode, node: &TestNode, role: Role) {
     let id = node.swarm.info().node.unwrap();
-    eventually("the role in the state", async || {
+    eventually_some("the role in the state", async || {
         let view = manager.swarm.manager()?;
         view.local(|view| (view.node(&id)?.role == role).then_some(()))
     })
     .await;
     node.swarm.note_role(role);
-    eventually("the role of the node", async || {
+    eventually_some("the role of the node", async || {
         let info = node.swarm.info();
         let settled = info.state == LocalState::Active && info.role == Some(role);
         (settled && info.control_available == (role == Role::Manager)).then_some(())
@@ -51,7 +51,7 @@ async fn a_worker_becomes_a_manager_and_a_worker_again() {
 
     ask(&founder, &id, Role::Manager).await.unwrap();
     tell(&founder, &node, Role::Manager).await;
-    eventually("two managers", async || {
+    eventually_some("two managers", async || {
         (founder.swarm.info().manager_count == 2).then_some(())
     })
     .await;
@@ -125,14 +125,14 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
     let id = node.swarm.info().node.unwrap();
     let mut fillers = disk.fill();
     ask(&founder, &id, Role::Manager).await.unwrap();
-    eventually("the role in the state", async || {
+    eventually_some("the role in the state", async || {
         let view = founder.swarm.manager()?;
         view.local(|view| (view.node(&id)?.role == Role::Manager).then_some(()))
     })
     .await;
     node.swarm.note_role(Role::Manager);
     let why = "No space left on device";
-    eventually("the reason of a worker", async || {
+    eventually_some("the reason of a worker", async || {
         let info = node.swarm.info();
         let told = info.error.contains("not changed its role") && info.error.contains(why);
         (told && info.state == LocalState::Active && info.role == Some(Role::Worker)).then_some(())
@@ -140,7 +140,7 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
     .await;
     // Room for its certificate, not for a log: it is on the way.
     remove(fillers.pop().unwrap());
-    eventually("the reason of a manager", async || {
+    eventually_some("the reason of a manager", async || {
         let info = node.swarm.info();
         (info.state == LocalState::Error && info.error.contains(why)).then_some(())
     })
@@ -148,13 +148,13 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
     fillers.iter().for_each(remove);
     // Nobody has to restart the daemon; its agent says the role again now and then.
     node.swarm.note_role(Role::Manager);
-    eventually("a manager", async || {
+    eventually_some("a manager", async || {
         let info = node.swarm.info();
         (info.control_available && info.error.is_empty()).then_some(())
     })
     .await;
     founder.create("web").await;
-    eventually("the state", async || {
+    eventually_some("the state", async || {
         (node.names().await == ["web"]).then_some(())
     })
     .await;
@@ -170,7 +170,7 @@ async fn a_demoted_manager_finds_its_role_though_nobody_tells_it() {
     let third = TestNode::joined(&founder, Role::Manager).await;
     let id = third.swarm.info().node.unwrap();
     ask(&second, &id, Role::Worker).await.unwrap();
-    eventually("a worker", async || {
+    eventually_some("a worker", async || {
         let info = third.swarm.info();
         (info.state == LocalState::Active && info.role == Some(Role::Worker)).then_some(())
     })
@@ -187,11 +187,11 @@ async fn a_leader_that_is_demoted_hands_over_first() {
         let next = TestNode::joined(&nodes[0], Role::Manager).await;
         nodes.push(next);
     }
-    let leader = eventually("a leader", async || nodes.iter().position(TestNode::leads)).await;
+    let leader = eventually_some("a leader", async || nodes.iter().position(TestNode::leads)).await;
     let old = nodes.remove(leader);
     let id = old.swarm.info().node.unwrap();
     ask(&nodes[0], &id, Role::Worker).await.unwrap();
-    eventually("a worker", async || {
+    eventually_some("a worker", async || {
         (old.swarm.info().role == Some(Role::Worker)).then_some(())
     })
     .await;
@@ -218,7 +218,7 @@ async fn a_demotion_that_costs_the_quorum_is_refused_and_changes_nothing() {
         third.swarm.info().node.unwrap(),
     );
     third.swarm.shutdown().await;
-    eventually("the third is not reached", async || {
+    eventually_some("the third is not reached", async || {
         let all = Query::Nodes(Selector::All);
         let nodes = founder.swarm.query(all).await.ok()?.nodes;
         let third = nodes.iter().find(|n| n.node.id == third_id)?;
@@ -234,7 +234,7 @@ async fn a_demotion_that_costs_the_quorum_is_refused_and_changes_nothing() {
     assert_eq!(second.swarm.info().role, Some(Role::Manager));
     // The one that does not answer may go.
     ask(&founder, &third_id, Role::Worker).await.unwrap();
-    eventually("two managers", async || {
+    eventually_some("two managers", async || {
         (founder.swarm.info().manager_count == 2).then_some(())
     })
     .await;

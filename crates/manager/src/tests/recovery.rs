@@ -58,7 +58,7 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
     // Both are a majority of the old group. They hear that it is no more.
     let back = [second.restarted().await, third.restarted().await];
     for (node, id) in back.iter().zip(&lost) {
-        eventually("a worker", async || {
+        eventually_some("a worker", async || {
             let info = node.swarm.info();
             (info.state == LocalState::Active && info.role == Some(Role::Worker)).then_some(())
         })

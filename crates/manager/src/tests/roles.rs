@@ -225,13 +225,13 @@ async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
         let write = Write::RemoveNode { id, force: true };
         founder.swarm.write(write).await.ok()
     };
-    eventually("the node is removed", remove).await;
+    eventually_some("the node is removed", remove).await;
     for at in 0..3 {
         founder.create(&format!("s{at}")).await;
     }
 
     let founder = founder.restarted().await;
-    eventually("a leader", async || founder.leads().then_some(())).await;
+    eventually_some("a leader", async || founder.leads().then_some(())).await;
     let channel = connector.channel(&founder.addr()).await.unwrap();
     assert_eq!(manager_calls(&channel).await, [Code::PermissionDenied; 4]);
     assert_eq!(session(&channel).await, Code::PermissionDenied);

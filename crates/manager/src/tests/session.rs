@@ -4,6 +4,7 @@ use super::agent::FakeAgent;
 use super::*;
 use model::payload::PayloadData;
 use model::{NodeId, PayloadKind, PayloadSpec};
+use test_support::expect_within;
 use wire::pb::dispatcher::to_agent;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,7 +101,7 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
         let manager = node.swarm.manager().unwrap();
         manager.local(|view| view.service(&id).map(|service| service.meta.version))
     };
-    let created = eventually("the follower has it", async || last(&follower)).await;
+    let created = eventually_some("the follower has it", async || last(&follower)).await;
     assert_eq!(last(&leader), Some(created));
     let (of_leader, of_follower) = (indexes(&leader), indexes(&follower));
     let common = |all: &[(u64, usize)]| {
@@ -113,7 +114,7 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
     // The daemon is restarted: the log says again what was.
     let follower = follower.restarted().await;
     let again = || async { (last(&follower) == Some(created)).then(|| indexes(&follower)) };
-    let again = eventually("the log is applied again", again).await;
+    let again = eventually_some("the log is applied again", again).await;
     assert_eq!(common(&again), common(&of_leader));
     for node in [follower, leader] {
         node.swarm.shutdown().await;
@@ -129,7 +130,7 @@ async fn a_lost_quorum_is_told_within_seconds() {
         let next = TestNode::joined(&nodes[0], Role::Manager).await;
         nodes.push(next);
     }
-    let at = eventually("a leader", async || nodes.iter().position(TestNode::leads)).await;
+    let at = eventually_some("a leader", async || nodes.iter().position(TestNode::leads)).await;
     let survivor = nodes.remove(at);
     for node in nodes {
         node.swarm.shutdown().await;
@@ -144,7 +145,7 @@ async fn a_lost_quorum_is_told_within_seconds() {
         "{error}"
     );
     let took = begun.elapsed();
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    expect_within("the refusal", took, Duration::from_secs(10));
     let query = Query::Nodes(Selector::Id(NodeId::from("x")));
     assert!(survivor.swarm.query(query).await.is_err());
     survivor.swarm.shutdown().await;

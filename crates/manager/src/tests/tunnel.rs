@@ -63,7 +63,7 @@ async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
         drop(gone);
         while left.write_all(&sent).await.is_ok() {}
     };
-    timeout(PATIENCE, talk).await.unwrap();
+    timeout(DEADLINE, talk).await.unwrap();
     for node in [leader, worker] {
         node.swarm.shutdown().await;
     }

@@ -330,7 +330,7 @@ pub(super) mod tests {
     fn the_real_parser_reads_it() {
         let module = AppArmor::new();
         let Some(parser) = module.parser() else {
-            eprintln!("not checked: this host has no apparmor_parser");
+            test_support::not_checked("this host has no apparmor_parser");
             return;
         };
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};
+use test_support::expect_within;
 
 /// Longer than the kernel takes to refuse, shorter than anything that waits for an answer.
 const AT_ONCE: Duration = Duration::from_millis(200);
@@ -150,11 +151,11 @@ fn services_without_members_refuse_at_once() {
         let begin = Instant::now();
         let refused = container.connect(to).err().map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::ConnectionRefused), "{to}");
-        assert!(begin.elapsed() < AT_ONCE, "{:?}", begin.elapsed());
+        expect_within("the refusal", begin.elapsed(), AT_ONCE);
         // The kernel does not even send it.
         let refused = container.datagram(to).err().map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::PermissionDenied), "{to} by UDP");
-        assert!(begin.elapsed() < AT_ONCE, "{:?}", begin.elapsed());
+        expect_within("the refusal", begin.elapsed(), AT_ONCE);
     }
 }
 

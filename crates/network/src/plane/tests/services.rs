@@ -194,7 +194,9 @@ fn clients_are_seen_over_both_families_and_by_servers_of_datagrams() {
 #[test]
 fn ports_of_sctp_are_published_where_the_kernel_has_it() {
     if sctp().is_err() {
-        println!("this kernel has no SCTP: scripts/try-kernel tries it on one that has");
+        test_support::not_checked(
+            "this kernel has no SCTP: scripts/try-kernel tries it on one that has",
+        );
         return;
     }
     lab(async |lab: &Lab| {

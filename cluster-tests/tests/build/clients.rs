@@ -1,0 +1,114 @@
+//! Docker's own clients build images, through both doors.
+
+mod buildx;
+mod classic;
+mod replay;
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::registries::{self, REGISTRY, sh};
+use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually};
+use nix::sys::signal::Signal;
+use serde_json::json;
+use test_support::DEADLINE;
+
+const WEB: &str = "127.0.0.1:8000";
+/// `me` with the password `secret`.
+const USERS: &str = "me:$2b$04$vjOU8MJCq.f/8djx8LURkuKXDVq6JR8iLcg6zjg2UAb7x4qm9t2KW\n";
+
+/// `m1`, with the project `app` in its directory.
+fn host_with_app() -> Result<Cluster> {
+    let cluster = registries::one_host()?;
+    cluster.load_image()?;
+    write(
+        cluster.host("m1"),
+        &[
+            (
+                "app/Dockerfile",
+                "FROM BASE\nARG WORD=none\nCOPY src /src\nRUN echo made-$WORD | tee /src/word\nCMD [\"sh\", \"-c\", \"cat /src/*\"]\n",
+            ),
+            ("app/.dockerignore", "**/*.log\n"),
+            ("app/src/a", "one\n"),
+            ("app/src/b.log", "ignored\n"),
+            (
+                "app/failing",
+                "FROM BASE\nRUN echo $((6 * 7)) >&2; exit 7\n",
+            ),
+            ("app/endless", "FROM BASE\nRUN echo be''gun; sleep 98765\n"),
+            (
+                "app/secret",
+                "FROM BASE AS work\nRUN --mount=type=secret,id=s mkdir -p /out/d && rev /run/secrets/s >/out/d/s && ln -s d/s /out/link\nFROM scratch\nCOPY --from=work /out /\n",
+            ),
+            ("password", "olleh\n"),
+        ],
+    )?;
+    Ok(cluster)
+}
+
+/// Files in the host's directory. `BASE` stands for the tests' image.
+fn write(host: &Host, files: &[(&str, &str)]) -> Result<()> {
+    for (name, text) in files {
+        let path = host.dir().join(name);
+        fs::create_dir_all(path.with_file_name(""))?;
+        fs::write(path, text.replace("BASE", IMAGE))?;
+    }
+    Ok(())
+}
+
+/// The script succeeds, and has said all this on one stream or the other.
+fn says(host: &Host, script: &str, all: &[&str]) -> Result<()> {
+    let said = sh(host, &format!("exec 2>&1\n{script}"))?;
+    for words in all {
+        ensure!(said.contains(words), "{script}: no {words:?} in:\n{said}");
+    }
+    Ok(())
+}
+
+/// A registry that wants a password, and Docker's command line logged in there.
+fn private_registry(host: &Host) -> Result<Background> {
+    write(host, &[("users", USERS)])?;
+    let settings =
+        json!({"auth": {"htpasswd": {"realm": "test", "path": host.dir().join("users")}}});
+    let registry = registries::registry(host, REGISTRY, settings)?;
+    sh(host, "echo secret | docker login -u me --password-stdin $R")?;
+    Ok(registry)
+}
+
+/// Makes the directory `www`, and serves it at [`WEB`].
+fn web_server(host: &Host) -> Result<Background> {
+    let www = sh(host, "mkdir www; realpath www")?;
+    registries::serve(
+        host,
+        "web",
+        WEB,
+        &["busybox", "httpd", "-f", "-p", WEB, "-h", &www],
+    )
+}
+
+/// Begins a build that never ends, and signals its client in the middle of the step: nothing of it stays.
+fn interrupt(host: &Host, build: &str, signal: Signal) -> Result<()> {
+    let script = format!(
+        "cd '{}'; exec env DOCKER_CONFIG=client {build} -f app/endless app",
+        host.dir().display()
+    );
+    let mut client = host.follow(signal.as_str(), &["sh", "-c", &script])?;
+    registries::logged(&client, "begun")?;
+    step_runs(host, true)?;
+    client.signal(signal)?;
+    ensure!(!client.ended(DEADLINE)?.success());
+    step_runs(host, false)
+}
+
+/// Waits until the step of `app/endless` runs, or does not.
+fn step_runs(host: &Host, wanted: bool) -> Result<()> {
+    eventually("the endless step", DEADLINE, || {
+        let found = sh(host, "grep -ls '9876[5]' /proc/[0-9]*/cmdline || true")?;
+        ensure!(found.is_empty() != wanted, "processes: {found:?}");
+        ensure!(
+            host.api().get("/containers/json?all=1")? == json!([]) || wanted,
+            "a container is left"
+        );
+        Ok(())
+    })
+}

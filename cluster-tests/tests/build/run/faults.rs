@@ -1,0 +1,85 @@
+//! Somebody dies in the middle of a step.
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::{Cluster, Host};
+
+use super::{DEADLINE, Project};
+
+const EARLIER: &str = "RUN cat /proc/sys/kernel/random/uuid > /earlier";
+const MOUNTS: &str = "--mount=type=cache,target=/c,sharing=locked --mount=target=/src,rw";
+
+fn endless(round: &str) -> String {
+    format!(
+        "{EARLIER}\nRUN echo {round} > /draft\nRUN {MOUNTS} touch /half; echo $((6*7))nd; sleep 1000 & sleep 1000"
+    )
+}
+
+/// Nothing is left or locked, and what was built before is still used.
+fn goes_on(app: &Project, round: &str, earlier: &str) -> Result<()> {
+    app.nothing_is_left()?;
+    app.build(
+        "",
+        &format!("{EARLIER}\nRUN echo {round} > /draft\nRUN {MOUNTS} test ! -e /half"),
+    )?;
+    assert_eq!(
+        app.run("cat /earlier /draft")?,
+        format!("{earlier}\n{round}")
+    );
+    Ok(())
+}
+
+#[test]
+fn a_step_is_not_shown_and_goes_with_its_client() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let app = Project::new(host, "app")?;
+    app.build("", EARLIER)?;
+    let build = app.begin(&endless("client"), "42nd")?;
+    assert_eq!(host.cli_words("ps -aq", &[])?, "");
+    build.stop()?;
+    app.nothing_is_left()?;
+    let events = app.shell("docker events --since 1 --until $(date +%s.%N)")?;
+    ensure!(
+        events.contains("image") && !events.contains("container"),
+        "{events}"
+    );
+    goes_on(&app, "client", &app.run("cat /earlier")?)
+}
+
+#[test]
+fn a_step_goes_with_its_daemon_its_supervisor_or_its_host() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let app = Project::new(host, "app")?;
+    app.build("", EARLIER)?;
+    let earlier = app.run("cat /earlier")?;
+    type Fault = fn(&Host) -> Result<()>;
+    let faults: [(&str, Fault); 3] = [
+        ("supervisor", Host::kill_supervisor),
+        ("daemon", Host::kill_daemon),
+        ("host", Host::crash),
+    ];
+    for (round, fault) in faults {
+        let mut build = app.begin(&endless(round), "42nd")?;
+        fault(host)?;
+        ensure!(!build.ended(DEADLINE)?.success(), "{}", build.output());
+        host.start()?;
+        goes_on(&app, round, &earlier)?;
+    }
+    Ok(())
+}
+
+/// The images are on a disk of their own, so that a step's directory cannot be moved there either.
+#[test]
+fn a_layer_that_does_not_fit_leaves_nothing() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().without_image().start()?;
+    let host = cluster.host("m1");
+    let app = Project::new(host, "app")?;
+    host.stop_daemon()?;
+    app.shell("mount -t tmpfs -o size=8m none ../data/images")?;
+    host.start()?;
+    cluster.load_image()?;
+    app.build("", EARLIER)?;
+    app.fails("", "RUN head -c 9000000 /dev/zero > /big", "No space left")?;
+    goes_on(&app, "full", &app.run("cat /earlier")?)
+}

@@ -1,0 +1,109 @@
+//! Somebody sits at a terminal.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::process::Child;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::eventually;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::pty::openpty;
+use nix::sys::signal::{Signal, kill};
+use nix::sys::termios::{LocalFlags, tcgetattr};
+use nix::unistd::{Pid, ttyname};
+
+use super::{DEADLINE, Desk};
+
+struct Terminal {
+    keyboard: File,
+    device: File,
+    client: Child,
+}
+
+impl Terminal {
+    /// Returns when the client has made it raw.
+    fn open(desk: &Desk, line: &str) -> Result<Terminal> {
+        let pty = openpty(None, None)?;
+        fcntl(&pty.master, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let device = File::from(pty.slave);
+        let client = desk
+            .command("sh")?
+            .args(["-c", &format!("stty rows 31 cols 97; exec $S {line}")])
+            .stdin(device.try_clone()?)
+            .stdout(device.try_clone()?)
+            .spawn()?;
+        let terminal = Terminal {
+            keyboard: pty.master.into(),
+            device,
+            client,
+        };
+        eventually(line, DEADLINE, || terminal.is_raw(true))?;
+        Ok(terminal)
+    }
+
+    fn is_raw(&self, raw: bool) -> Result<()> {
+        let flags = tcgetattr(&self.device)?.local_flags;
+        ensure!(
+            flags.contains(LocalFlags::ICANON | LocalFlags::ECHO) != raw,
+            "{flags:?}"
+        );
+        Ok(())
+    }
+
+    fn has_size(&mut self, size: &str) -> Result<()> {
+        let line =
+            format!("until [ \"$(stty size)\" = '{size}' ]; do sleep 0.1; done; echo fi''ts\r");
+        self.keyboard.write_all(line.as_bytes())?;
+        let mut screen = Vec::new();
+        eventually(size, DEADLINE, || {
+            // It fails when it has read all that there is so far.
+            let _ = self.keyboard.read_to_end(&mut screen);
+            let screen = String::from_utf8_lossy(&screen);
+            ensure!(screen.contains("fits"), "{screen:?}");
+            Ok(())
+        })
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(Pid::from_raw(self.client.id().try_into()?), signal)?)
+    }
+
+    /// After these keys the client ends with this code, and the terminal is as before.
+    fn ends(mut self, keys: &str, code: i32) -> Result<()> {
+        self.keyboard.write_all(keys.as_bytes())?;
+        let status = eventually("the client ends", DEADLINE, || {
+            self.client.try_wait()?.context("it runs")
+        })?;
+        ensure!(status.code() == Some(code), "after {keys:?}: {status}");
+        self.is_raw(false)
+    }
+}
+
+#[test]
+fn the_terminal_is_the_containers_and_comes_back() -> Result<()> {
+    let desk = Desk::new()?;
+    for line in ["run -it --name a $I sh", "exec -it a sh", "attach a"] {
+        let mut terminal = Terminal::open(&desk, line)?;
+        terminal.has_size("31 97")?;
+        desk.says(
+            &format!(
+                "stty -F {} rows 40 cols 120",
+                ttyname(&terminal.device)?.display()
+            ),
+            "",
+        )?;
+        terminal.signal(Signal::SIGWINCH)?;
+        terminal.has_size("40 120")?;
+        terminal.ends("\x10\x11", 0)?;
+    }
+    Terminal::open(&desk, "attach --detach-keys ctrl-a,d a")?.ends("\x01d", 0)?;
+    Terminal::open(&desk, "exec -it a sh")?.ends("exit 4\r", 4)?;
+    let terminal = Terminal::open(&desk, "attach a")?;
+    terminal.signal(Signal::SIGTERM)?;
+    terminal.ends("", 143)?;
+    Terminal::open(&desk, "attach a")?.ends("exit 3\r", 3)?;
+    let terminal = Terminal::open(&desk, "start -ai a")?;
+    desk.cluster.host("m1").kill_daemon()?;
+    terminal.ends("", 1)?;
+    desk.cluster.take_down()
+}

@@ -1,0 +1,52 @@
+//! The life of plain containers, led by Docker's own command line. Needs root.
+
+mod commands;
+mod faults;
+mod policies;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
+use test_support::DEADLINE;
+
+/// Says when it listens to signals, and what it has heard.
+const SERVER: &str = "trap 'echo term; exit 0' TERM; trap 'echo hup' HUP; echo up; sleep 1000000 & while :; do wait; done";
+
+fn one_host() -> Result<Cluster> {
+    Cluster::builder().without_swarm().start()
+}
+
+fn docker(host: &Host, line: &str) -> Result<String> {
+    Ok(host.docker_words(line, &[])?.trim().to_owned())
+}
+
+/// Starts a script in the background; tells the container's id.
+fn run(host: &Host, options: &str, script: &str) -> Result<String> {
+    let line = format!("run -d {options} {IMAGE} sh -c");
+    Ok(host.docker_words(&line, &[script])?.trim().to_owned())
+}
+
+/// Waits until a command prints these words.
+fn prints(host: &Host, line: &str, expected: &str) -> Result<()> {
+    eventually(&format!("{line}: {expected}"), DEADLINE, || {
+        let seen = docker(host, line)?;
+        ensure!(
+            seen.split_whitespace().eq(expected.split_whitespace()),
+            "{seen}"
+        );
+        Ok(())
+    })
+}
+
+fn refuses(host: &Host, line: &str, words: &str) -> Result<()> {
+    let said = host.docker_refuses(line, &[])?;
+    ensure!(said.contains(words), "{line}: {said}");
+    Ok(())
+}
+
+fn states(host: &Host, names: &str, expected: &str) -> Result<()> {
+    prints(
+        host,
+        &format!("inspect -f {{{{.State.Status}}}} {names}"),
+        expected,
+    )
+}

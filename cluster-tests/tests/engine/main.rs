@@ -1,0 +1,13 @@
+//! Containers, images and networks of one host, on real processes. Needs root.
+
+mod cli;
+mod clients;
+mod files;
+mod hosts;
+mod images;
+mod life;
+mod nets;
+mod options;
+mod reach;
+mod remap;
+mod streams;

@@ -1,0 +1,249 @@
+//! Who reaches whom, and by which name.
+
+use super::*;
+
+#[test]
+fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
+    let cluster = hosts(0, &["--bip", "10.70.0.9/24", "--mtu", "1400"])?;
+    let host = cluster.host("m1");
+    let run = |flags: &str, script: &str| {
+        host.docker_words(&format!("run --rm {flags} {IMAGE} sh -c"), &[script])
+    };
+    ensure!(run("--network none", "ls /sys/class/net")?.trim() == "lo");
+    has(
+        run("--network host", "ip addr")?,
+        &[&host.address().to_string()],
+    )?;
+    ensure!(!on_host(host, "ip link; nft list tables")?.contains("starling"));
+
+    serve(
+        host,
+        "db",
+        "--expose 80 -e COLOUR=red --mac-address 02:00:00:00:00:77",
+    )?;
+    has(
+        inside(
+            host,
+            "db",
+            "ip addr; ip route; cat /etc/hosts /etc/resolv.conf",
+        )?,
+        &[
+            "10.70.0.1/24",
+            "mtu 1400",
+            "02:00:00:00:00:77",
+            "default via 10.70.0.9",
+            "10.70.0.1\tdb-here",
+            "nameserver 127.0.0.2",
+        ],
+    )?;
+    has(
+        docker(host, "inspect -f {{.NetworkSettings.IPAddress}} db")?,
+        &["10.70.0.1"],
+    )?;
+    answers(host, "10.70.0.1:80", "db")?;
+    has(
+        run(
+            "--link db:store --add-host up:host-gateway",
+            "env; cat /etc/hosts",
+        )?,
+        &[
+            "STORE_PORT_80_TCP=tcp://10.70.0.1:80",
+            "STORE_ENV_COLOUR=red",
+            "10.70.0.9\tup",
+        ],
+    )?;
+    has(
+        run(
+            "--network container:db",
+            "hostname; wget -qO- http://127.0.0.1/hostname",
+        )?,
+        &["db-here\ndb-here"],
+    )?;
+
+    // A link follows its container to another address.
+    serve(host, "app", "--link db:store")?;
+    reaches(host, "app", "store", "db")?;
+    docker(host, "stop db")?;
+    run_refused(host, "--network container:db", "non running container")?;
+    run_refused(host, "--link db", "non running container")?;
+    serve(host, "third", "")?;
+    answers(host, "10.70.0.1:80", "third")?;
+    docker(host, "start db")?;
+    reaches(host, "app", "store", "db")?;
+
+    run_refused(
+        host,
+        "--network bridge --ip 10.70.0.5",
+        "user defined networks only",
+    )?;
+    run_refused(host, "--network container:db -p 80", "conflicting options")?;
+    run_refused(host, "--network hostnet", "network hostnet not found")?;
+    refused(host, "network rm bridge", "pre-defined")
+}
+
+#[test]
+fn containers_know_those_of_their_networks_and_no_others() -> Result<()> {
+    let cluster = hosts(0, &["--default-address-pool", "base=10.80.0.0/16,size=24"])?;
+    let host = cluster.host("m1");
+    docker(host, "network create front")?;
+    host.cli_words(
+        "network create --subnet 10.81.0.0/24 --ip-range 10.81.0.128/25 --gateway 10.81.0.254 back",
+        &[],
+    )?;
+    refused(host, "network create front", "already exists")?;
+    refused(
+        host,
+        "network create --subnet 10.81.0.0/16 wide",
+        "Pool overlaps",
+    )?;
+    refused(
+        host,
+        &format!("network create --subnet {}/32 own", host.address()),
+        "this host's address",
+    )?;
+    serve(host, "web", "--network front --network-alias www")?;
+    serve(host, "db", "--network back --ip 10.81.0.7")?;
+    serve(host, "app", "--network front --link web:site")?;
+    for name in ["web", "WWW", "web.front", "site", "10.80.1.2"] {
+        reaches(host, "app", name, "web")?;
+    }
+    misses(host, "app", "db 10.81.0.7")?;
+    run_refused(
+        host,
+        "--network back --ip 10.81.0.7",
+        "Address already in use",
+    )?;
+    run_refused(
+        host,
+        "--network back --ip 10.82.0.7",
+        "no configured subnet",
+    )?;
+
+    host.cli_words("network connect --alias client back app", &[])?;
+    refused(
+        host,
+        "network connect back app",
+        "already exists in network back",
+    )?;
+    reaches(host, "db", "client", "app")?;
+    has(
+        docker(host, "network inspect back")?,
+        &["10.81.0.128/24", "\"app\""],
+    )?;
+    docker(host, "network disconnect front app")?;
+    has(
+        inside(host, "app", "ip route")?,
+        &["default via 10.81.0.254 dev eth1"],
+    )?;
+    misses(host, "app", "web 10.80.1.2")?;
+    docker(host, "rename db store")?;
+    reaches(host, "app", "store", "db")?;
+
+    refused(host, "network rm front", "has active endpoints")?;
+    docker(host, "stop web")?;
+    docker(host, "network connect back web")?;
+    has(docker(host, "network prune -f")?, &["front"])?;
+    refused(host, "start web", "network front not found")?;
+    host.cli_words("network disconnect front web", &[])?;
+    docker(host, "start web")?;
+    reaches(host, "app", "web", "web")?;
+    ensure!(docker(host, "network ls -f type=custom --format {{.Name}}")? == "back");
+    eventually("events", DEADLINE, || {
+        has(
+            docker(host, "events --since 1 --until 0s -f type=network")?,
+            &[
+                "network create",
+                "network connect",
+                "network disconnect",
+                "network destroy",
+                "name=front",
+                "type=bridge",
+            ],
+        )
+    })
+}
+
+#[test]
+fn options_of_a_network_say_who_gets_through() -> Result<()> {
+    let cluster = hosts(1, &["--icc=false", "--bip", "10.70.0.1/24"])?;
+    let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
+    let outside = neighbour.address().to_string();
+    serve(neighbour, "far", "--network host")?;
+    serve(host, "one", "-p 8080:80")?;
+    serve(host, "two", "")?;
+    reaches(host, "two", &outside, "far")?;
+    reaches(host, "two", "10.70.0.1:8080", "one")?;
+    misses(host, "two", "10.70.0.2")?;
+
+    docker(
+        host,
+        "network create --subnet 10.71.0.0/24 -o com.docker.network.bridge.enable_ip_masquerade=false bare",
+    )?;
+    serve(host, "bare", "--network bare")?;
+    misses(host, "bare", &outside)?;
+    on_host(
+        neighbour,
+        &format!("ip route add 10.71.0.0/16 via {}", host.address()),
+    )?;
+    reaches(host, "bare", &outside, "far")?;
+    answers(host, "10.71.0.2:80", "bare")?;
+    ensure!(
+        ask(neighbour, "10.71.0.2:80").is_err(),
+        "a port that is not published is reached"
+    );
+
+    docker(
+        host,
+        "network create --internal --subnet 10.71.1.0/24 closed",
+    )?;
+    serve(host, "shut", "--network closed --cap-add NET_ADMIN")?;
+    inside(host, "shut", "ip route add default via 10.71.1.1")?;
+    misses(host, "shut", &format!("{outside} 10.71.0.2"))?;
+    docker(host, "network connect closed two")?;
+    reaches(host, "two", "shut", "shut")?;
+
+    on_host(
+        host,
+        "nft add table ip other; nft add chain ip other way '{ type filter hook forward priority 0; policy drop; }'",
+    )?;
+    has(
+        host.api().get("/info")?["Warnings"].to_string(),
+        &["ip other way", "starling-br"],
+    )
+}
+
+#[test]
+fn macvlan_and_ipvlan_put_containers_on_the_hosts_wire() -> Result<()> {
+    let cluster = hosts(1, &[])?;
+    let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
+    on_host(neighbour, "ip addr add 10.72.0.1/24 dev eth0")?;
+    refused(
+        host,
+        "network create -d macvlan -o parent=nothing lan",
+        "was not found",
+    )?;
+    for driver in ["macvlan", "ipvlan"] {
+        let probe = format!("ip link add probe link eth0 type {driver}; ip link del probe");
+        docker(
+            host,
+            &format!("network create -d {driver} -o parent=eth0 --subnet 10.72.0.0/24 lan"),
+        )?;
+        if on_host(host, &probe).is_ok() {
+            serve(host, "one", "--network lan")?;
+            serve(host, "two", "--network lan")?;
+            docker(host, "restart one")?;
+            answers(neighbour, "10.72.0.2:80", "one")?;
+            reaches(host, "two", "one", "one")?;
+            docker(host, "rm -f one two")?;
+        } else {
+            run_refused(host, "--network lan", &format!("needs the module {driver}"))?;
+        }
+        docker(host, "network rm lan")?;
+        on_host(neighbour, "ip neigh flush dev eth0")?;
+    }
+    docker(host, "network create -d macvlan alone")?;
+    serve(host, "one", "--network alone")?;
+    serve(host, "two", "--network alone")?;
+    reaches(host, "two", "one", "one")?;
+    has(on_host(host, "ip link")?, &["eth0"])
+}

@@ -1,0 +1,92 @@
+//! Networks outlast the daemon, the host and a swarm, and leave nothing behind.
+
+use super::*;
+
+#[test]
+fn a_new_daemon_goes_on_and_nothing_is_left_in_the_end() -> Result<()> {
+    let cluster = hosts(0, &[])?;
+    let host = cluster.host("m1");
+    docker(
+        host,
+        "network create -o com.docker.network.bridge.name=shop0 shop",
+    )?;
+    serve(host, "web", "--network shop -p 8080:80 --restart always")?;
+    serve(host, "app", "--network shop --add-host up:host-gateway")?;
+    serve(host, "brief", "--network shop -p 8081:80")?;
+    let pid = docker(host, "inspect -f {{.State.Pid}} brief")?;
+    let settings = || anyhow::Ok(host.api().get("/containers/web/json")?["NetworkSettings"].take());
+    let before = settings()?;
+
+    host.kill_daemon()?;
+    answers(host, "127.0.0.1:8080", "web")?;
+    on_host(host, &format!("kill -9 {pid}"))?;
+    host.start()?;
+    ensure!(settings()? == before);
+    reaches(host, "app", "web", "web")?;
+    reaches(host, "app", "up:8080", "web")?;
+    answers(host, "[::1]:8080", "web")?;
+    run_refused(
+        host,
+        "--network shop -p 8080:80",
+        "port is already allocated",
+    )?;
+    docker(host, "wait brief")?;
+    serve(host, "next", "--network shop -p 8081:80")?;
+    answers(host, "127.0.0.1:8081", "next")?;
+
+    on_host(host, "nft flush ruleset; ip link del shop0")?;
+    answers(host, "127.0.0.1:8080", "web")?;
+
+    host.crash()?;
+    host.start()?;
+    answers(host, "127.0.0.1:8080", "web")?;
+    run_refused(
+        host,
+        "--network shop -p 8080:80",
+        "port is already allocated",
+    )?;
+
+    docker(host, "rm -f web")?;
+    host.kill_daemon()?;
+    host.start()?;
+    docker(host, "network rm shop")?;
+    eventually("nothing is left", DEADLINE, || {
+        let all = on_host(
+            host,
+            "ip -o link; nft list tables; find /run -path '*/starling/netns/*' ! -name '*.used'",
+        )?;
+        ensure!(
+            ["shop0", " se-", "starling"]
+                .iter()
+                .all(|name| !all.contains(name)),
+            "{all}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_swarm_comes_and_goes_beside_them() -> Result<()> {
+    let cluster = hosts(0, &[])?;
+    let host = cluster.host("m1");
+    // Its subnet is the one that tasks would take, and it has no device yet.
+    docker(host, "network create --subnet 172.18.0.0/16 shop")?;
+    cluster.form_swarm()?;
+    docker(
+        host,
+        &format!(
+            "service create -d --no-resolve-image --init --name task --hostname task-here -p 9090:80 {IMAGE} httpd -f -h /etc"
+        ),
+    )?;
+    answers(host, "127.0.0.1:9090", "task")?;
+    serve(host, "web", "--network shop -p 8080:80")?;
+    run_refused(host, "-p 9090:80", "address already in use")?;
+    refused(host, "network create -d overlay shop", "already exists")?;
+    let task = docker(host, "ps -q -f name=task")?;
+    reaches(host, "web", &format!("{}:9090", host.address()), "task")?;
+    reaches(host, &task, &format!("{}:8080", host.address()), "web")?;
+    misses(host, &task, "172.18.0.2")?;
+    ensure!(!host.logs().contains("repaired"), "{}", host.logs());
+    docker(host, "swarm leave -f")?;
+    answers(host, "127.0.0.1:8080", "web")
+}

@@ -1,0 +1,65 @@
+//! What plain containers are asked to be, by Docker's own command line, and what they see of it inside. Needs root.
+
+mod guards;
+mod json;
+mod limits;
+mod mounts;
+mod process;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::{Cluster, Host, IMAGE};
+
+fn on_a_host(test: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    test(cluster.hosts().next().context("no host")?)
+}
+
+/// Its output as words with one blank between them.
+fn words(host: &Host, line: &str, more: &[&str]) -> Result<String> {
+    let output = host.docker_words(line, more)?;
+    Ok(Vec::from_iter(output.split_whitespace()).join(" "))
+}
+
+fn docker(host: &Host, line: &str) -> Result<String> {
+    words(host, line, &[])
+}
+
+/// What a script says, on both streams, in a new container.
+fn inside(host: &Host, options: &str, script: &str) -> Result<String> {
+    let line = format!("run --rm --network none {options} {IMAGE} sh -c");
+    words(host, &line, &[&format!("exec 2>&1; {script}; true")])
+}
+
+fn exec(host: &Host, name: &str, script: &str) -> Result<String> {
+    words(
+        host,
+        &format!("exec {name} sh -c"),
+        &[&format!("exec 2>&1; {script}; true")],
+    )
+}
+
+/// Starts a container that stays; tells its id.
+fn idle(host: &Host, name: &str, options: &str) -> Result<String> {
+    docker(
+        host,
+        &format!("run -d --network none --name {name} {options} {IMAGE} sleep 1000000"),
+    )
+}
+
+fn refuses(host: &Host, line: &str, words: &str) -> Result<()> {
+    let said = host.docker_refuses(line, &[])?;
+    ensure!(said.contains(words), "{line}: {said}");
+    Ok(())
+}
+
+#[track_caller]
+fn has(seen: &str, part: &str) {
+    assert!(seen.contains(part), "no {part:?} in {seen:?}");
+}
+
+/// Writes a file for the host and its clients; tells its path.
+fn file(host: &Host, name: &str, text: &str) -> Result<String> {
+    let path = host.dir().join(name);
+    std::fs::write(&path, text)?;
+    Ok(path.display().to_string())
+}

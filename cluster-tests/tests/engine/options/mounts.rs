@@ -1,0 +1,141 @@
+//! Volumes and the other kinds of mount.
+
+use super::{IMAGE, docker, exec, has, idle, inside, on_a_host, refuses};
+use anyhow::Result;
+use cluster_tests::hosts::Host;
+use serde_json::{Value, json};
+
+#[test]
+fn volumes_from_creation_to_pruning() -> Result<()> {
+    on_a_host(|host| {
+        docker(host, "volume create --label team=a kept")?;
+        docker(
+            host,
+            "volume create -o type=tmpfs -o device=tmpfs -o o=size=2m memory",
+        )?;
+        assert_eq!(
+            docker(host, "volume inspect -f {{.Options.o}} memory")?,
+            "size=2m"
+        );
+        has(
+            &inside(host, "-v memory:/m -v /gone", "grep ' /m ' /proc/mounts")?,
+            "size=2048k",
+        );
+        inside(host, "-v kept:/etc", "echo written > /etc/note")?;
+        has(
+            &inside(host, "-v kept:/k:ro", "cat /k/group /k/note; rm /k/note")?,
+            "root:x:0: written rm:",
+        );
+        has(
+            &inside(host, "-v bare:/etc:nocopy", "cat /etc/group")?,
+            "No such file",
+        );
+        assert_eq!(docker(host, "volume ls -q")?, "bare kept memory");
+
+        idle(host, "user", "--mount src=kept,dst=/k -v /own")?;
+        exec(host, "user", "echo shared > /own/note")?;
+        let seen = inside(
+            host,
+            "--volumes-from user:ro",
+            "cat /k/note /own/note; touch /own/a",
+        )?;
+        assert_eq!(seen, "written shared touch: /own/a: Read-only file system");
+        refuses(host, "volume rm kept", "volume is in use")?;
+        for (filter, expected) in [
+            ("label=team=a", "kept"),
+            ("dangling=true", "bare memory"),
+            ("name=^mem", "memory"),
+        ] {
+            assert_eq!(
+                docker(host, &format!("volume ls -q -f {filter}"))?,
+                expected
+            );
+        }
+        docker(host, "rm -f user")?;
+        let anonymous = docker(host, "volume ls -q -f label=com.docker.volume.anonymous")?;
+        assert_eq!(anonymous.len(), 64, "{anonymous}");
+        docker(host, "volume rm bare memory")?;
+        has(
+            &docker(host, "volume prune -f --filter label!=team")?,
+            &anonymous,
+        );
+        idle(host, "user", "-v /own")?;
+        docker(host, "rm -f -v user")?;
+        assert_eq!(docker(host, "volume ls -q")?, "kept");
+        Ok(())
+    })
+}
+
+#[test]
+fn paths_of_the_host_and_memory() -> Result<()> {
+    on_a_host(|host| {
+        let path = host.dir().join("made");
+        inside(
+            host,
+            &format!("-v {}:/h", path.display()),
+            "echo hello > /h/note",
+        )?;
+        assert_eq!(std::fs::read_to_string(path.join("note"))?, "hello\n");
+        let options = format!(
+            "--mount type=bind,src={}/note,dst=/note,readonly --tmpfs /a:exec,size=1m --mount type=tmpfs,dst=/b,tmpfs-mode=700",
+            path.display()
+        );
+        let seen = inside(
+            host,
+            &options,
+            "cat /note; touch /note; stat -c %a /b; cat /proc/mounts",
+        )?;
+        has(&seen, "hello touch: /note: Read-only file system 700");
+        has(&seen, "/a tmpfs rw,nosuid,nodev,relatime,size=1024k");
+        has(&seen, "/b tmpfs rw,nosuid,nodev,noexec");
+        Ok(())
+    })
+}
+
+/// By the API: older command lines know neither subpaths nor mounts of images.
+fn create(host: &Host, name: &str, mounts: &Value, script: &str) -> Result<Value> {
+    let request = json!({"Image": IMAGE, "Cmd": ["sh", "-c", script], "HostConfig": {"NetworkMode": "none", "Mounts": mounts}});
+    host.api()
+        .post(&format!("/containers/create?name={name}"), &request)
+}
+
+#[test]
+fn images_and_parts_are_mounted_and_no_link_leads_out() -> Result<()> {
+    on_a_host(|host| {
+        let outside = super::file(host, "outside", "not for containers")?;
+        let fill = format!(
+            "for d in /v /i; do mkdir -p $d/part; echo $d > $d/part/note; ln -s {outside} $d/out; done"
+        );
+        host.docker_words(
+            &format!("run --name maker -v data:/v {IMAGE} sh -c"),
+            &[&fill],
+        )?;
+        docker(host, "commit maker content")?;
+        let volume = |part| json!({"Type": "volume", "Source": "data", "Target": "/a", "VolumeOptions": {"Subpath": part}});
+        let image = |part| json!({"Type": "image", "Source": "content", "Target": "/b", "ImageOptions": {"Subpath": part}});
+        for mount in [volume("out"), image("i/out")] {
+            create(host, "linked", &json!([mount]), "true")?;
+            refuses(host, "start linked", "out' of the")?;
+            docker(host, "rm linked")?;
+        }
+        let refused = create(host, "up", &json!([volume("../..")]), "true").unwrap_err();
+        has(&format!("{refused:#}"), "subpath must be a relative path");
+
+        let mounts = json!([volume("part"), image("i/part"), {"Type": "image", "Source": IMAGE, "Target": "/c"}]);
+        create(
+            host,
+            "reader",
+            &mounts,
+            "cat /a/note /b/note /c/etc/group; touch /c/a 2>&1; true",
+        )?;
+        let expected = "/v /i root:x:0: touch: /c/a: Read-only file system";
+        assert_eq!(docker(host, "start -a reader")?, expected);
+        refuses(host, "rmi content", "conflict")?;
+        docker(host, "rmi -f content")?;
+        host.kill_daemon()?;
+        host.start()?;
+        assert_eq!(docker(host, "start -a reader")?, expected);
+        assert_eq!(host.dir().join("data/mounts").read_dir()?.count(), 0);
+        Ok(())
+    })
+}

@@ -1,0 +1,166 @@
+//! `swarm doctor` finds what is wrong between hosts, and nothing where nothing is. Needs root.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::{SERVE_PAGES, Service, running, settled};
+use cluster_tests::hosts::{Api, Cluster, Host, Story, eventually, exit_code};
+use serde_json::{Value, json};
+use test_support::{DEADLINE, expect_within};
+
+/// The whole command: hosts speak for some 3 s, and whoever is silent is waited for 6 s.
+const MOST: Duration = Duration::from_secs(9);
+const PUBLISHED: u16 = 8080;
+
+#[test]
+fn what_is_wrong_between_hosts_is_found() -> Result<()> {
+    let story = Story::begin("doctor");
+    let cluster = story.step("two managers and a worker", || {
+        Cluster::builder().managers(2).workers(1).start()
+    })?;
+    let leader = cluster.leader()?;
+    let other = ["m1", "m2"].into_iter().find(|name| *name != leader.name());
+    let other = cluster.host(other.context("there are two managers")?);
+    let worker = cluster.host("w1");
+    story.step("without any network, all is well", || healthy(other))?;
+    story.step("nor is anything found with a published service", || {
+        Service::named("web")
+            .runs(SERVE_PAGES)
+            .with(
+                "/EndpointSpec",
+                json!({"Ports": [{"TargetPort": 80, "PublishedPort": PUBLISHED}]}),
+            )
+            .create(&leader.api())?;
+        settled(&leader.api(), "web", 1, DEADLINE)?;
+        healthy(leader)?;
+        let said = leader.cli(&["swarm", "doctor"])?;
+        ensure!(said.lines().count() == 1, "{said}");
+        ensure!(said.contains("1 published port"), "{said}");
+        Ok(())
+    })?;
+    let from = format!("ip saddr {}", other.address());
+    let names = (other.name(), worker.name());
+    story.step("a firewall drops the packets of tunnels", || {
+        let rule = format!("{from} udp dport 4789 drop");
+        let text = format!(
+            "UDP port 4789 from {} to {} is closed: open it in the firewall between them",
+            names.0, names.1
+        );
+        finds(leader, worker, &rule, names, "tunnels", &text)
+    })?;
+    story.step("the way carries small packets only", || {
+        let rule = format!("{from} udp dport 4789 ip length > 1400 drop");
+        finds(leader, worker, &rule, names, "large packets", "MTU")
+    })?;
+    story.step("the network card makes wrong checksums", || {
+        // Behind the headers of UDP, VXLAN, Ethernet and IP: the checksum of a datagram. A segment has a
+        // part of its number there, and is lost with it.
+        let rule = format!("{from} udp dport 4789 @th,448,16 != 0 drop");
+        finds(leader, worker, &rule, names, "checksum offload", "ethtool")
+    })?;
+    story.step("the network card cuts segments badly", || {
+        // The number of TCP in the inner IP header.
+        let rule = format!("{from} udp dport 4789 @th,312,8 6 ip length > 200 drop");
+        finds(leader, worker, &rule, names, "segmentation offload", "TCP")
+    })?;
+    story.step("the port of encrypted tunnels is closed", || {
+        encrypted(&leader.api())?;
+        let rule = format!("{from} udp dport 4790 drop");
+        let text = "open it in the firewall between them for encrypted networks";
+        finds(leader, worker, &rule, names, "encrypted tunnels", text)
+    })?;
+    story.step("a worker does not reach a manager", || {
+        let rule = format!("ip saddr {} tcp dport 2377 drop", worker.address());
+        let names = (names.1, names.0);
+        finds(leader, other, &rule, names, "managers", "TCP port 2377")
+    })?;
+    story.step("nothing is found any more", || healthy(leader))?;
+    story.step("a host is gone", || {
+        worker.crash()?;
+        let down = || {
+            let (code, found) = doctor(leader)?;
+            let problem = found["Findings"][0]["Problem"].as_str();
+            ensure!(code == 1 && problem == Some("w1 is down"), "{found:#}");
+            Ok(())
+        };
+        eventually("it is found to be down", DEADLINE, down)
+    })?;
+    cluster.take_down()
+}
+
+/// The exit code, and all that was found.
+fn doctor(host: &Host) -> Result<(i32, Value)> {
+    let start = std::time::Instant::now();
+    let done = host.try_cli(&["swarm", "doctor", "--format", "json"])?;
+    let took = start.elapsed();
+    expect_within("swarm doctor", took, MOST);
+    let found = serde_json::from_slice(&done.stdout);
+    let found = found.with_context(|| String::from_utf8_lossy(&done.stderr).into_owned())?;
+    Ok((exit_code(done.status), found))
+}
+
+fn healthy(host: &Host) -> Result<()> {
+    let (code, found) = doctor(host)?;
+    let is_empty = |key: &str| found[key].as_array().is_some_and(Vec::is_empty);
+    let all = is_empty("Findings") && is_empty("NotChecked");
+    ensure!(code == 0 && all, "exit code {code}: {found:#}");
+    ensure!(
+        found["Hosts"].as_array().map(Vec::len) == Some(3),
+        "{found:#}"
+    );
+    Ok(())
+}
+
+/// Each host gets a task on an encrypted network, and tunnels for it.
+fn encrypted(api: &Api) -> Result<()> {
+    let network = json!({"Name": "vault", "Driver": "overlay", "Options": {"encrypted": ""}});
+    api.post("/networks/create", &network)?;
+    Service::named("safe")
+        .runs("sleep 1000000")
+        .with("/Mode", json!({"Global": {}}))
+        .with("/TaskTemplate/Networks", json!([{"Target": "vault"}]))
+        .create(api)?;
+    eventually("one runs on each host", DEADLINE, || {
+        let count = running(api, "safe")?.len();
+        ensure!(count == 3, "{count} run");
+        Ok(())
+    })
+}
+
+/// With a rule in the packet filter of `at`, this alone is found, between these hosts.
+fn finds(
+    leader: &Host,
+    at: &Host,
+    rule: &str,
+    (from, to): (&str, &str),
+    check: &str,
+    text: &str,
+) -> Result<()> {
+    nft(at, "add table ip test")?;
+    nft(
+        at,
+        "add chain ip test way { type filter hook input priority 0 ; }",
+    )?;
+    nft(at, &format!("add rule ip test way {rule}"))?;
+    let (code, found) = doctor(leader)?;
+    nft(at, "delete table ip test")?;
+    ensure!(code == 1, "exit code {code}: {found:#}");
+    let findings = found["Findings"].as_array().context("no findings")?;
+    let [finding] = findings.as_slice() else {
+        anyhow::bail!("not one finding: {found:#}");
+    };
+    let word = |key: &str| finding[key].as_str().unwrap_or_default();
+    let said = format!("{}: {}", word("Problem"), word("Remedy"));
+    ensure!(word("Check") == check && said.contains(text), "{found:#}");
+    let hosts = (&finding["From"], &finding["To"]);
+    ensure!(hosts == (&json!([from]), &json!([to])), "{found:#}");
+    Ok(())
+}
+
+fn nft(host: &Host, words: &str) -> Result<()> {
+    let command: Vec<&str> = ["nft"].into_iter().chain(words.split(' ')).collect();
+    let done = host.exec(&command)?;
+    let said = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "nft {words}: {said}");
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! Services, nodes and networks of a cluster, on real processes. Needs root.
+
+mod bad_input;
+mod command_lines;
+mod doctor;
+mod durability;
+mod faults;
+mod five_managers;
+mod healing;
+mod images_in_a_cluster;
+mod joining;
+mod logs_and_limits;
+mod main_path;
+mod networks;
+mod nodes_in_full;
+mod one_replica;
+mod recovery;
+mod registry_credentials;
+mod released;
+mod services_further;
+mod services_in_full;
+mod stacks;
+mod upgrade;

@@ -1,0 +1,233 @@
+//! From each released binary to this one, host by host, under load.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::{
+    SERVE_PAGES, Service, force_update, ids, serves, settled, summary,
+};
+use cluster_tests::hosts::visitors::ask;
+use cluster_tests::hosts::writers::{Writers, all_there};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually};
+use serde_json::json;
+use test_support::DEADLINE;
+
+const PUBLISHED: u16 = 8000;
+const REPLICAS: usize = 10;
+
+#[test]
+fn from_0_1_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.1.0")
+}
+
+#[test]
+fn from_0_2_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.2.0")
+}
+
+fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
+    let Some(released) = test_support::released(version, "starling") else {
+        return Ok(());
+    };
+    let has_networks = version != "0.1.0";
+    let story = Story::begin(&format!("a rolling upgrade from {version}"));
+    let new = Daemon::starling()?;
+    let new = new.binary()?;
+    let cluster = story.step("3 managers and 2 workers of the released version", || {
+        let args = Vec::new();
+        let binary = released.clone();
+        let daemon = Daemon::Starling { binary, args };
+        Cluster::builder()
+            .managers(3)
+            .workers(2)
+            .daemon(daemon)
+            .start()
+    })?;
+    let web = Service::named("web").replicas(REPLICAS as u64);
+    web.create(&cluster.host("m1").api())?;
+    let before = settled(&cluster.host("m1").api(), "web", REPLICAS, DEADLINE)?;
+    if has_networks {
+        story.step("a published service on an overlay network", || {
+            publish(&cluster)
+        })?;
+    }
+    let containers = containers(&cluster);
+    let writers = Writers::start(&cluster, "upgrade");
+    let leader = cluster.leader()?.name().to_owned();
+    // The leader goes in the middle: before and after it, members of both versions follow one of the other.
+    let (leaders, others): (Vec<&Host>, Vec<&Host>) =
+        cluster.hosts().partition(|host| host.name() == leader);
+    let mut order = others;
+    order.splice(1..1, leaders);
+    let mut old_managers: BTreeSet<_> = cluster.managers().map(Host::name).collect();
+    for (round, host) in (1..).zip(order) {
+        story.step(&format!("upgrade {}", host.name()), || {
+            upgrade(&cluster, host, new)?;
+            if old_managers.remove(host.name()) {
+                ask_an_upgraded(
+                    host,
+                    round,
+                    !has_networks && !old_managers.is_empty(),
+                    !has_networks,
+                )?;
+            }
+            if has_networks {
+                traffic_flows(&cluster)?;
+            }
+            Ok(())
+        })?;
+    }
+    let acknowledged = writers.stop()?;
+    println!(
+        "            {} writes were acknowledged",
+        acknowledged.len()
+    );
+    story.step("nothing was lost, and nothing restarted", || {
+        all_there(&cluster, &acknowledged, DEADLINE)?;
+        let api = cluster.leader()?.api();
+        let after = serves(&api, "web", REPLICAS, DEADLINE)?;
+        ensure!(ids(&before) == ids(&after), "{}", summary(&api, "web")?);
+        let gone: Vec<_> = containers
+            .difference(&self::containers(&cluster))
+            .cloned()
+            .collect();
+        ensure!(gone.is_empty(), "containers that ended: {gone:?}");
+        Ok(())
+    })?;
+    story.step("what was refused is taken now", || {
+        ask_an_upgraded(cluster.follower()?, 0, false, false)
+    })?;
+    cluster.take_down()
+}
+
+fn publish(cluster: &Cluster) -> Result<()> {
+    let api = cluster.host("m1").api();
+    api.post(
+        "/networks/create",
+        &json!({"Name": "shop", "Driver": "overlay"}),
+    )?;
+    let ports = json!({"Ports": [{"TargetPort": 80, "PublishedPort": PUBLISHED}]});
+    Service::named("pages")
+        .runs(SERVE_PAGES)
+        .with("/Mode", json!({"Global": {}}))
+        .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
+        .with("/EndpointSpec", ports)
+        .create(&api)?;
+    settled(&api, "pages", cluster.hosts().count(), DEADLINE)?;
+    traffic_flows(cluster)
+}
+
+/// Every task answers at the published port of every host, and at the service's name in the task of every host.
+fn traffic_flows(cluster: &Cluster) -> Result<()> {
+    let tasks = cluster.hosts().count();
+    for host in cluster.hosts() {
+        let port = SocketAddr::from((host.address(), PUBLISHED));
+        let mut pages = BTreeSet::new();
+        eventually(&format!("all tasks answer at {port}"), DEADLINE, || {
+            pages.insert(host.in_network(|| ask(port))?);
+            ensure!(pages.len() == tasks, "{pages:?}");
+            Ok(())
+        })?;
+        let task = host.cli_words("ps -q --filter name=pages", &[])?;
+        let fetch = "for i in 1 2 3 4 5 6 7 8; do timeout 5 wget -qO- pages; echo; done";
+        let mut pages = BTreeSet::new();
+        eventually(
+            &format!("all tasks answer the one on {}", host.name()),
+            DEADLINE,
+            || {
+                let answers = host.cli(&["exec", task.trim(), "sh", "-c", fetch])?;
+                pages.extend(
+                    answers
+                        .lines()
+                        .filter(|line| !line.is_empty())
+                        .map(str::to_owned),
+                );
+                ensure!(pages.len() == tasks, "{pages:?}");
+                Ok(())
+            },
+        )?;
+    }
+    Ok(())
+}
+
+/// What a person would do while half of the cluster is upgraded: new services and updates, on this very host.
+fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
+    host.upgrade(binary)?;
+    cluster.wait_all_ready()?;
+    let api = cluster.managers().next().context("no manager")?.api();
+    let name = format!("on-{}", host.name());
+    let here = Service::named(&name).constraint(&format!("node.hostname=={}", host.name()));
+    here.create(&api)?;
+    let first = serves(&api, &name, 1, DEADLINE)?;
+    force_update(&api, &name)?;
+    eventually("its task is replaced", DEADLINE, || {
+        let now = serves(&api, &name, 1, DEADLINE)?;
+        ensure!(ids(&now) != ids(&first), "{}", summary(&api, &name)?);
+        Ok::<_, anyhow::Error>(())
+    })
+}
+
+/// What hosts of 0.1.0 would lose is refused by name, whoever leads; all else works.
+fn ask_an_upgraded(manager: &Host, round: u16, old_managers: bool, old_hosts: bool) -> Result<()> {
+    let create = "service create -d --no-resolve-image --replicas 0";
+    for known in [
+        format!(
+            "{create} --name plain --network host --log-driver json-file --log-opt max-size=1m {IMAGE}"
+        ),
+        "service update -d --force plain".into(),
+        "service rm plain".into(),
+        "node update --label-add seen=yes w1".into(),
+        "swarm update --task-history-limit 4".into(),
+        "network ls".into(),
+        "network create near".into(),
+        "network rm near".into(),
+    ] {
+        manager.docker_words(&known, &[])?;
+    }
+    let with = |flags: &str| format!("{create} {flags} {IMAGE}");
+    for (new, word, is_refused) in [
+        (with("--depends-on web"), "depends on", old_managers),
+        (
+            with("--dry-run --depends-on web"),
+            "depends on",
+            old_managers,
+        ),
+        (with(&format!("-p {}:80", 8080 + round)), "ports", old_hosts),
+        (with("--network bridge"), "networks", old_hosts),
+        (with("--host up:host-gateway"), "host-gateway", old_hosts),
+        (with("--log-driver local"), "log driver", old_hosts),
+        (
+            format!("network create -d overlay far-{round}"),
+            "network",
+            old_managers,
+        ),
+    ] {
+        if is_refused {
+            let refusal = manager.cli_refuses(&new, &[])?;
+            ensure!(
+                refusal.contains(word) && refusal.contains("upgrade"),
+                "{new}: {refusal}"
+            );
+        } else {
+            // The leader may not have heard of the last upgrade yet.
+            eventually(&new, DEADLINE, || manager.cli_words(&new, &[]))?;
+        }
+    }
+    Ok(())
+}
+
+/// Containers of the service, each with its first process.
+fn containers(cluster: &Cluster) -> BTreeSet<(String, String, i32)> {
+    let hosts = cluster.hosts();
+    let all = hosts.flat_map(|host| {
+        let mut processes = host.container_processes();
+        processes.sort_by_key(|process| (process.id.start_time, process.id.pid));
+        let name = host.name().to_owned();
+        processes
+            .into_iter()
+            .map(move |process| (name.clone(), process.group, process.id.pid))
+    });
+    all.collect()
+}

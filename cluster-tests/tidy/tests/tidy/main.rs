@@ -1,0 +1,5 @@
+//! The rules of the repository that a program can check. They need neither root nor a build of the product.
+
+mod architecture;
+mod dependencies;
+mod support;

@@ -1,0 +1,169 @@
+//! Containers that the supervisor stops by itself. Needs root and /bin/busybox.
+
+use std::time::Duration;
+
+use crate::common::{Host, config, entries, output};
+use sandbox::{
+    ContainerSpec, SHUTDOWN_MARK, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, Status, StopRule,
+    Supervisor,
+};
+use test_support::eventually;
+
+/// Says that it was asked to end, and does.
+const OBEYS: &str = "trap 'echo asked; exit 0' USR1; echo ready; while :; do sleep 0.02; done";
+/// Says so, too, and goes on.
+const STAYS: &str = "trap 'echo asked' TERM; echo ready; while :; do sleep 0.02; done";
+
+fn replaced(mut spec: ContainerSpec, signal: i32, grace_ms: u64) -> ContainerSpec {
+    spec.stop = StopRule {
+        signal,
+        grace_ms,
+        replaced: true,
+    };
+    spec
+}
+
+fn runs(pid: i32) -> bool {
+    std::path::Path::new(&format!("/proc/{pid}")).exists()
+}
+
+/// The host's daemon goes, and others come with this limit.
+async fn daemon(host: &mut Host, limit: Duration) {
+    let mut config = config(host.directory.path());
+    config.absence_limit = limit;
+    host.reconnect_with(&config).await;
+}
+
+#[tokio::test]
+async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
+    const LIMIT: Duration = Duration::from_secs(3);
+    let mut host = Host::new().await;
+    daemon(&mut host, LIMIT).await;
+    let obeys = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);
+    let stays = replaced(host.shell(STAYS), libc::SIGTERM, 500);
+    let own = host.shell(STAYS);
+    let mut pids = Vec::new();
+    for spec in [&obeys, &stays, &own] {
+        pids.push(host.start(spec).await.pid);
+        eventually("it is ready", || output(spec) == "ready\n").await;
+    }
+
+    // Back in time, again and again: nothing happens.
+    for _ in 0..4 {
+        host.disconnect();
+        tokio::time::sleep(LIMIT / 3).await;
+        daemon(&mut host, LIMIT).await;
+    }
+    assert!(pids.iter().all(|pid| runs(*pid)));
+    assert_eq!(output(&obeys), "ready\n");
+
+    host.disconnect();
+    eventually("the first two end", || !runs(pids[0]) && !runs(pids[1])).await;
+    assert!(runs(pids[2]), "nobody replaces the third one");
+    assert_eq!(output(&obeys), "ready\nasked\n");
+    assert_eq!(entries(stays.log.path())[1].1, "asked\n");
+    daemon(&mut host, Duration::from_secs(60)).await;
+    for (spec, code) in [(&obeys, 0), (&stays, 137)] {
+        let exit = host.exit(&spec.id).await;
+        assert_eq!(exit.exit_code, code);
+        assert_eq!(exit.error, STOPPED_WITHOUT_DAEMON);
+    }
+}
+
+#[tokio::test]
+async fn a_daemon_that_says_goodbye_is_absent_at_once() {
+    let mut host = Host::new().await;
+    daemon(&mut host, Duration::from_millis(300)).await;
+    let spec = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);
+    host.start(&spec).await;
+    eventually("it is ready", || output(&spec) == "ready\n").await;
+    host.supervisor.leave().await.unwrap();
+    // It takes its time to end, and its connection is still there.
+    assert_eq!(host.exit(&spec.id).await.error, STOPPED_WITHOUT_DAEMON);
+}
+
+#[tokio::test]
+async fn a_host_that_shuts_down_gives_everything_its_grace() {
+    let mut host = Host::new().await;
+    let mut obeys = host.shell(OBEYS);
+    obeys.stop.signal = libc::SIGUSR1;
+    let mut stays = host.shell(STAYS);
+    stays.stop.grace_ms = 300;
+    for spec in [&obeys, &stays] {
+        host.start(spec).await;
+        eventually("it is ready", || output(spec) == "ready\n").await;
+    }
+    let late = host.shell("true");
+    let supervisor = host.supervisor.pid();
+    host.disconnect();
+    // SAFETY: takes no pointers; the process is our child, reaped by tokio only after its end.
+    let terminate = || unsafe { libc::kill(supervisor, libc::SIGTERM) };
+    // Somebody ends all processes of this name: the host goes on, and so do its containers.
+    terminate();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert_eq!(output(&obeys), "ready\n");
+    // As an init system does with everything that is left.
+    let mark = host.exec_root().join(SHUTDOWN_MARK);
+    std::fs::write(&mark, "").unwrap();
+    terminate();
+    eventually("the supervisor ends", || {
+        let stat = std::fs::read_to_string(format!("/proc/{supervisor}/stat"));
+        stat.is_ok_and(|stat| stat.contains(") Z")) || !runs(supervisor)
+    })
+    .await;
+    assert_eq!(output(&obeys), "ready\nasked\n");
+    std::fs::remove_file(mark).unwrap();
+    // Its successor knows how they ended, and works as usual.
+    host.reconnect().await;
+    for (spec, code) in [(&obeys, 0), (&stays, 137)] {
+        let exit = host.exit(&spec.id).await;
+        assert_eq!(
+            (exit.exit_code, exit.error.as_str()),
+            (code, STOPPED_WITH_HOST)
+        );
+    }
+    assert_eq!(host.run(&late).await.0.exit_code, 0);
+}
+
+#[tokio::test]
+async fn a_daemon_can_ask_for_that_too() {
+    let mut host = Host::new().await;
+    let mut obeys = host.shell(OBEYS);
+    obeys.stop.signal = libc::SIGUSR1;
+    host.start(&obeys).await;
+    eventually("it is ready", || output(&obeys) == "ready\n").await;
+    let stays = host.shell(STAYS);
+    host.start(&stays).await;
+    eventually("it is ready", || output(&stays) == "ready\n").await;
+    host.supervisor.stop_all().await.unwrap();
+    // The cluster wants it to end, too: it hears that once.
+    eventually("it is asked", || output(&stays) == "ready\nasked\n").await;
+    let again = host.supervisor.signal(&stays.id, libc::SIGTERM).await;
+    again.unwrap();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(output(&stays), "ready\nasked\n");
+    host.supervisor.kill_all(&stays.id).await.unwrap();
+    host.exit(&stays.id).await;
+    host.supervisor.acknowledge(&stays.id, 1).await.unwrap();
+    let late = host.shell("true");
+    let refused = host.start_error(&late).await.to_string();
+    assert!(refused.contains("shuts down"), "{refused}");
+    assert_eq!(host.exit(&obeys.id).await.error, STOPPED_WITH_HOST);
+    let held = host.supervisor.list().await.unwrap();
+    assert!(matches!(held[0].status, Status::Exited(_)), "{held:?}");
+    host.supervisor.acknowledge(&obeys.id, 1).await.unwrap();
+}
+
+/// A supervisor is not lost by connecting to it a second time.
+#[tokio::test]
+async fn any_daemon_that_is_there_counts() {
+    let mut host = Host::new().await;
+    daemon(&mut host, Duration::from_millis(300)).await;
+    let spec = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);
+    let pid = host.start(&spec).await.pid;
+    let other = Supervisor::connect(&host.exec_root()).await.unwrap();
+    assert!(other.is_some());
+    host.supervisor.leave().await.unwrap();
+    tokio::time::sleep(Duration::from_millis(900)).await;
+    assert!(runs(pid));
+}

@@ -1,0 +1,79 @@
+//! Containers that run again, and that are frozen.
+
+use std::time::Duration;
+
+use crate::common::{Host, exec_shell};
+use sandbox::streams::{Process, Wanted};
+use sandbox::{Event, ExecError};
+use test_support::DEADLINE;
+use tokio::time::timeout;
+
+const BOTH_WAYS: Wanted = Wanted {
+    stdin: true,
+    stdout: true,
+    stderr: false,
+};
+
+#[tokio::test]
+async fn what_is_meant_for_one_run_does_not_touch_the_next() {
+    let mut host = Host::new().await;
+    let mut spec = host.shell("echo $RUN");
+    let second = host.supervisor.attach(&spec.id, Process::Run(2), BOTH_WAYS);
+    let mut second = second.await.unwrap();
+    for run in [1, 2] {
+        (spec.run, spec.env) = (run, vec![format!("RUN={run}")]);
+        host.start(&spec).await;
+        let event = host.event().await;
+        assert!(
+            matches!(&event, Event::Exited { exit, .. } if exit.run == run),
+            "{event:?}"
+        );
+    }
+    let heard = timeout(DEADLINE, second.output.read()).await.unwrap();
+    assert_eq!(heard.unwrap().1, b"2\n");
+    host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
+    assert_eq!(host.supervisor.list().await.unwrap()[0].run, 2);
+    host.supervisor.acknowledge(&spec.id, 2).await.unwrap();
+    assert_eq!(host.supervisor.list().await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_frozen_container_stands_still_and_can_be_ended() {
+    let mut host = Host::new().await;
+    for (signal, exit_code) in [(libc::SIGTERM, 3), (libc::SIGKILL, 137)] {
+        let mut spec = host.shell("trap 'exit 3' TERM; head -n 1; while :; do sleep 0.01; done");
+        spec.open_stdin = true;
+        host.start(&spec).await;
+        let (supervisor, id) = (host.supervisor.clone(), &spec.id);
+        let mut talk = supervisor
+            .attach(id, Process::Run(1), BOTH_WAYS)
+            .await
+            .unwrap();
+        supervisor.freeze(id).await.unwrap();
+        assert!(
+            supervisor
+                .list()
+                .await
+                .unwrap()
+                .iter()
+                .any(|held| held.frozen)
+        );
+        let refused = supervisor.exec(id, exec_shell("true")).await;
+        assert!(
+            matches!(refused, Err(ExecError::NotRunning(_))),
+            "{refused:?}"
+        );
+        talk.input.write(b"x\n").await.unwrap();
+        let mut answer = Box::pin(talk.output.read());
+        assert!(
+            timeout(Duration::from_millis(100), &mut answer)
+                .await
+                .is_err()
+        );
+        supervisor.thaw(id).await.unwrap();
+        assert_eq!(timeout(DEADLINE, answer).await.unwrap().unwrap().1, b"x\n");
+        supervisor.freeze(id).await.unwrap();
+        supervisor.signal(id, signal).await.unwrap();
+        assert_eq!(host.exit(id).await.exit_code, exit_code);
+    }
+}

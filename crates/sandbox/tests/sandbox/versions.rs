@@ -1,0 +1,206 @@
+//! Supervisors of two versions beside each other. Needs root and /bin/busybox; one test needs the
+//! binary of 0.1.0.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::common::{Host, config, output};
+use sandbox::{ContainerSpec, StopRule, Supervisor, SupervisorConfig};
+use test_support::eventually;
+
+const RUNS: &str = "trap 'echo asked; exit 5' TERM; echo ready; while :; do sleep 0.02; done";
+
+/// As after an upgrade: the same program in another file.
+fn upgraded(host: &Host) -> SupervisorConfig {
+    let mut config = config(host.directory.path());
+    let new = host.path("upgraded");
+    std::fs::copy(&config.binary, &new).unwrap();
+    config.binary = new;
+    config
+}
+
+fn runs(pid: i32) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ")
+        .is_some_and(|(_, rest)| !rest.starts_with('Z'))
+}
+
+async fn start(host: &Host, spec: &ContainerSpec) -> i32 {
+    let started = host.start(spec).await;
+    eventually("it is ready", || output(spec) == "ready\n").await;
+    started.pid
+}
+
+/// Parent of a process.
+fn parent(pid: i32) -> i32 {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    let (_, rest) = stat.rsplit_once(") ").unwrap();
+    rest.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn an_old_supervisor_keeps_its_containers_until_they_end() {
+    let mut host = Host::new().await;
+    let (first, second) = (host.shell(RUNS), host.shell(RUNS));
+    let old = host.supervisor.pid();
+    let first_pid = start(&host, &first).await;
+    start(&host, &second).await;
+
+    host.reconnect_with(&upgraded(&host)).await;
+    let new = host.supervisor.pid();
+    assert_ne!(new, old);
+    let third = host.shell(RUNS);
+    let third_pid = start(&host, &third).await;
+    assert_eq!((parent(first_pid), parent(third_pid)), (old, new));
+
+    // One daemon sees and drives all of them.
+    let held = host.supervisor.list().await.unwrap();
+    assert_eq!(held.len(), 3, "{held:?}");
+    for spec in [&first, &third] {
+        assert_eq!(host.exec(spec, "echo here").await, (0, "here\n".into()));
+    }
+    host.supervisor
+        .signal(&first.id, libc::SIGTERM)
+        .await
+        .unwrap();
+    assert_eq!(host.exit(&first.id).await.exit_code, 5);
+    host.supervisor.acknowledge(&first.id, 1).await.unwrap();
+    assert!(runs(old), "it has another one");
+    host.supervisor.kill_all(&second.id).await.unwrap();
+    assert_eq!(host.exit(&second.id).await.exit_code, 137);
+    host.supervisor.acknowledge(&second.id, 1).await.unwrap();
+    eventually("the old supervisor ends", || !runs(old)).await;
+    assert_eq!(host.exec(&third, "echo here").await, (0, "here\n".into()));
+
+    // The next daemon finds only the new one, wherever that lives.
+    host.reconnect_with(&upgraded_again(&host)).await;
+    assert_eq!(host.supervisor.pid(), new);
+    host.supervisor.kill_all(&third.id).await.unwrap();
+    host.exit(&third.id).await;
+    host.supervisor.acknowledge(&third.id, 1).await.unwrap();
+}
+
+/// The file that [`upgraded`] made.
+fn upgraded_again(host: &Host) -> SupervisorConfig {
+    let mut config = config(host.directory.path());
+    config.binary = host.path("upgraded");
+    config
+}
+
+#[tokio::test]
+async fn an_old_supervisor_without_containers_gives_way() {
+    let mut host = Host::new().await;
+    let old = host.supervisor.pid();
+    host.reconnect_with(&upgraded(&host)).await;
+    assert_ne!(host.supervisor.pid(), old);
+    eventually("the old supervisor ends", || !runs(old)).await;
+    assert!(!host.exec_root().join("supervisors").exists());
+}
+
+#[tokio::test]
+async fn one_that_dies_beside_the_other_loses_only_its_own() {
+    let mut host = Host::new().await;
+    let first = host.shell(RUNS);
+    let old = host.supervisor.pid();
+    start(&host, &first).await;
+    host.reconnect_with(&upgraded(&host)).await;
+    let second = host.shell(RUNS);
+    let second_pid = start(&host, &second).await;
+    // SAFETY: takes no pointers; the process is our child, reaped by tokio only after its end.
+    unsafe { libc::kill(old, libc::SIGKILL) };
+    while host.event().await != sandbox::Event::SupervisorLost {}
+    host.reconnect_with(&upgraded_again(&host)).await;
+    assert_eq!(host.exit(&first.id).await.exit_code, 137);
+    assert!(runs(second_pid));
+    host.supervisor.acknowledge(&first.id, 1).await.unwrap();
+    host.supervisor.kill_all(&second.id).await.unwrap();
+}
+
+struct Killed(std::process::Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+async fn released_supervisor(binary: &Path, exec_root: &Path) -> Killed {
+    // The last one's.
+    std::fs::remove_file(exec_root.join("supervisor.sock")).unwrap();
+    let child = std::process::Command::new(binary)
+        .args(["supervisor", "--exec-root"])
+        .arg(exec_root)
+        .stdout(std::process::Stdio::null())
+        .spawn()
+        .unwrap();
+    let child = Killed(child);
+    let socket = exec_root.join("supervisor.sock");
+    eventually("it listens", || socket.exists()).await;
+    child
+}
+
+#[tokio::test]
+async fn the_supervisor_of_the_first_release_is_driven() {
+    let Some(released) = test_support::released("0.1.0", "starling") else {
+        return;
+    };
+    let mut host = Host::new().await;
+    host.supervisor.shutdown().await.unwrap();
+    let first_one = host.supervisor.pid();
+    eventually("it ends", || !runs(first_one)).await;
+    let old = released_supervisor(&released, &host.exec_root()).await;
+    let old_pid = i32::try_from(old.0.id()).unwrap();
+    let connected = Supervisor::connect(&host.exec_root()).await.unwrap();
+    let (by_old, events) = connected.expect("it answers");
+    let (task, other) = (host.shell(RUNS), host.shell(RUNS));
+    for spec in [&task, &other] {
+        by_old.start(spec.clone()).await.unwrap();
+        eventually("it is ready", || output(spec) == "ready\n").await;
+    }
+    drop((by_old, events));
+
+    let mut config = config(host.directory.path());
+    config.absence_limit = Duration::from_secs(1);
+    host.reconnect_with(&config).await;
+    let second = host.supervisor.pid();
+    assert_ne!(second, old_pid);
+    let held = host.supervisor.list().await.unwrap();
+    let rules = held.into_iter().map(|state| (state, StopRule::default()));
+    host.supervisor.watch_over(rules.collect()).await.unwrap();
+
+    // Another upgrade before anything was started: what the second one watches over does not keep it.
+    config.binary = upgraded(&host).binary;
+    host.reconnect_with(&config).await;
+    assert!(![old_pid, second].contains(&host.supervisor.pid()));
+    eventually("the second one ends", || !runs(second)).await;
+    let new = host.shell(RUNS);
+    start(&host, &new).await;
+    let held = host.supervisor.list().await.unwrap();
+    assert_eq!(held.len(), 3, "{held:?}");
+    assert_eq!(host.exec(&task, "echo here").await, (0, "here\n".into()));
+
+    // The old one stops nothing by itself: the new one does it.
+    let rule = |id: &str| StopRule {
+        replaced: id == task.id,
+        ..StopRule::default()
+    };
+    let rules = held.into_iter().map(|state| {
+        let rule = rule(&state.id);
+        (state, rule)
+    });
+    host.supervisor.watch_over(rules.collect()).await.unwrap();
+    host.disconnect();
+    eventually("the task is stopped", || output(&task) == "ready\nasked\n").await;
+    host.reconnect_with(&config).await;
+    assert_eq!(host.exit(&task.id).await.exit_code, 5);
+    assert_eq!(output(&other), "ready\n");
+    host.supervisor.acknowledge(&task.id, 1).await.unwrap();
+    host.supervisor.kill_all(&other.id).await.unwrap();
+    host.exit(&other.id).await;
+    host.supervisor.acknowledge(&other.id, 1).await.unwrap();
+    eventually("the old supervisor ends", || !runs(old_pid)).await;
+    host.supervisor.kill_all(&new.id).await.unwrap();
+    host.exit(&new.id).await;
+}

@@ -1,0 +1,12 @@
+//! What the tests of all crates share. The product does not depend on this crate.
+#![forbid(unsafe_code)]
+
+mod fuzz;
+mod prerequisite;
+mod speed;
+mod wait;
+
+pub use fuzz::fuzz;
+pub use prerequisite::{not_checked, released};
+pub use speed::expect_within;
+pub use wait::{DEADLINE, eventually, eventually_some, in_time};

@@ -1,0 +1,40 @@
+//! Checks that cannot run on this machine.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::PathBuf;
+
+/// Names the file from which `scripts/verify` lists these checks at its end.
+const REPORT: &str = "STARLING_NOT_CHECKED";
+/// Names a directory that has one for each released version.
+const RELEASES: &str = "STARLING_RELEASES";
+
+/// Records that the calling test leaves out a check because a prerequisite is missing. The gate lists the test with
+/// `reason` and does not count it as passed.
+#[track_caller]
+pub fn not_checked(reason: &str) {
+    let file = std::panic::Location::caller().file();
+    // The test harness names each thread after its test.
+    let thread = std::thread::current();
+    let line = format!("{file} {}: {reason}\n", thread.name().unwrap_or("?"));
+    eprint!("NOT CHECKED {line}");
+    if let Some(path) = std::env::var_os(REPORT) {
+        let report = OpenOptions::new().create(true).append(true).open(path);
+        // One write, so that the lines of tests that run side by side do not mix.
+        let written = report.and_then(|mut report| report.write_all(line.as_bytes()));
+        written.unwrap_or_else(|error| panic!("cannot write to the file in {REPORT}: {error}"));
+    }
+}
+
+/// The file `name` of a released version, `starling` or `data.tar`. Where it is missing, the test is [`not_checked`].
+#[track_caller]
+pub fn released(version: &str, name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os(RELEASES).map(|all| PathBuf::from(all).join(version).join(name));
+    let found = path.filter(|path| path.is_file());
+    if found.is_none() {
+        not_checked(&format!(
+            "{RELEASES} names no directory with {version}/{name}"
+        ));
+    }
+    found
+}

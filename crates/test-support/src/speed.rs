@@ -1,0 +1,18 @@
+//! Bounds on speed, which only an idle machine can judge.
+
+use std::time::Duration;
+
+/// Set by `scripts/soak`, which runs these tests one at a time.
+const ENFORCE: &str = "STARLING_CHECK_SPEED";
+
+/// Prints how long `what` took. Panics if that is `limit` or more, but only under `scripts/soak`: the gate runs tests
+/// side by side and judges order and outcome.
+#[track_caller]
+pub fn expect_within(what: &str, took: Duration, limit: Duration) {
+    let line = format!("{what} took {took:.2?}; the limit is {limit:.2?}");
+    println!("{line}");
+    assert!(
+        took < limit || std::env::var_os(ENFORCE).is_none(),
+        "{line}"
+    );
+}

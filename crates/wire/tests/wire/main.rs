@@ -1,0 +1,5 @@
+//! Conversions and encodings, from outside the crate.
+
+mod any;
+mod round_trip;
+mod secrets;

@@ -1,0 +1,48 @@
+# Shared by verify, check and soak: sourced after common.sh. How tests are built, what they need, and what they left out.
+
+target=$(cargo_target_dir)
+
+# Cargo gives dependencies the features that the selected packages ask for. With these two beside any other, that is the
+# same set as for the whole workspace, and nothing is built twice.
+same_features="-p starling -p test-support"
+
+# run_tests CARGO-ARGUMENTS... -- FILTER...
+run_tests() {
+    if cargo nextest --version >/dev/null 2>&1; then
+        run cargo nextest run --locked "$@"
+    else
+        echo "cargo-nextest is not installed: the tests run one at a time, which takes about three times as long"
+        RUST_TEST_THREADS=1 run cargo test --locked --no-fail-fast "$@"
+    fi
+}
+
+# The programs that tests drive, and Docker's clients that Debian does not have.
+install_test_tools() {
+    need busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
+        apparmor_parser
+    if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
+        run python3 -m venv "$target/python"
+        run "$target/python/bin/pip" install -q --disable-pip-version-check docker==7.1.0
+    fi
+    if [ -z "${STARLING_DOCKER_PLUGINS:-}" ] && [ ! -x "$target/docker-plugins/bin/docker-buildx" ] && have micromamba; then
+        run micromamba create -y -q -p "$target/docker-plugins" -c conda-forge docker-compose=5.5.1 docker-buildx=0.34.1
+    fi
+}
+
+# Tells the tests where those are, and the released versions, unless the caller has named others.
+export_test_tools() {
+    [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
+    [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
+    [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
+}
+
+# Tests write here what they could not check on this machine; see `test_support::not_checked`.
+mkdir -p "$target"
+export STARLING_NOT_CHECKED="$target/not-checked"
+: >"$STARLING_NOT_CHECKED"
+
+list_not_checked() {
+    [ -s "$STARLING_NOT_CHECKED" ] || return 0
+    say "NOT CHECKED for lack of a prerequisite; these do not count as passed"
+    sort -u "$STARLING_NOT_CHECKED"
+}
