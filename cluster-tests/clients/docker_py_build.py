@@ -1,4 +1,4 @@
-"""Builds the project `app` of tests/build_clients.rs with Docker's library for Python."""
+"""Builds the project `app` of tests/build/clients.rs with Docker's library for Python."""
 
 import io
 import json

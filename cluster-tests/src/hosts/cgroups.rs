@@ -3,14 +3,11 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::DEADLINE;
 
 use super::wait::eventually;
-
-/// A group can be removed only when the kernel has buried its last process, a moment after that one's exit.
-const REMOVE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Controllers that containers are limited by; version 2 hands them down level by level.
 const CONTROLLERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
@@ -82,11 +79,9 @@ pub(super) fn join(path: &str) -> Result<()> {
 pub(super) fn remove(path: &str) -> Result<()> {
     for root in hierarchies()? {
         let group = root.join(path.trim_start_matches('/'));
-        eventually(
-            &format!("{} is removed", group.display()),
-            REMOVE_LIMIT,
-            || remove_tree(&group),
-        )?;
+        eventually(&format!("{} is removed", group.display()), DEADLINE, || {
+            remove_tree(&group)
+        })?;
     }
     Ok(())
 }

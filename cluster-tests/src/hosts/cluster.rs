@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
+use test_support::DEADLINE;
 
 use super::daemon::{Daemon, helper};
 use super::host::{Host, Lab};
@@ -25,12 +26,8 @@ const FIRST_MANAGER: u8 = 11;
 const FIRST_WORKER: u8 = 101;
 /// Users are here.
 pub(super) const OUTSIDE: Ipv4Addr = address_with(254);
-/// A node that joined asks for its certificate, connects and reports: some round trips, on a loaded machine.
-const JOIN_LIMIT: Duration = Duration::from_secs(30);
 /// For one look at what a manager thinks: one that hangs must not stop us from asking the others.
 const LOOK_LIMIT: Duration = Duration::from_secs(2);
-/// An election is over in 1.3 s; the limit that the project sets itself for the worst case is 5 s.
-const LEADER_LIMIT: Duration = Duration::from_secs(20);
 
 /// What a host is asked to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -300,7 +297,7 @@ impl Cluster {
 
     /// Waits until the leader sees every host ready, and every manager reachable.
     pub fn wait_all_ready(&self) -> Result<()> {
-        eventually("all nodes are ready", JOIN_LIMIT, || {
+        eventually("all nodes are ready", DEADLINE, || {
             let nodes = self.nodes()?;
             ensure!(
                 nodes.len() == self.hosts.len(),
@@ -348,9 +345,7 @@ impl Cluster {
 
     /// The manager that most managers take for the leader, as soon as there is one.
     pub fn leader(&self) -> Result<&Host> {
-        eventually("the managers have a leader", LEADER_LIMIT, || {
-            self.leader_now()
-        })
+        eventually("the managers have a leader", DEADLINE, || self.leader_now())
     }
 
     /// The manager that more than half of all managers take for the leader now.

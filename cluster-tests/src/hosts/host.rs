@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::Signal;
+use test_support::DEADLINE;
 
 use super::api::Api;
 use super::background::Background;
@@ -21,10 +22,6 @@ use super::process::{OWN_GROUP, Process, ProcessId};
 use super::switch::{Switch, in_network, network_of};
 use super::wait::eventually;
 
-/// A daemon reads its log and its containers before it answers; a debug build on a loaded machine needs seconds.
-const READY_LIMIT: Duration = Duration::from_secs(30);
-/// A helper that only has to reap its child.
-const REAP_LIMIT: Duration = Duration::from_secs(20);
 /// Lines of a daemon's log that are shown with a failure.
 const LOG_TAIL_LINES: usize = 60;
 
@@ -266,7 +263,7 @@ impl Host {
         let api = self.api().within(Duration::from_secs(2));
         eventually(
             &format!("the daemon of {} answers", self.name),
-            READY_LIMIT,
+            DEADLINE,
             || {
                 if self.daemon().is_none() {
                     return Ok(Err(anyhow!(
@@ -549,7 +546,7 @@ fn ping(api: &Api) -> Result<()> {
 }
 
 fn reap(mut helper: Child) -> Result<()> {
-    eventually("a host's helper ends", REAP_LIMIT, || {
+    eventually("a host's helper ends", DEADLINE, || {
         helper
             .try_wait()?
             .ok_or_else(|| anyhow!("it still runs"))

@@ -14,10 +14,10 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, Once, PoisonError};
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use nix::sys::signal::Signal;
+use test_support::DEADLINE;
 
 use super::cgroups;
 use super::helper::{READY, STAY};
@@ -28,8 +28,6 @@ use super::wait::eventually;
 const BASE_VARIABLE: &str = "STARLING_HOSTS_DIR";
 /// On disk on most machines, unlike /tmp, and short: a socket's path has at most 107 bytes.
 const DEFAULT_BASE: &str = "/var/tmp/starling-hosts";
-/// Taking down kills processes and removes control groups and files of some hundred MB.
-const TAKE_DOWN_LIMIT: Duration = Duration::from_secs(60);
 
 /// Where the clusters of this machine have their directories.
 pub fn base_dir() -> PathBuf {
@@ -108,17 +106,13 @@ fn clusters() -> Result<Vec<PathBuf>> {
 pub(super) fn take_down(dir: &Path) -> Result<()> {
     // Until none is left: one that is killed may have started another just before.
     let cgroup = cgroup_of(dir);
-    eventually(
-        &format!("no process is left in {cgroup}"),
-        TAKE_DOWN_LIMIT,
-        || {
-            let left = Process::under(&cgroup);
-            left.iter()
-                .try_for_each(|process| process.id.signal(Signal::SIGKILL))?;
-            ensure!(left.is_empty(), "{left:?}");
-            Ok(())
-        },
-    )?;
+    eventually(&format!("no process is left in {cgroup}"), DEADLINE, || {
+        let left = Process::under(&cgroup);
+        left.iter()
+            .try_for_each(|process| process.id.signal(Signal::SIGKILL))?;
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(())
+    })?;
     if let Some(keeper) = ProcessId::recorded(&dir.join("keeper"))
         .filter(|keeper| ProcessId::me().ok() != Some(*keeper))
     {
@@ -136,7 +130,7 @@ pub(super) fn take_down(dir: &Path) -> Result<()> {
 fn wait_until_down(dir: &Path) -> Result<()> {
     eventually(
         &format!("{} is taken down", dir.display()),
-        TAKE_DOWN_LIMIT,
+        DEADLINE,
         || {
             ensure!(!dir.exists(), "it is still there");
             Ok(())
@@ -233,7 +227,7 @@ impl Keeper {
         drop(lifeline);
         let ended = eventually(
             &format!("{} is taken down", self.dir.display()),
-            TAKE_DOWN_LIMIT,
+            DEADLINE,
             || {
                 process
                     .try_wait()?

@@ -2,17 +2,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_support::DEADLINE;
 
 use super::wait::eventually;
-
-/// The kernel takes down a PID namespace of some hundred processes well within this time, also on a loaded machine.
-const DEATH_LIMIT: Duration = Duration::from_secs(20);
 
 /// One process, for as long as the machine runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +52,7 @@ impl ProcessId {
     /// SIGKILL, and waits until it is gone.
     pub fn kill(self) -> Result<()> {
         self.signal(Signal::SIGKILL)?;
-        eventually(&format!("pid {} is gone", self.pid), DEATH_LIMIT, || {
+        eventually(&format!("pid {} is gone", self.pid), DEADLINE, || {
             anyhow::ensure!(!self.alive(), "it is still there");
             Ok(())
         })

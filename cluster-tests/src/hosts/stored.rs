@@ -188,6 +188,11 @@ pub fn seen(api: &Api) -> Result<Value> {
             for part in ["Config", "HostConfig", "Mounts"] {
                 container[part] = whole[part].clone();
             }
+            // These follow the place of the host that opens the data.
+            container["HostConfig"]["CgroupParent"].take();
+            for mount in rows(&mut container["Mounts"]) {
+                mount["Source"].take();
+            }
         }
         seen["networks"] = networks;
         seen["containers"] = containers;
@@ -197,7 +202,7 @@ pub fn seen(api: &Api) -> Result<Value> {
 }
 
 fn rows(list: &mut Value) -> &mut Vec<Value> {
-    list.as_array_mut().expect("`seen` made it a list")
+    list.as_array_mut().expect("it is a list")
 }
 
 /// Says where `now` lacks something of `before` or has another value. New fields are none of its business.

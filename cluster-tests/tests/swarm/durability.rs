@@ -10,8 +10,9 @@ use cluster_tests::hosts::writers::{Writers, all_there, service_names};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::{DEADLINE, expect_within};
 
-const ROUNDS: usize = 20;
-const FAILOVERS: usize = 10;
+/// Each choice of victims twice; `scripts/soak` raises both with `STARLING_ROUNDS` and `STARLING_FAILOVERS`.
+const ROUNDS: usize = 8;
+const FAILOVERS: usize = 4;
 /// Writing goes on for so long before the kill, and after it.
 const LOAD_BEFORE: Duration = Duration::from_millis(400);
 const LOAD_AFTER: Duration = Duration::from_millis(600);

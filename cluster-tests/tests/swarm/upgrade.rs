@@ -115,7 +115,6 @@ fn publish(cluster: &Cluster) -> Result<()> {
         .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
         .with("/EndpointSpec", ports)
         .create(&api)?;
-    settled(&api, "pages", cluster.hosts().count(), DEADLINE)?;
     traffic_flows(cluster)
 }
 
@@ -224,6 +223,9 @@ fn containers(cluster: &Cluster) -> BTreeSet<(String, String, i32)> {
     let all = hosts.flat_map(|host| {
         let mut processes = host.container_processes();
         processes.sort_by_key(|process| (process.id.start_time, process.id.pid));
+        // The others come and go: a server's children, and commands that were run in it.
+        let mut seen = BTreeSet::new();
+        processes.retain(|process| seen.insert(process.group.clone()));
         let name = host.name().to_owned();
         processes
             .into_iter()

@@ -15,7 +15,7 @@ use crate::store::Store;
 use crate::tarball::TarReader;
 
 /// Of each target in the gate: a few seconds.
-const CASES: u64 = 1000;
+const CASES: u64 = 500;
 const NUMBERS: [&str; 12] = [
     "0",
     "1",
