@@ -26,6 +26,7 @@ mod script;
 mod session;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod wishes;
 mod world;
 
@@ -103,6 +104,12 @@ pub struct Summary {
     pub turns: u64,
     /// Changes of leader right after an entry.
     pub hops: u64,
+    /// Volume claims that were made with a first placement.
+    pub claimed: u64,
+    /// Those that were made for a task that ran already.
+    pub adopted: u64,
+    /// Those that were released.
+    pub released: u64,
 }
 
 impl std::ops::AddAssign<&Summary> for Summary {
@@ -133,6 +140,9 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.marked += other.marked;
         self.turns += other.turns;
         self.hops += other.hops;
+        self.claimed += other.claimed;
+        self.adopted += other.adopted;
+        self.released += other.released;
     }
 }
 

@@ -51,7 +51,8 @@ impl World {
         }
         let service = services[self.rng.below(services.len())].clone();
         match dice {
-            0..=55 => Some(self.update(&service)),
+            0..=53 => Some(self.update(&service)),
+            54..=55 => self.release_claim().or_else(|| Some(self.update(&service))),
             56..=61 => self.roll_back(&service),
             62..=66 => self.restart_tasks(&service),
             67..=68 => Some(self.rebalance(&services)),
@@ -299,6 +300,7 @@ impl World {
         let cluster = self.checker.reference.cluster()?;
         let (version, mut spec) = (cluster.meta.version, cluster.spec.clone());
         spec.task_history_limit = 1 + self.rng.below(6) as i64;
+        spec.volume_claims = self.rng.chance(90);
         Some(Write::UpdateCluster {
             version,
             spec,
@@ -334,6 +336,7 @@ impl World {
         };
         fit_to_mode(&mut spec);
         connect(&mut spec);
+        super::volumes::keep_data(&mut spec);
         spec
     }
 

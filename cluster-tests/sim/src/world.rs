@@ -134,7 +134,11 @@ impl World {
         let cluster = Cluster {
             id: ClusterId::generate(&mut self.ids),
             meta: Meta::default(),
-            spec: ClusterSpec::default(),
+            spec: ClusterSpec {
+                // The others are upgraded clusters, where an operator turns them on later.
+                volume_claims: self.seed % 3 != 2,
+                ..ClusterSpec::default()
+            },
             ca: RootCa {
                 cert_pem: String::new(),
                 key_pem: String::new(),
@@ -143,7 +147,12 @@ impl World {
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),
         };
-        let mut changes = vec![Change::CreateCluster(Box::new(cluster))];
+        let mut changes = vec![
+            Change::CreateCluster(Box::new(cluster)),
+            Change::RaiseFormat {
+                format: model::claim::FORMAT_WITH_CLAIMS,
+            },
+        ];
         for host in 0..FIRST_HOSTS {
             changes.extend(self.new_node(host).changes);
         }

@@ -21,3 +21,4 @@ mod services_further;
 mod services_in_full;
 mod stacks;
 mod upgrade;
+mod volume_claims;

@@ -16,6 +16,7 @@ use test_support::DEADLINE;
 
 const PUBLISHED: u16 = 8000;
 const REPLICAS: usize = 10;
+const TURN_CLAIMS_ON: &str = "swarm update --volume-claims";
 
 #[test]
 fn from_0_1_0() -> Result<()> {
@@ -72,6 +73,9 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
                     !has_networks && !old_managers.is_empty(),
                     !has_networks,
                 )?;
+                if !old_managers.is_empty() {
+                    claims_are_refused(host)?;
+                }
             }
             if has_networks {
                 traffic_flows(&cluster)?;
@@ -97,9 +101,25 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         Ok(())
     })?;
     story.step("what was refused is taken now", || {
-        ask_an_upgraded(cluster.follower()?, 0, false, false)
+        let manager = cluster.follower()?;
+        ask_an_upgraded(manager, 0, false, false)?;
+        let spec = &manager.api().get("/swarm")?["Spec"];
+        ensure!(spec["Starling"].is_null(), "claims came unasked: {spec}");
+        manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
     })?;
     cluster.take_down()
+}
+
+fn claims_are_refused(manager: &Host) -> Result<()> {
+    for (line, word) in [
+        (TURN_CLAIMS_ON, "volume claims"),
+        ("service update -d --host-wait 1m web", "host wait"),
+    ] {
+        let refusal = manager.cli_refuses(line, &[])?;
+        let is_named = refusal.contains(word) && refusal.contains("upgrade");
+        ensure!(is_named, "{line}: {refusal}");
+    }
+    manager.cli_words("volume ls --cluster", &[]).map(drop)
 }
 
 fn publish(cluster: &Cluster) -> Result<()> {

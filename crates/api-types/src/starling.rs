@@ -50,6 +50,9 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Change<T> {
     }
 }
 
+/// The `HostWait` of tasks that wait until their node is back or removed.
+pub const WAIT_FOREVER: i64 = -1;
+
 go_json! {
     /// Part of a service's spec.
     pub struct StarlingServiceSpec {
@@ -65,6 +68,8 @@ go_json! {
         secret_env: Change<Vec<SecretEnv>> = "SecretEnv" omitempty,
         /// What the first start and each update wait for.
         depends_on: Change<Vec<ServiceDependency>> = "DependsOn" omitempty,
+        /// Nanoseconds that tasks wait for a node that is down, or [`WAIT_FOREVER`].
+        host_wait: Change<i64> = "HostWait" omitempty,
     }
 
     /// A service that another one waits for.
@@ -145,6 +150,30 @@ go_json! {
     /// Part of the cluster: tokens that bring labels along.
     pub struct StarlingSwarm {
         tokens: Vec<Token> = "Tokens" omitempty,
+    }
+
+    /// Part of the cluster's spec.
+    pub struct StarlingSwarmSpec {
+        /// Tasks stay with their local volumes.
+        volume_claims: Change<bool> = "VolumeClaims" omitempty,
+    }
+
+    /// Part of the answer to `GET /volumes?claims=1` on a manager.
+    pub struct StarlingVolumeList {
+        claims: Vec<VolumeClaim> = "Claims",
+    }
+
+    /// What ties a local volume to a node.
+    pub struct VolumeClaim {
+        volume: String = "Volume",
+        node_id: String = "NodeID",
+        host: String = "Host",
+        /// The node's state; `drain` or `pause` for one that is ready and takes no tasks; `removed`.
+        status: String = "Status",
+        /// Name of the service that it was made for.
+        service: String = "Service",
+        /// The node is the one that answers.
+        local: bool = "Local",
     }
 
     /// A join token of its own name; body (without `Token`) and answer of `POST /swarm/tokens`.

@@ -1,7 +1,7 @@
 //! The cluster and its nodes.
 
 use crate::macros::go_json;
-use crate::starling::{StarlingNodeSpec, StarlingSwarm};
+use crate::starling::{StarlingNodeSpec, StarlingSwarm, StarlingSwarmSpec};
 use crate::task::Resources;
 use crate::{Driver, StringMap, Timestamp, Version};
 
@@ -52,6 +52,7 @@ go_json! {
         ca_config: CaConfig = "CAConfig",
         task_defaults: TaskDefaults = "TaskDefaults",
         encryption_config: EncryptionConfig = "EncryptionConfig",
+        starling: Option<StarlingSwarmSpec> = "Starling" omitempty,
     }
 
     /// How long the history of tasks is.

@@ -2,6 +2,7 @@
 
 use crate::StringMap;
 use crate::macros::go_json;
+use crate::starling::StarlingVolumeList;
 
 go_json! {
     /// A volume, as `GET /volumes/{name}` answers it. Docker prints `null` for maps that are not there.
@@ -30,6 +31,7 @@ go_json! {
     pub struct VolumeList {
         volumes: Option<Vec<Volume>> = "Volumes",
         warnings: Option<Vec<String>> = "Warnings",
+        starling: Option<StarlingVolumeList> = "Starling" omitempty,
     }
 
     /// Body of `POST /volumes/create`.

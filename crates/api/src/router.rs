@@ -6,9 +6,10 @@ use crate::peer::Peer;
 use crate::query::Query;
 use crate::routes::node_engine;
 use crate::routes::{
-    attach, commit, container_files, container_logs, container_usage, containers, disk_usage,
-    doctor, events, exec, images, life, login, logs, missing, network_endpoints, networks, nodes,
-    payloads, service_actions, service_update, services, swarm, system, tasks, volumes,
+    attach, claims, commit, container_files, container_logs, container_usage, containers,
+    disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
+    networks, nodes, payloads, service_actions, service_update, services, swarm, system, tasks,
+    volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, build, query};
@@ -92,6 +93,7 @@ async fn cluster(call: Call, method: &Method, path: &[&str]) -> Result<Response<
         ("POST", ["swarm", "unlock"]) => swarm::unlock(call).await,
         ("POST", ["swarm", "tokens"]) => swarm::create_token(call).await,
         ("DELETE", ["swarm", "tokens", name]) => swarm::remove_token(call, name).await,
+        ("DELETE", ["swarm", "claims", volume]) => claims::release(call, volume).await,
         ("GET", ["nodes"]) => nodes::list(call).await,
         ("GET", ["nodes", id]) => nodes::inspect(call, id).await,
         ("POST", ["nodes", id, "update"]) => nodes::update(call, id).await,

@@ -5,6 +5,7 @@
 
 pub mod board;
 pub mod build;
+mod claims;
 pub mod client;
 pub mod completion;
 pub mod compose;

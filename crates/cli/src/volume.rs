@@ -1,5 +1,6 @@
-//! `volume`: the volumes of this host.
+//! `volume`: the volumes of this host, and the claims of the cluster.
 
+use crate::claims::{self, WITH_CLAIMS};
 use crate::confirm::confirmed;
 use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect};
@@ -46,6 +47,11 @@ pub enum VolumeCommand {
     Rm(RmArgs),
     /// Remove all volumes that no container has
     Prune(PruneArgs),
+    /// Release the claims of volumes, so that their tasks may start on another host, without the data
+    #[command(
+        after_help = "On a manager. The volume stays on its host, where 'volume rm' then removes it.\n\nExample:\n  starling volume release data"
+    )]
+    Release(ReleaseArgs),
 }
 
 /// Flags of `volume create`.
@@ -77,7 +83,7 @@ pub struct ListArgs {
     /// Only display names
     #[arg(short, long)]
     pub quiet: bool,
-    /// Volumes of the cluster; there are none yet
+    /// Only the claims of the cluster, with the fields Name, Host, Status, Service and NodeID
     #[arg(long)]
     pub cluster: bool,
 }
@@ -101,6 +107,14 @@ pub struct RmArgs {
     /// Do not complain of a volume that is not there
     #[arg(short, long)]
     pub force: bool,
+}
+
+/// Flags of `volume release`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ReleaseArgs {
+    /// The volumes
+    #[arg(required = true, value_name = "VOLUME")]
+    pub names: Vec<String>,
 }
 
 /// Flags of `volume prune`.
@@ -148,6 +162,15 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
                 .await
         }
         VolumeCommand::Prune(args) => prune(session, args).await,
+        VolumeCommand::Release(args) => {
+            session
+                .each(&args.names, async |session: &mut Session, name: &str| {
+                    let path = object("/swarm/claims", name, "")?;
+                    session.client.delete(&path, &[]).await?;
+                    Ok(name.to_owned())
+                })
+                .await
+        }
     }
 }
 
@@ -157,22 +180,18 @@ pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<byt
 }
 
 async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
-    if args.cluster {
-        return Err(Error::usage(
-            "cluster volumes are not available yet: leave --cluster out for those of this host",
-        ));
-    }
     let wanted = filter_query(&filters(&args.filter)?);
+    // What scripts read has this host's volumes and nothing else.
+    let with_claims = args.cluster || (!args.quiet && args.format.is_none());
     let query: Vec<(&str, &str)> = wanted
         .iter()
         .map(|filters| ("filters", filters.as_str()))
+        .chain(with_claims.then_some(WITH_CLAIMS))
         .collect();
     let answer: VolumeList = session.client.get("/volumes", &query).await?;
-    for warning in answer.warnings.unwrap_or_default() {
+    for warning in answer.warnings.iter().flatten() {
         session.console.complain(warning);
     }
-    let mut volumes = answer.volumes.unwrap_or_default();
-    volumes.sort_by(|a, b| natural_order(&a.name, &b.name));
     // A volume has no id: its name stands for it.
     let names_only = args.quiet
         && args
@@ -187,6 +206,15 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         },
         quiet: false,
     };
+    if args.cluster {
+        return claims::list(session, &format, answer);
+    }
+    let mut volumes = answer.volumes.unwrap_or_default();
+    if let Some(ours) = answer.starling.filter(|ours| !ours.claims.is_empty()) {
+        let table = claims::table(&volumes, &ours.claims)?;
+        return session.console.write(table.as_bytes());
+    }
+    volumes.sort_by(|a, b| natural_order(&a.name, &b.name));
     format.write(session, &LAYOUT, volumes.iter().map(volume_row).collect())
 }
 

@@ -87,5 +87,6 @@ pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support};
 pub use stop::StopOptions;
 pub use update::UpdateError;
 pub use volumes::{
-    ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView,
+    ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
+    VolumeView,
 };

@@ -12,10 +12,12 @@
 pub(crate) mod copy;
 mod device;
 pub(crate) mod image;
+mod mark;
 mod store;
 pub(crate) mod subpath;
 
 pub(crate) use copy::KEPT_ATTRIBUTES;
+pub use mark::VolumeMark;
 pub(crate) use store::Store;
 
 use crate::clock;

@@ -321,6 +321,7 @@ pub(crate) mod tests {
             registry_auth: None,
             attachments: vec![],
             ports: vec![],
+            claims: Vec::new(),
         }
     }
 

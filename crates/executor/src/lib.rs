@@ -4,6 +4,7 @@
 //! ([`Tasks`]), and what the engine says of that becomes what the agent reports ([`outcome`]).
 #![forbid(unsafe_code)]
 
+mod claims;
 mod convert;
 mod image;
 mod mounts;

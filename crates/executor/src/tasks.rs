@@ -34,6 +34,10 @@ fn failure(permanent: bool, error: &dyn std::error::Error) -> ExecError {
     ExecError { message, permanent }
 }
 
+pub(crate) fn not_created(error: CreateError) -> ExecError {
+    failure(error.is_permanent(), &error)
+}
+
 /// A task's container at the start of the daemon.
 #[derive(Clone, Debug)]
 pub struct TaskContainer {
@@ -121,9 +125,9 @@ impl Tasks {
         payloads: &Payloads,
         say: &Say,
     ) -> Result<(), ExecError> {
-        let failed = |error: CreateError| failure(error.is_permanent(), &error);
-        let config = container_config(task, node, &self.engine.defaults()).map_err(failed)?;
-        let injected = payloads::injected(task, node, payloads, &config.env).map_err(failed)?;
+        let config = container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
+        let injected =
+            payloads::injected(task, node, payloads, &config.env).map_err(not_created)?;
         if let Some(view) = self.find(&task.id) {
             self.engine.inject(&view.record.id, injected);
             return Ok(());
@@ -137,6 +141,7 @@ impl Tasks {
             .get(&self.engine, wanted, say)
             .await
             .map_err(|error| failure(true, &error))?;
+        crate::claims::secure(&self.engine, &config, &task.claims).await?;
         let guard = self.locks.lock(&task.id).await;
         let (tasks, id) = (self.clone(), task.id.clone());
         let work = async move {
@@ -151,7 +156,7 @@ impl Tasks {
         match made.unwrap_or_else(|error| Err(CreateError::Record(error.to_string()))) {
             Ok(()) => Ok(()),
             Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => Ok(()),
-            Err(error) => Err(failure(error.is_permanent(), &error)),
+            Err(error) => Err(not_created(error)),
         }
     }
 

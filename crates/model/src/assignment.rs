@@ -3,7 +3,7 @@
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
 use crate::task::{DesiredState, GenericResource, TaskSpec};
-use crate::{Labels, Payload, PayloadId, ServiceId, TaskId};
+use crate::{Claim, Labels, Payload, PayloadId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,6 +32,8 @@ pub struct AssignedTask {
     pub attachments: Vec<Attachment>,
     /// Ports of its node that lead to it alone.
     pub ports: Vec<Port>,
+    /// Claims of its volumes on this node.
+    pub claims: Vec<Arc<Claim>>,
 }
 
 /// One change of a node's assignments.

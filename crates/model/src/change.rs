@@ -10,8 +10,8 @@ use crate::node::{ManagerStatus, Role};
 use crate::service::{RevisionCause, ServiceSpec, UpdateStatus};
 use crate::task::{DesiredState, GenericResource, ReplaceReason, TaskStatus};
 use crate::{
-    Cluster, ClusterSpec, Labels, Network, NetworkId, Node, NodeDescription, NodeId, NodeSpec,
-    NodeStatus, Payload, PayloadId, ServiceId, TaskId, Timestamp,
+    Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, Node, NodeDescription, NodeId,
+    NodeSpec, NodeStatus, Payload, PayloadId, ServiceId, TaskId, Timestamp,
 };
 use std::sync::Arc;
 
@@ -119,6 +119,13 @@ pub enum Change {
         id: TaskId,
         /// Why; none takes it back.
         reason: Option<ReplaceReason>,
+    },
+    /// A task that was just created is prepared while the one that it replaces runs on.
+    SetPredecessor {
+        /// Which task: refused when it has a node already, or is to run.
+        id: TaskId,
+        /// A task of the same slot.
+        predecessor: TaskId,
     },
     /// NEW to PENDING: the task has what it needs of networks.
     AttachTask {
@@ -244,6 +251,20 @@ pub enum Change {
     RemoveNetwork {
         /// Which.
         id: NetworkId,
+    },
+    /// A claim that did not exist. Refused while claims are off, and when its node is not there.
+    CreateClaim(Box<Claim>),
+    /// A claimed volume exists and carries the claim's mark.
+    MarkClaim {
+        /// The volume.
+        volume: String,
+        /// Refused unless the claim is the one that was made for this task.
+        task: TaskId,
+    },
+    /// Releases a claim. The volume stays.
+    RemoveClaim {
+        /// The volume.
+        volume: String,
     },
     /// All managers read this format of entries and snapshots: from here on it may be written, for good.
     RaiseFormat {

@@ -71,6 +71,8 @@ pub struct ClusterSpec {
     pub node_cert_expiry: Duration,
     /// Where networks get their addresses and tunnels. Written at `swarm init`, and never changed.
     pub networks: NetworkDefaults,
+    /// Tasks stay with their local volumes: see [`crate::claim`]. `swarm init` turns it on; turning it off releases all claims.
+    pub volume_claims: bool,
 }
 
 /// What networks get that name nothing of their own. Empty and 0 stand for Docker's defaults.
@@ -131,6 +133,7 @@ impl Default for ClusterSpec {
             heartbeat_period: Duration::from_secs(5),
             node_cert_expiry: Duration::from_secs(2160 * 3600),
             networks: NetworkDefaults::default(),
+            volume_claims: false,
         }
     }
 }

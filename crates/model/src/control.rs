@@ -4,8 +4,9 @@ use crate::change::RequestId;
 use crate::doctor::Diagnosis;
 use crate::plan::Plan;
 use crate::{
-    Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId, NodeSpec, Payload,
-    PayloadId, PayloadKind, PayloadSpec, Role, Service, ServiceId, ServiceSpec, Task, TaskId,
+    Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId, NodeSpec,
+    Payload, PayloadId, PayloadKind, PayloadSpec, Role, Service, ServiceId, ServiceSpec, Task,
+    TaskId,
 };
 use std::sync::Arc;
 
@@ -118,6 +119,8 @@ pub enum Write {
         /// Its name.
         name: String,
     },
+    /// Releases the claim of the volume with this name. Answers [`Written::Done`].
+    ReleaseClaim(String),
 }
 
 /// The answer to a [`Write`] that was committed.
@@ -148,6 +151,8 @@ pub enum Query {
     Payloads(PayloadKind, Selector<PayloadId>),
     /// Networks.
     Networks(Selector<NetworkId>),
+    /// All volume claims, with those of their nodes that exist.
+    Claims,
     /// What a write would lead to; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be planned.
     Plan(Box<Write>),
@@ -196,6 +201,8 @@ pub struct Found {
     pub payloads: Vec<Arc<Payload>>,
     /// Networks, by id.
     pub networks: Vec<Arc<Network>>,
+    /// Claims, by volume.
+    pub claims: Vec<Arc<Claim>>,
     /// What a write would lead to.
     pub plan: Option<Plan>,
     /// What is wrong between hosts.

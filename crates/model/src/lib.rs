@@ -6,6 +6,7 @@
 
 pub mod assignment;
 pub mod change;
+pub mod claim;
 pub mod cluster;
 pub mod constraint;
 pub mod container;
@@ -25,6 +26,7 @@ pub mod time;
 pub mod validate;
 
 pub use change::{Change, NewTask, Proposal, Refusal};
+pub use claim::{Claim, ClaimState};
 pub use cluster::{Cluster, ClusterSpec};
 pub use container::ContainerSpec;
 pub use id::{ClusterId, IdSource, NetworkId, NodeId, PayloadId, ServiceId, TaskId};

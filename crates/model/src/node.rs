@@ -25,6 +25,20 @@ pub struct Node {
     pub manager: Option<ManagerStatus>,
 }
 
+impl Node {
+    /// Its name for users: its id until it has described itself.
+    pub fn hostname(&self) -> &str {
+        let name = self.description.as_ref().map(|d| d.hostname.as_str());
+        name.filter(|name| !name.is_empty())
+            .unwrap_or(self.id.as_str())
+    }
+
+    /// See [`NodeDescription::has_claims`].
+    pub fn has_claims(&self) -> bool {
+        self.description.as_ref().is_some_and(|d| d.has_claims)
+    }
+}
+
 /// The operator's wish for a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSpec {
@@ -117,6 +131,8 @@ pub struct NodeDescription {
     pub data_path: Option<IpAddr>,
     /// Its kernel has no IPv6: tasks there cannot be reached over it.
     pub lacks_ipv6: bool,
+    /// It checks claimed volumes: up to 0.2.0, a node creates whatever volume is missing.
+    pub has_claims: bool,
 }
 
 /// Liveness of a node.

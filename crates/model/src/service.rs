@@ -105,6 +105,17 @@ pub struct ServiceSpec {
     pub auto_rebalance: bool,
     /// What its first start and its updates wait for. Ours.
     pub depends_on: Vec<Dependency>,
+    /// How long its tasks wait for a node that is down before they are replaced; not at all when absent. Ours.
+    pub host_wait: Option<HostWait>,
+}
+
+/// How long tasks wait for a node that is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HostWait {
+    /// From the moment that the node counts as down.
+    For(Duration),
+    /// Until the node is back or removed.
+    Forever,
 }
 
 /// The value of Docker's `X-Registry-Auth` header: base64 of JSON. Never printed.
@@ -193,6 +204,7 @@ impl ServiceSpec {
             stopped: self.stopped,
             auto_rebalance: self.auto_rebalance,
             depends_on: self.depends_on.clone(),
+            host_wait: self.host_wait,
             ..old.clone()
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::change::RequestId;
 use crate::control::Written;
-use crate::{Cluster, Network, Node, NodeId, Payload, Service, ServiceId, Task, Timestamp};
+use crate::{Claim, Cluster, Network, Node, NodeId, Payload, Service, ServiceId, Task, Timestamp};
 use std::sync::Arc;
 
 /// The whole state. Objects are shared with the store, not copied.
@@ -22,6 +22,8 @@ pub struct Snapshot {
     pub payloads: Vec<Arc<Payload>>,
     /// By id.
     pub networks: Vec<Arc<Network>>,
+    /// By volume.
+    pub claims: Vec<Arc<Claim>>,
     /// Requests that were applied lately, oldest first: the same request is not applied again.
     pub requests: Vec<AppliedRequest>,
     /// Where tasks failed lately.

@@ -414,6 +414,9 @@ pub struct Task {
     pub failure_counted: bool,
     /// Its places on networks. Written by the allocator with PENDING.
     pub attachments: Vec<Attachment>,
+    /// The task that runs on until this one is prepared. This one starts only after that has ended, so on the same node the two
+    /// share ports and reservations. Written by the orchestrator at creation.
+    pub predecessor: Option<TaskId>,
 }
 
 /// Any of [`OWN_PORTS`]; those of one task are next to one another.

@@ -66,7 +66,7 @@ pub(crate) fn admit<'a>(
 /// The status of a service that has to wait; what is stuck is named before what is on its way.
 fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
     let all = needs(view, &service.spec).into_iter();
-    let unmet = all.filter_map(|on| Some((on, check(view, on).err()?)));
+    let unmet = all.filter_map(|on| Some((on, check(now, view, on).err()?)));
     // Requests that close a circle are refused, but a rollback or two requests at once can close one. Its members would
     // copy each other's status for ever.
     let (on, why) = match circle_through(view, &service.spec, |other| other.hold.is_some()) {
@@ -118,7 +118,7 @@ fn needs<'a>(view: &'a Store, spec: &'a ServiceSpec) -> Vec<&'a Dependency> {
     all
 }
 
-fn check(view: &Store, on: &Dependency) -> Result<(), Unmet> {
+fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
     let stuck = |why: &str| Err(Unmet::Stuck(why.into()));
     let Some(other) = view.service_by_name(&on.service) else {
         return stuck("there is no such service; create it, or update with --depends-on ''");
@@ -136,7 +136,7 @@ fn check(view: &Store, on: &Dependency) -> Result<(), Unmet> {
     }
     // A plan is how slots are read; nothing is decided in this one.
     let (mut decision, mut moves, mut rooms) = Default::default();
-    let plan = Plan::new(view, other, &mut decision, &mut moves, &mut rooms);
+    let plan = Plan::new(now, view, other, &mut decision, &mut moves, &mut rooms);
     let watched =
         on.condition == Condition::Healthy && state.is_some_and(UpdateState::is_under_way);
     match check_tasks(&plan, on.condition) {
@@ -161,7 +161,7 @@ fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
     for members in slots.iter().filter_map(|slot| plan.slots.get(slot)) {
         let is_done = slot::is_done(members);
         let has_reached = |m: &Member| {
-            let lives = m.is_wanted() && m.place != Place::Lost;
+            let lives = m.is_wanted() && !matches!(m.place, Place::Lost | Place::Silent);
             match m.state() {
                 TaskState::Starting => lives && condition == Condition::Started,
                 TaskState::Running => lives && condition != Condition::Completed,

@@ -87,9 +87,13 @@ fn without_room(
     total: Resources,
     generic: &[GenericResource],
 ) -> BTreeSet<TaskId> {
+    let shares = |task: &Task| {
+        let old = view.predecessor(task);
+        old.is_some_and(|old| old.is_wanted() && old.node == task.node)
+    };
     let mut holders: Vec<&Arc<Task>> = view
         .tasks_on_node(&node.id)
-        .filter(|t| t.is_wanted() && t.holds_resources())
+        .filter(|t| t.is_wanted() && t.holds_resources() && !shares(t))
         .collect();
     holders.sort_by_key(|t| (t.meta.version, &t.id));
     let mut left = total;

@@ -2,8 +2,7 @@
 
 use crate::plan::Plan;
 use crate::slot::{self, Refill};
-use crate::suits::Needs;
-use crate::{Context, enforcer, updater};
+use crate::{Context, enforcer, silence, updater};
 use model::node::Away;
 use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 
@@ -12,7 +11,7 @@ use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 pub(crate) enum Standing {
     /// It is to have a task.
     Takes,
-    /// It keeps the task that it has as it is: it is paused.
+    /// It keeps the task that it has as it is: it is paused, or down and waited for.
     Keeps,
     /// It is to have none: it is drained or down, or does not suit.
     Leaves,
@@ -21,9 +20,12 @@ pub(crate) enum Standing {
 }
 
 /// A node that is disconnected or not heard of keeps its task: only DOWN is a reason to give it up.
-fn standing(needs: &Needs<'_>, node: &Node) -> Standing {
-    let ends = node.status.state == NodeState::Down || node.status.away == Away::Host;
-    let out = ends || !needs.suit(node);
+fn standing(plan: &Plan<'_>, node: &Node) -> Standing {
+    let is_down = node.status.state == NodeState::Down;
+    if is_down && silence::wait(plan.service, node, plan.now).is_some() {
+        return Standing::Keeps;
+    }
+    let out = is_down || node.status.away == Away::Host || !plan.needs.suit(node);
     match node.spec.availability {
         _ if out => Standing::Leaves,
         Availability::Active => Standing::Takes,
@@ -38,14 +40,14 @@ pub(crate) fn standing_of(plan: &Plan<'_>, slot: &SlotKey) -> Standing {
         return Standing::Gone;
     };
     match plan.view.node(id) {
-        Some(node) => standing(&plan.needs, node),
+        Some(node) => standing(plan, node),
         None => Standing::Gone,
     }
 }
 
 /// Slots of nodes that are to have a task.
 pub(crate) fn wanted_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
-    let takes = |node: &&std::sync::Arc<Node>| standing(&plan.needs, node) == Standing::Takes;
+    let takes = |node: &&std::sync::Arc<Node>| standing(plan, node) == Standing::Takes;
     let nodes = plan.view.nodes().filter(takes);
     nodes.map(|node| SlotKey::Node(node.id.clone())).collect()
 }

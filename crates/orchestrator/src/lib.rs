@@ -13,6 +13,7 @@
 //! marked in [`Dirty`]; an entry that is out of date costs a look and does no harm. A new leader marks everything.
 #![forbid(unsafe_code)]
 
+mod claims;
 mod dependencies;
 pub mod dirty;
 mod drain;
@@ -24,13 +25,16 @@ mod plan;
 mod reaper;
 mod replicated;
 mod restart;
+mod silence;
 mod slot;
 mod suits;
 mod updater;
 mod words;
 
+pub use claims::claims_to_adopt;
 pub use dependencies::circular;
 pub use restart::waiting_reason;
+pub use silence::silence_reason;
 
 use drain::Moves;
 use enforcer::Rooms;
@@ -118,7 +122,14 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         match service.map(|service| dependencies::admit(ctx.now, view, service, &mut decision)) {
             Some(None) => {}
             Some(Some(service)) => {
-                let mut plan = Plan::new(view, &service, &mut decision, &mut moves, &mut rooms);
+                let mut plan = Plan::new(
+                    ctx.now,
+                    view,
+                    &service,
+                    &mut decision,
+                    &mut moves,
+                    &mut rooms,
+                );
                 match service.spec.mode {
                     Mode::Replicated { .. } => replicated::reconcile(ctx, &mut plan),
                     Mode::Global => global::reconcile(ctx, &mut plan),

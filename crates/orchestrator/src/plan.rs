@@ -3,6 +3,7 @@
 use crate::dirty::{Difference, difference};
 use crate::drain::Moves;
 use crate::enforcer::{self, Rooms};
+use crate::silence::{self, Until};
 use crate::suits::Needs;
 use crate::{Context, Decision};
 use model::node::Away;
@@ -27,6 +28,8 @@ pub(crate) struct Member {
     pub(crate) dirty: bool,
     pub(crate) counted: bool,
     pub(crate) place: Place,
+    /// See [`Task::predecessor`].
+    pub(crate) predecessor: Option<TaskId>,
     /// Its node has changed so that it has to leave it.
     unfit: bool,
 }
@@ -61,7 +64,7 @@ impl Member {
     }
     /// A process of it may exist, or come to exist, on a node that counts.
     pub(crate) fn may_run(&self) -> bool {
-        !self.is_over() && matches!(self.place, Place::Held | Place::Draining | Place::Leaving)
+        !self.is_over() && !matches!(self.place, Place::None | Place::Lost)
     }
     /// It is of this spec version.
     pub(crate) fn is_of(&self, spec_version: u64) -> bool {
@@ -82,22 +85,31 @@ pub(crate) enum Place {
     Draining,
     /// On a node that is being drained in turns: it goes when its turn comes.
     Leaving,
+    /// On a node that is down and is waited for: it may still run there, and is not given up.
+    Silent,
     /// On a node that is down or gone: no process of it counts any more.
     Lost,
 }
 
-fn place_of(view: &Store, task: &Task) -> Place {
+fn place_of(now: Timestamp, view: &Store, service: &Service, task: &Task) -> Place {
     let Some(node) = task.placed_on() else {
         return Place::None;
     };
+    let is_claimed = || !view.claims_held_by(task).is_empty();
     match view.node(node) {
         None => Place::Lost,
-        Some(node) if node.status.state == NodeState::Down => Place::Lost,
+        Some(node) if node.status.state == NodeState::Down => {
+            match is_claimed() || silence::wait(service, node, now).is_some() {
+                true => Place::Silent,
+                false => Place::Lost,
+            }
+        }
         // Whatever its operator wishes: the host stops them.
         Some(node) if node.status.away == Away::Host => Place::Draining,
         Some(node) if node.spec.availability == Availability::Drain => match node.spec.drain {
-            Some(_) => Place::Leaving,
-            None => Place::Draining,
+            // A task with a claim has nowhere to go: its turn would never end.
+            Some(_) if !is_claimed() => Place::Leaving,
+            _ => Place::Draining,
         },
         Some(_) => Place::Held,
     }
@@ -105,6 +117,7 @@ fn place_of(view: &Store, task: &Task) -> Place {
 
 /// All slots of one service, and the changes to come.
 pub(crate) struct Plan<'a> {
+    pub(crate) now: Timestamp,
     pub(crate) view: &'a Store,
     pub(crate) service: &'a Service,
     /// What its template asks of a node.
@@ -118,6 +131,7 @@ pub(crate) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(
+        now: Timestamp,
         view: &'a Store,
         service: &'a Service,
         decision: &'a mut Decision,
@@ -133,6 +147,10 @@ impl<'a> Plan<'a> {
                     .entry(task.spec_version)
                     .or_insert_with(|| difference(service, task));
                 let node = task.placed_on().and_then(|id| view.node(id));
+                let down = node.filter(|n| n.status.state == NodeState::Down && task.may_run());
+                if let Some(Until::Time(end)) = down.and_then(|n| silence::wait(service, n, now)) {
+                    decision.wake_at(&service.id, end);
+                }
                 Member {
                     id: task.id.clone(),
                     desired: task.desired,
@@ -143,7 +161,8 @@ impl<'a> Plan<'a> {
                         Difference::Whole => true,
                     },
                     counted: task.failure_counted,
-                    place: place_of(view, task),
+                    place: place_of(now, view, service, task),
+                    predecessor: task.predecessor.clone(),
                     unfit: enforcer::is_unfit(view, rooms, service, &needs, task),
                     task: Some(task.clone()),
                 }
@@ -151,6 +170,7 @@ impl<'a> Plan<'a> {
             slots.insert(key, members.collect());
         }
         Plan {
+            now,
             view,
             service,
             needs,
@@ -280,6 +300,11 @@ impl<'a> Plan<'a> {
             start_after,
             restarts: start.restarts,
         }));
+        if let Some(predecessor) = start.predecessor.clone() {
+            let id = id.clone();
+            let change = Change::SetPredecessor { id, predecessor };
+            self.decision.changes.push(change);
+        }
         let spec = &self.service.spec;
         let publishes = spec
             .endpoint
@@ -303,6 +328,7 @@ impl<'a> Plan<'a> {
             dirty: false,
             counted: false,
             place: Place::None,
+            predecessor: start.predecessor,
             unfit: false,
         });
     }
@@ -317,6 +343,8 @@ pub(crate) struct Start {
     pub(crate) restarts: Vec<Timestamp>,
     /// It does not wait for the task that it replaces.
     pub(crate) beside_the_old: bool,
+    /// The task that runs on until this one is prepared.
+    pub(crate) predecessor: Option<TaskId>,
 }
 
 /// A status that the orchestrator writes for a task that no agent speaks for.

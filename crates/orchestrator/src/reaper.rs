@@ -29,15 +29,16 @@ pub(crate) fn bury(view: &Store, service: &ServiceId, decision: &mut Decision) {
 }
 
 /// No process of it is there to be stopped. A node that is down learns of it when it comes back: a task that
-/// its assignments do not name is stopped and removed there.
+/// its assignments do not name is stopped and removed there. One with a claim is remembered until it has stopped, so that the
+/// next task with that volume can wait for it.
 fn may_be_forgotten(view: &Store, task: &Task) -> bool {
     let Some(node) = task.placed_on() else {
         return true;
     };
     task.status.state.is_terminal()
-        || view
-            .node(node)
-            .is_none_or(|n| n.status.state == NodeState::Down)
+        || view.node(node).is_none_or(|n| {
+            n.status.state == NodeState::Down && view.claims_held_by(task).is_empty()
+        })
 }
 
 /// How many tasks the cluster wants a slot to keep, the live one included; none when all are kept.

@@ -2,7 +2,7 @@
 
 use crate::plan::{Member, Place, Plan, Start, closing_status};
 use crate::restart::{self, Retry, Verdict};
-use crate::{Context, drain, enforcer, reaper, updater};
+use crate::{Context, claims, drain, enforcer, reaper, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
 /// Tasks that are not wanted and never got a node, and tasks of nodes that are gone for long, end here:
@@ -12,7 +12,8 @@ pub(crate) fn close_what_nobody_reports(ctx: &mut Context<'_>, plan: &mut Plan<'
     let mut due_at = None;
     for member in plan.slots.values().flatten() {
         let Some(task) = &member.task else { continue };
-        if task.status.state.is_terminal() || member.desired != DesiredState::Shutdown {
+        let is_awaited = member.place == Place::Silent;
+        if member.is_over() || is_awaited || member.desired != DesiredState::Shutdown {
             continue;
         }
         let (state, message, error) = if member.place == Place::None {
@@ -120,7 +121,7 @@ pub(crate) fn refill(ctx: &Context<'_>, plan: &Plan<'_>, slot: &SlotKey) -> Star
         _ => Start {
             after: task.start_after,
             restarts: restart::carried(task, ctx.now),
-            beside_the_old: false,
+            ..Start::default()
         },
     }
 }
@@ -131,6 +132,7 @@ pub(crate) fn finish(
     plan: &mut Plan<'_>,
     replace: impl FnOnce(&mut Context<'_>, &mut Plan<'_>),
 ) {
+    claims::keep(plan);
     updater::settle(plan);
     drain::advance(ctx, plan);
     replace(ctx, plan);
@@ -144,7 +146,7 @@ impl From<Retry> for Start {
         Start {
             after: Some(retry.start_after),
             restarts: retry.restarts,
-            beside_the_old: false,
+            ..Start::default()
         }
     }
 }
@@ -181,9 +183,12 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
                 turns.push(at);
                 continue;
             }
+            let precedes = |other: &Member| {
+                !other.is_wanted() || member.predecessor.as_ref() == Some(&other.id)
+            };
             let predecessor_runs = members
                 .iter()
-                .any(|other| !other.is_wanted() && other.may_run());
+                .any(|other| precedes(other) && other.may_run());
             if !predecessor_runs {
                 ready.push((slot.clone(), index));
             }

@@ -4,6 +4,7 @@
 //! spread preferences the branch with the fewest tasks of the service, then nodes where this version did not just
 //! fail again and again, then those with fewer tasks of the service, then those with fewer tasks at all, then by id.
 //! Tasks that run are never moved; [`rebalance`] only says which ones would have to be.
+//! A task with a claimed volume goes to that volume's node or waits; its first placement makes the claim.
 //!
 //! [`reconcile`] looks at all nodes once per decision. A [`Scheduler`] keeps them in order from one decision to the
 //! next and decides the same.
@@ -152,7 +153,7 @@ impl Scheduler {
     }
 
     /// The groups to look at, as many as one decision takes, each with the place of its tasks among `all_tasks`. A
-    /// task makes one change at most.
+    /// task makes one change at most, besides its claims.
     fn groups<'a>(
         &mut self,
         ctx: &Context<'_>,
@@ -161,7 +162,7 @@ impl Scheduler {
         all_tasks: &mut Vec<&'a Arc<Task>>,
         postponed: &mut Vec<ServiceId>,
     ) -> Vec<(&'a ServiceId, u64, Arc<Wishes>, Range<usize>)> {
-        let all = dirty.everything || dirty.room || !dirty.nodes.is_empty();
+        let all = dirty.everything || dirty.cluster || dirty.room || !dirty.nodes.is_empty();
         let limit = ctx.limits.changes_per_decision;
         let mut groups = Vec::new();
         for (service, spec_version, tasks) in view.pending_groups() {

@@ -1,5 +1,7 @@
 //! Placing one group of tasks after the other.
 
+mod tied;
+
 use crate::class::HostNo;
 use crate::explain::{Reasons, piece, refusal};
 use crate::filter::{Demand, Filter, Seen, Wishes};
@@ -10,7 +12,9 @@ use crate::standing::{Past, Standings};
 use crate::tree::Shape;
 use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES};
 use model::task::GenericResource;
-use model::{Change, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp};
+use model::{
+    Change, Claim, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Store;
@@ -42,6 +46,8 @@ pub(crate) struct Placer<'a> {
     /// The service of the last group, and where this decision has placed its tasks: another version of it may be next.
     last: Option<&'a ServiceId>,
     placed: BTreeMap<HostNo, u32>,
+    /// Claims that this decision makes, by volume.
+    claimed: BTreeMap<String, Claim>,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -59,6 +65,7 @@ impl<'a> Placer<'a> {
             now,
             last: None,
             placed: BTreeMap::new(),
+            claimed: BTreeMap::new(),
             changes: Vec::new(),
         }
     }
@@ -72,16 +79,25 @@ impl<'a> Placer<'a> {
             self.placed.clear();
         }
         let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.wishes.clone());
-        for task in group.tasks.iter().filter(|t| t.node.is_some()) {
-            self.place_bound(task, &demand);
+        let (mut tied, mut free) = (Vec::new(), Vec::new());
+        for &task in group.tasks {
+            match self.ties(task) {
+                Some(ties) => tied.push(ties),
+                None if task.node.is_some() => self.place_bound(task, &demand),
+                None => free.push(task),
+            }
         }
-        if group.tasks.iter().any(|t| t.node.is_none()) {
-            self.place_free(group, &demand);
+        if !free.is_empty() {
+            self.place_free(group, &demand, &free);
+        }
+        // Last: the claims that these make were not known when the others were found to be free.
+        if !tied.is_empty() {
+            self.place_tied(group, &demand, &tied);
         }
     }
 
-    fn place_free(&mut self, group: &Group<'a>, demand: &Demand<'_>) {
-        let mut left = group.tasks.iter().filter(|t| t.node.is_none());
+    fn place_free(&mut self, group: &Group<'a>, demand: &Demand<'_>, tasks: &[&Arc<Task>]) {
+        let mut left = tasks.iter();
         if let Some(text) = self.memory.reasons.known(self.index, demand) {
             let text = text.to_owned();
             return left.for_each(|task| self.say(task, &text));

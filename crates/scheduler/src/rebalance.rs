@@ -32,7 +32,7 @@ type Coming<'a> = BTreeMap<&'a NodeId, (Resources, u64)>;
 /// Moves that even out the tasks of each of `services` over the nodes that can have them, at most `limit` in all:
 /// task, from where, to where. Afterwards neighbouring branches of the preferences, and nodes of a branch, differ
 /// by one task at most as far as filters and room allow, and no move could be left out. Only running tasks of
-/// replicated services move, and none that is marked to be replaced already. A node has to have room for what
+/// replicated services move, and none that has a claim or is marked to be replaced already. A node has to have room for what
 /// comes before anything has left. Nodes where the service fails again and again get nothing: the scheduler would put
 /// the task elsewhere, and the next look would find the same move again.
 pub fn rebalance(
@@ -137,6 +137,7 @@ fn hosts<'a>(
         let node = hosts[*host].node;
         if task.status.state == TaskState::Running
             && task.replace.is_none()
+            && view.claims_held_by(task).is_empty()
             && takes_tasks(node)
             && demand.suits(node)
         {

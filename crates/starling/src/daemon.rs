@@ -188,7 +188,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         )),
         engine: Some(engine.clone()),
         builds: builder.clone().map(api::Builds::new),
-        volumes: Arc::new(EngineVolumes(engine.clone())),
+        volumes: Arc::new(EngineVolumes(engine.clone(), swarm.clone())),
         host,
         images,
         events: hub,

@@ -1,5 +1,6 @@
 //! Applying log entries: proposals whole or not at all. What a change does to each kind of object is below.
 
+mod claim;
 mod cluster;
 mod network;
 mod node;
@@ -150,6 +151,7 @@ impl Run<'_> {
             Change::CreateTask(_)
             | Change::SetDesired { .. }
             | Change::SetReplace { .. }
+            | Change::SetPredecessor { .. }
             | Change::AttachTask { .. }
             | Change::AssignTask { .. }
             | Change::SetTaskStatus { .. }
@@ -170,6 +172,9 @@ impl Run<'_> {
             | Change::PutGuest { .. }
             | Change::RemoveGuest { .. }
             | Change::RemoveNetwork { .. } => self.change_network(change),
+            Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
+                self.change_claim(change)
+            }
             // Beside the objects: see `Store::remember`.
             Change::RaiseFormat { .. } => Ok(()),
         }

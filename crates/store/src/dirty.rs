@@ -67,6 +67,11 @@ impl Dirty {
             Event::Payload(_) => {}
             // Whoever waits for an address is tried again when one is free.
             Event::Network(_) => self.room = true,
+            // It concerns the tasks on its node, and those that wait for one.
+            Event::Claim(Changed { old, new, .. }) => {
+                let claims = old.iter().chain(new);
+                self.nodes.extend(claims.map(|claim| claim.node.clone()));
+            }
             Event::Task(Changed { id, old, new, .. }) => {
                 self.tasks.insert(id.clone());
                 if let Some(task) = new.as_ref().or(old.as_ref()) {

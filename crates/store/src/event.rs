@@ -1,7 +1,7 @@
 //! What an applied entry did to the objects.
 
 use crate::object::{Changed, Kind};
-use model::{Cluster, Network, Node, Payload, Service, Task};
+use model::{Claim, Cluster, Network, Node, Payload, Service, Task};
 
 /// One change of one object.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +18,8 @@ pub enum Event {
     Payload(Changed<Payload>),
     /// A network.
     Network(Changed<Network>),
+    /// A volume claim.
+    Claim(Changed<Claim>),
 }
 
 impl Event {
@@ -30,6 +32,7 @@ impl Event {
             Event::Node(changed) => changed.kind,
             Event::Payload(changed) => changed.kind,
             Event::Network(changed) => changed.kind,
+            Event::Claim(changed) => changed.kind,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::indexes::Holder;
 use crate::tables::Tables;
-use crate::usage::{GenericUse, covers, fits};
+use crate::usage::{covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
 use model::network::{Attachment, Guest, HostPlace, Port, PublishMode};
 use model::node::{Availability, NodeState};
@@ -302,6 +302,12 @@ impl Tables {
         Ok(service)
     }
 
+    /// See [`crate::Store::predecessor`].
+    pub(crate) fn predecessor(&self, task: &Task) -> Option<&Arc<Task>> {
+        let old = self.tasks.get(task.predecessor.as_ref()?)?;
+        (task.desired == DesiredState::Ready && old.holds_resources()).then_some(old)
+    }
+
     pub(crate) fn task_may_be_assigned(
         &self,
         task: &Task,
@@ -329,22 +335,29 @@ impl Tables {
             node.spec.availability == Availability::Active,
             "the node of an assignment takes no new tasks",
         )?;
-        let on_node = self.indexes.nodes.get(&node.id);
-        let reserved = on_node.map(|n| n.usage.reserved).unwrap_or_default();
         ensure(
-            fits(&node, reserved, task.spec.reservations()),
+            self.claims_of(task).iter().all(|c| c.node == node.id),
+            "a task is not assigned to another node than the one that has its claimed volume",
+        )?;
+        let on_node = self.indexes.nodes.get(&node.id);
+        let mut usage = on_node.map(|n| n.usage).unwrap_or_default();
+        let mut in_use = on_node.map(|n| n.generic.clone()).unwrap_or_default();
+        if let Some(old) = self.predecessor(task)
+            && old.node.as_ref() == Some(&node.id)
+        {
+            usage.subtract(old);
+            in_use.subtract(&old.generic);
+        }
+        ensure(
+            fits(&node, usage.reserved, task.spec.reservations()),
             "the node of an assignment has not enough resources left",
         )?;
         ensure(
             covers(generic, task.spec.generic_reservations()),
             "the generic resources of an assignment are not those that the task asks for",
         )?;
-        let free = match on_node {
-            Some(on_node) => on_node.generic.is_free(&node, generic),
-            None => GenericUse::default().is_free(&node, generic),
-        };
         ensure(
-            free,
+            in_use.is_free(&node, generic),
             "the generic resources of an assignment are not there, or another task has them",
         )?;
         Ok(node)

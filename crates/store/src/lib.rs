@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod claims;
 mod dirty;
 mod event;
 mod failures;

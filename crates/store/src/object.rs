@@ -3,7 +3,7 @@
 use crate::Event;
 use crate::tables::Tables;
 use model::{
-    Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
+    Claim, Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
     ServiceId, Task, TaskId,
 };
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ pub trait Object: Clone {
 }
 
 macro_rules! objects {
-    ($($object:ident $id:ident;)*) => {$(
+    ($($object:ident $field:ident $id:ident;)*) => {$(
         impl Object for $object {
             type Id = $id;
             fn id(&self) -> &$id {
-                &self.id
+                &self.$field
             }
             fn meta(&self) -> &Meta {
                 &self.meta
@@ -40,12 +40,13 @@ macro_rules! objects {
 }
 
 objects! {
-    Cluster ClusterId;
-    Service ServiceId;
-    Task TaskId;
-    Node NodeId;
-    Payload PayloadId;
-    Network NetworkId;
+    Cluster id ClusterId;
+    Service id ServiceId;
+    Task id TaskId;
+    Node id NodeId;
+    Payload id PayloadId;
+    Network id NetworkId;
+    Claim volume String;
 }
 
 /// What happened to an object.

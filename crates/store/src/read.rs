@@ -106,6 +106,10 @@ impl Store {
     pub fn is_meant_to_run(&self, id: &TaskId) -> bool {
         self.tables.is_meant_to_run(id)
     }
+    /// The [`Task::predecessor`] whose end `task` still waits for, and whose ports and reservations it may therefore count on.
+    pub fn predecessor(&self, task: &Task) -> Option<&Arc<Task>> {
+        self.tables.predecessor(task)
+    }
     /// All tasks, by id.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Arc<Task>> {
         self.tables.tasks.values()

@@ -5,7 +5,7 @@
 //! that they will ever have is in it, names and all.
 
 use crate::{Changed, Event, Store};
-use model::{Change, Network, Node, Payload, Service, ServiceSpec, Task};
+use model::{Change, Claim, Network, Node, Payload, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
@@ -95,6 +95,10 @@ fn network(network: &Network) -> u64 {
     OBJECT + length(network)
 }
 
+fn claim(claim: &Claim) -> u64 {
+    OBJECT + (claim.volume.len() + claim.host.len() + claim.service.len()) as u64
+}
+
 /// Bytes of what an event is about, before and after.
 fn of_event(event: &Event) -> (u64, u64) {
     fn both<T>(old: Option<&T>, new: Option<&T>, size: fn(&T) -> u64) -> (u64, u64) {
@@ -113,6 +117,7 @@ fn of_event(event: &Event) -> (u64, u64) {
         Event::Node(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), node),
         Event::Payload(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), payload),
         Event::Network(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), network),
+        Event::Claim(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), claim),
     }
 }
 
@@ -163,6 +168,7 @@ impl Store {
         let nodes: u64 = self.nodes().map(|n| node(n)).sum();
         let payloads: u64 = self.tables.payloads.values().map(|p| payload(p)).sum();
         let networks: u64 = self.networks().map(|n| network(n)).sum();
-        services + tasks + nodes + payloads + networks
+        let claims: u64 = self.claims().map(|c| claim(c)).sum();
+        services + tasks + nodes + payloads + networks + claims
     }
 }

@@ -17,6 +17,7 @@ impl Store {
             nodes: self.tables.nodes.values().cloned().collect(),
             payloads: self.tables.payloads.values().cloned().collect(),
             networks: self.tables.networks.values().cloned().collect(),
+            claims: self.tables.claims.values().cloned().collect(),
             requests: self.requests.iter().cloned().collect(),
             failures: self.failures.iter().collect(),
             removed: self.removed.iter().collect(),
@@ -51,6 +52,9 @@ impl Store {
         }
         for network in snapshot.networks {
             store.put(network);
+        }
+        for claim in snapshot.claims {
+            store.put(claim);
         }
         for request in snapshot.requests {
             store.requests.insert(request);

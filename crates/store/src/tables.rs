@@ -4,8 +4,8 @@ use crate::Event;
 use crate::indexes::Indexes;
 use crate::object::{Stored, Table, replace};
 use model::{
-    Cluster, ClusterId, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service, ServiceId,
-    Task, TaskId,
+    Claim, Cluster, ClusterId, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
+    ServiceId, Task, TaskId,
 };
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ pub(crate) struct Tables {
     pub(crate) nodes: Table<Node>,
     pub(crate) payloads: Table<Payload>,
     pub(crate) networks: Table<Network>,
+    pub(crate) claims: Table<Claim>,
     pub(crate) indexes: Indexes,
 }
 
@@ -69,6 +70,12 @@ impl Stored for Network {
     }
 }
 
+impl Stored for Claim {
+    fn set(tables: &mut Tables, volume: String, new: Option<Arc<Self>>) -> Event {
+        Event::Claim(replace(&mut tables.claims, volume, new))
+    }
+}
+
 impl Tables {
     pub(crate) fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.clusters.values().next()
@@ -83,6 +90,7 @@ impl Tables {
             Event::Node(changed) => Node::set(self, changed.id, changed.old),
             Event::Payload(changed) => Payload::set(self, changed.id, changed.old),
             Event::Network(changed) => Network::set(self, changed.id, changed.old),
+            Event::Claim(changed) => Claim::set(self, changed.id, changed.old),
         };
     }
 }

@@ -43,7 +43,11 @@ impl Touched {
                     self.push(index, node, false);
                 }
             }
-            Event::Cluster(_) | Event::Service(_) | Event::Payload(_) | Event::Network(_) => {}
+            Event::Cluster(_)
+            | Event::Service(_)
+            | Event::Payload(_)
+            | Event::Network(_)
+            | Event::Claim(_) => {}
         }
     }
 

@@ -21,7 +21,8 @@ impl Usage {
         self.active += u64::from(task.is_wanted());
     }
 
-    pub(crate) fn subtract(&mut self, task: &Task) {
+    /// Takes out what `task` counts for.
+    pub fn subtract(&mut self, task: &Task) {
         let asked = task.spec.reservations();
         self.reserved.nano_cpus -= asked.nano_cpus;
         self.reserved.memory_bytes -= asked.memory_bytes;
@@ -48,7 +49,7 @@ pub fn leaves_room(has: Resources, reserved: Resources, asked: Resources) -> boo
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GenericUse(BTreeMap<String, OfKind>);
 
-/// A name maps to the tasks that have it: two only for a moment, while a proposal is taken back.
+/// A name maps to the tasks that have it: two for a task and its predecessor, or while a proposal is taken back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct OfKind {
     discrete: i64,

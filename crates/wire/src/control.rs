@@ -104,6 +104,7 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             labels: labels.clone(),
         }),
         Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
+        Write::ReleaseClaim(volume) => Kind::ReleaseClaim(volume.clone()),
     }
 }
 
@@ -161,6 +162,7 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             labels: create.labels,
         },
         Kind::RemoveToken(name) => Write::RemoveToken { name },
+        Kind::ReleaseClaim(volume) => Write::ReleaseClaim(volume),
     })
 }
 

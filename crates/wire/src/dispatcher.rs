@@ -1,6 +1,7 @@
 //! Sessions of agents: assignments and reports to and from the model.
 
 use crate::DecodeError;
+use crate::convert::claim::{read_claims, write_claims};
 use crate::convert::each;
 use crate::convert::enums::Enumeration;
 pub use crate::convert::network::port_or_none;
@@ -43,6 +44,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             registry_auth: task.registry_auth.as_ref().map(Into::into),
             attachments: task.attachments.iter().map(Into::into).collect(),
             ports: task.ports.iter().map(Into::into).collect(),
+            claims: write_claims(&task.claims),
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -86,6 +88,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 registry_auth: task.registry_auth.map(Into::into),
                 attachments: each(task.attachments)?,
                 ports: each(task.ports)?,
+                claims: read_claims(task.claims)?,
             })
         }
         Kind::SetDesired(set) => {

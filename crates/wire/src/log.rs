@@ -4,6 +4,7 @@ mod change;
 pub mod formats;
 
 use crate::DecodeError;
+use crate::convert::claim::{read_claims, write_claims};
 use crate::convert::each;
 use crate::error::need;
 use crate::pb::log as pb;
@@ -92,6 +93,7 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
             .iter()
             .map(|n| n.as_ref().into())
             .collect(),
+        claims: write_claims(&snapshot.claims),
         requests: snapshot.requests.iter().map(Into::into).collect(),
         failures: snapshot.failures.iter().map(Into::into).collect(),
         removed: snapshot.removed.iter().map(Into::into).collect(),
@@ -131,6 +133,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
         nodes: nodes.collect::<Result<_, _>>()?,
         payloads: payloads.collect::<Result<_, _>>()?,
         networks: networks.collect::<Result<_, _>>()?,
+        claims: read_claims(message.claims)?,
         requests: each(message.requests)?,
         failures: message.failures.into_iter().map(Into::into).collect(),
         removed: message.removed.into_iter().map(Into::into).collect(),

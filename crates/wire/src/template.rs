@@ -82,6 +82,7 @@ impl<'a> Writer<'a> {
             running_at: task.running_at.map(|at| at.0),
             failure_counted: task.failure_counted,
             attachments: task.attachments.iter().map(Into::into).collect(),
+            predecessor: task.predecessor.as_ref().map(|id| id.as_str().into()),
         }
     }
 
@@ -160,6 +161,7 @@ impl Reader {
             running_at: task.running_at.map(Timestamp),
             failure_counted: task.failure_counted,
             attachments: each(task.attachments)?,
+            predecessor: task.predecessor.map(Into::into),
         })
     }
 }

@@ -480,6 +480,7 @@ impl AtRest<'_> {
         !view.nodes().any(|node| {
             takes(view, &task.spec, node)
                 && task.node.as_ref().is_none_or(|own| *own == node.id)
+                && super::claims::home(view, task).is_none_or(|home| *home == node.id)
                 && (most == 0 || copies(view, task, &node.id, |_| true) < most)
         })
     }

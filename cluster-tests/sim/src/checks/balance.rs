@@ -189,6 +189,7 @@ pub(super) fn is_even(view: &Store, service: &Service) -> Rule {
             continue;
         };
         if satisfies(&service.spec.task, node)
+            && super::claims::home(view, task).is_none()
             && let Some(to) = spread.better_than(&node.id)
         {
             let counts = &spread.counts;

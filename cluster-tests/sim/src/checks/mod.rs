@@ -5,6 +5,7 @@
 
 mod at_rest;
 mod balance;
+mod claims;
 mod deadlines;
 mod failures;
 mod jobs;
@@ -86,6 +87,7 @@ impl Step<'_> {
 fn check_all(step: &Step<'_>, memory: &mut Memory) -> Rule {
     ladder::check(step)?;
     placement::check(step)?;
+    claims::check(step)?;
     memory.updates.note(step);
     slots::check(step, &memory.updates)?;
     memory.updates.check(step)?;
@@ -184,6 +186,11 @@ impl World {
     fn count(&mut self, event: &Event) {
         match event {
             Event::Task(Changed { old: None, .. }) => self.summary.tasks += 1,
+            Event::Claim(Changed { old, new, .. }) => match (old, new.as_ref().map(|c| c.state)) {
+                (None, Some(model::ClaimState::New)) => self.summary.claimed += 1,
+                (None, _) => self.summary.adopted += 1,
+                (Some(_), state) => self.summary.released += u64::from(state.is_none()),
+            },
             Event::Node(Changed {
                 old: Some(old),
                 new: Some(new),

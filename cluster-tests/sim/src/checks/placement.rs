@@ -5,7 +5,7 @@ use model::constraint;
 use model::node::{Availability, NodeState};
 use model::service::Service;
 use model::task::{GenericResource, GenericValue};
-use model::{Node, NodeId, Task, TaskSpec, TaskState};
+use model::{DesiredState, Node, NodeId, Task, TaskSpec, TaskState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::{Changed, Event, Store};
@@ -112,9 +112,26 @@ pub(super) fn capacity(node: &Node) -> (i64, i64) {
     (resources.nano_cpus, resources.memory_bytes)
 }
 
+/// A task on the same node starts only when `old` has ended, and gets what that has.
+fn is_taken_over(view: &Store, old: &Task) -> bool {
+    let slot = view.tasks_in_slot(&old.service, &old.slot_key());
+    let mut waiting = slot.iter().filter(|new| new.desired == DesiredState::Ready);
+    old.holds_resources()
+        && waiting.any(|new| {
+            new.predecessor.as_ref() == Some(&old.id) && new.placed_on() == old.placed_on()
+        })
+}
+
 /// No node is above its reservations for the sake of a task that reserves.
 fn is_within_reservations(view: &Store, task: &Task, node: &Node) -> Rule {
-    let (reserved, has) = (reserved(view, &node.id), capacity(node));
+    let (mut reserved, has) = (reserved(view, &node.id), capacity(node));
+    for old in view
+        .tasks_on_node(&node.id)
+        .filter(|old| is_taken_over(view, old))
+    {
+        reserved.0 -= old.spec.reservations().nano_cpus;
+        reserved.1 -= old.spec.reservations().memory_bytes;
+    }
     let asked = task.spec.reservations();
     let over = (asked.nano_cpus > 0 && reserved.0 > has.0)
         || (asked.memory_bytes > 0 && reserved.1 > has.1);
@@ -158,7 +175,8 @@ fn has_its_own(view: &Store, task: &Task, node: &Node) -> Rule {
     if let Some(name) = own.iter().find(|name| !names.contains(name)) {
         return Err(format!("task {id} has {name:?}, which {} has not", node.id));
     }
-    for other in view.tasks_on_node(&node.id).filter(|t| t.holds_resources()) {
+    let counts = |t: &&Arc<Task>| t.holds_resources() && !is_taken_over(view, t);
+    for other in view.tasks_on_node(&node.id).filter(counts) {
         let (taken, counts) = generic(&other.generic);
         if other.id != task.id
             && let Some(twice) = own.iter().find(|name| taken.contains(name))

@@ -99,6 +99,10 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
     if task.job_iteration.is_some() && task.replace.is_some() {
         return Leaving::No;
     }
+    // One with a claim goes nowhere.
+    if super::claims::home(step.view, task) == Some(&node.id) {
+        return Leaving::No;
+    }
     let service = step.view.service(&task.service);
     // Nor does a job that runs again replace what its last run left there.
     let run = service.and_then(|service| service.job.map(|job| job.iteration));

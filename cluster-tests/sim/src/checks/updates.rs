@@ -123,6 +123,16 @@ impl Updates {
             }
             return Ok(false);
         }
+        let is_unprepared = |t: &Arc<Task>| {
+            let waits = t.predecessor.is_some() && t.status.state < TaskState::Ready;
+            waits || t.meta.version == step.index
+        };
+        if old.replace.is_none() && others().all(is_unprepared) {
+            return Err(format!(
+                "task {} was stopped before its successor had the image",
+                new.id
+            ));
+        }
         let (version, slots) = self.out.entry(new.service.clone()).or_default();
         if *version != service.spec_version {
             *version = service.spec_version;

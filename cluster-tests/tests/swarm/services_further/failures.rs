@@ -30,8 +30,8 @@ pub(super) fn paused(cluster: &Cluster) -> Result<()> {
     );
     let left = ids(&serving(&api, "bad")?);
     ensure!(
-        left.len() == 2 && left.is_subset(&good),
-        "a paused update goes on: {}",
+        left == good,
+        "a task was stopped for an image that cannot be had: {}",
         summary(&api, "bad")?
     );
     let pretty = host.docker_words("service inspect --pretty bad", &[])?;

@@ -89,6 +89,13 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("agents do not ask"))
     }
 
+    async fn claimed_volumes(
+        &self,
+        _: Request<wire::pb::dispatcher::WhichVolumes>,
+    ) -> Result<Response<wire::pb::dispatcher::VolumeNames>, Status> {
+        Err(Status::unimplemented("agents do not ask"))
+    }
+
     async fn publish_logs(
         &self,
         request: Request<Streaming<LogFrames>>,

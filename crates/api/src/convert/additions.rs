@@ -10,7 +10,7 @@ use model::PayloadId;
 use model::container::Device;
 use model::dependency::{Condition, Dependency};
 use model::payload::SecretEnv;
-use model::service::{Revision, RevisionCause, Service, ServiceSpec};
+use model::service::{HostWait, Revision, RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
 
 /// Puts what was `sent` into `spec`; what was not mentioned comes from the `current` spec, which is absent for a new
@@ -35,6 +35,11 @@ pub(crate) fn settle(
     spec.auto_rebalance = pick(sent.auto_rebalance, &current.auto_rebalance, Ok)?;
     spec.depends_on = pick(sent.depends_on, &current.depends_on, |all| {
         all.into_iter().map(dependency).collect()
+    })?;
+    spec.host_wait = pick(sent.host_wait, &current.host_wait, |nanos| match nanos {
+        0 => Ok(None),
+        json::WAIT_FOREVER => Ok(Some(HostWait::Forever)),
+        _ => duration(nanos, "Starling.HostWait").map(|limit| Some(HostWait::For(limit))),
     })?;
 
     let drain = |nanos: i64| duration(nanos, "Starling.DrainPeriod").map(Some);
@@ -122,6 +127,10 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
         privileged: shown_if(container.privileged, true),
         secret_env: shown_if(!container.secret_env.is_empty(), variables.collect()),
         depends_on: shown_if(!spec.depends_on.is_empty(), dependencies.collect()),
+        host_wait: Change::shown(spec.host_wait.map(|wait| match wait {
+            HostWait::For(limit) => nanos(limit),
+            HostWait::Forever => json::WAIT_FOREVER,
+        })),
     };
     (additions != json::StarlingServiceSpec::default()).then_some(additions)
 }

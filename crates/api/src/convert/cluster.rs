@@ -3,7 +3,7 @@
 use super::service_in::log_driver;
 use super::{duration_or, invalid, labels, nanos, timestamp, unless};
 use crate::ApiError;
-use api_types::starling::{StarlingSwarm, Token};
+use api_types::starling::{Change, StarlingSwarm, StarlingSwarmSpec, Token};
 use api_types::swarm as json;
 use api_types::{Driver, Version};
 use model::cluster::{Cluster, ClusterSpec, NetworkDefaults, SUBNET_SIZE};
@@ -80,6 +80,9 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
             }),
         },
         encryption_config: json::EncryptionConfig::default(),
+        starling: spec.volume_claims.then_some(StarlingSwarmSpec {
+            volume_claims: Change::Set(true),
+        }),
     }
 }
 
@@ -164,6 +167,11 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
         networks: base.networks.clone(),
         heartbeat_period: time(heartbeat, base.heartbeat_period),
         node_cert_expiry: time(expiry, base.node_cert_expiry),
+        volume_claims: match spec.starling.unwrap_or_default().volume_claims {
+            Change::Keep => base.volume_claims,
+            Change::Clear => false,
+            Change::Set(on) => on,
+        },
     })
 }
 

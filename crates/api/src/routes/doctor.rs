@@ -17,10 +17,14 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
         Err(ControlError::InvalidArgument(_)) => None,
         Err(error) => return Err(error.into()),
     };
-    let diagnosis = diagnosis.ok_or_else(|| {
+    let mut diagnosis = diagnosis.ok_or_else(|| {
         let text = "the leader's version of Starling is older and cannot examine hosts: upgrade all managers";
         ControlError::Unimplemented(text.into())
     })?;
+    match super::claims::findings(&call.api).await {
+        Ok(findings) => diagnosis.findings.extend(findings),
+        Err(error) => diagnosis.unchecked.push(format!("volume claims: {error}")),
+    }
     Ok(json(&convert(diagnosis)))
 }
 

@@ -111,8 +111,13 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         return Ok(json(&plan));
     }
     api.swarm.write(write).await?;
+    let mut warnings = Vec::from_iter(warning);
+    let old = &service.spec;
+    if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
+        warnings.extend(super::claims::warnings(&api, &service.id, &new).await);
+    }
     Ok(json(&json_service::ServiceUpdateResponse {
-        warnings: warning.map(|warning| vec![warning]),
+        warnings: (!warnings.is_empty()).then_some(warnings),
     }))
 }
 

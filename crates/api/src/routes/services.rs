@@ -152,9 +152,11 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
     match call.api.swarm.write(write).await? {
         Written::Service(id) => {
+            let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
+            warnings.extend(warning);
             let answer = json_service::ServiceCreateResponse {
                 id: id.to_string(),
-                warnings: warning.map(|warning| vec![warning]),
+                warnings: (!warnings.is_empty()).then_some(warnings),
             };
             Ok(json_with(StatusCode::CREATED, &answer))
         }

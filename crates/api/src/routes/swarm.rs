@@ -113,6 +113,7 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     }
     let defaults = ClusterSpec {
         networks: convert::network_defaults(&request)?,
+        volume_claims: true,
         ..ClusterSpec::default()
     };
     let spec = convert::cluster_spec(request.spec.clone(), &defaults)?;

@@ -118,6 +118,18 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                 .iter()
                 .filter(|n| n.node.manager.is_some())
                 .count() as i64;
+            if cluster
+                .cluster
+                .as_ref()
+                .is_some_and(|c| !c.spec.volume_claims)
+            {
+                match super::claims::risk(&call.api).await {
+                    Ok(risk) => info.warnings.extend(
+                        risk.map(|risk| format!("WARNING: {}; {}", risk.problem, risk.remedy)),
+                    ),
+                    Err(error) => info.error = error.to_string(),
+                }
+            }
             info.cluster = cluster
                 .cluster
                 .map(|c| convert::cluster_info(&c, call.api.swarm.tls_info(&c)));
@@ -132,7 +144,7 @@ async fn swarm_info(call: &Call) -> swarm::Info {
 
 /// Time for the cluster to say what it is: `/info` is asked to find out what is wrong, so it must not wait for
 /// what may never come.
-const CLUSTER_WAIT: Duration = Duration::from_secs(2);
+pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 
 /// Docker's words for a cluster that does not answer.
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";

@@ -6,6 +6,7 @@ use crate::filter::Expressions;
 use crate::router::Call;
 use crate::version::Version;
 use api_types::filters::FilterError;
+use api_types::starling::StarlingVolumeList;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList};
 use api_types::{Filters, StringMap};
 use http::{Response, StatusCode};
@@ -41,10 +42,25 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             && filters.exact("driver", &v.volume.driver)
             && dangling.is_none_or(|dangling| dangling != v.in_use)
     });
-    Ok(json(&VolumeList {
-        volumes: Some(volumes.into_iter().map(|v| v.volume).collect()),
-        warnings: None,
-    }))
+    let mut answer = VolumeList::default();
+    if call.query.flag("claims") && call.api.swarm.local().control_available {
+        match super::claims::list(&call.api).await {
+            Ok(mut claims) => {
+                // Of another host's volume only the name is known here.
+                let by_name_only = !["dangling", "driver", "label"]
+                    .iter()
+                    .any(|f| filters.contains(f));
+                claims.retain(|claim| match by_name_only {
+                    true => names.is_match(&claim.volume),
+                    false => claim.local && volumes.iter().any(|v| v.volume.name == claim.volume),
+                });
+                answer.starling = Some(StarlingVolumeList { claims });
+            }
+            Err(error) => answer.warnings = Some(vec![format!("claims are not shown: {error}")]),
+        }
+    }
+    answer.volumes = Some(volumes.into_iter().map(|v| v.volume).collect());
+    Ok(json(&answer))
 }
 
 pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {

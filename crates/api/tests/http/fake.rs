@@ -189,6 +189,7 @@ impl Fake {
             status: TaskStatus::new(at, Timestamp(NOW), ""),
             running_at: None,
             failure_counted: false,
+            predecessor: None,
             attachments: Vec::new(),
         };
         self.state().tasks.push(FoundTask {
@@ -407,6 +408,7 @@ impl Kept {
                     |p| p.spec.name.clone(),
                 );
             }
+            Query::Claims => {}
             Query::Plan(_) => found.plan = Some(plan()),
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }

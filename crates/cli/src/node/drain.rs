@@ -54,6 +54,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()>
                 return Ok(String::new());
             }
             write(session, &node).await?;
+            crate::claims::warn_of_drain(session, &node.id).await;
             drained.push((name.to_owned(), node));
             Ok(name.to_owned())
         })

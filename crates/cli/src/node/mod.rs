@@ -376,6 +376,9 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
             .await;
     }
     write(session, &node).await?;
+    if args.availability.as_deref() == Some("drain") {
+        crate::claims::warn_of_drain(session, &node.id).await;
+    }
     session.console.line(&args.node)
 }
 

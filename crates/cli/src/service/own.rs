@@ -22,6 +22,9 @@ pub(super) struct OwnFlags {
     /// Time for clients that wait for an answer before a task is stopped; new ones go elsewhere by then (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub drain_period: Option<i64>,
+    /// Time that tasks wait for a host that is down before they are replaced, or 'forever' (default 0s)
+    #[arg(long, value_name = "DURATION", value_parser = compose::stack::host_wait)]
+    pub host_wait: Option<i64>,
     /// Let tasks move, slowly, to nodes that join later (default false)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub auto_rebalance: Option<bool>,
@@ -135,6 +138,9 @@ impl OwnFlags {
         }
         if let Some(drain) = self.drain_period {
             ours(spec).drain_period = Change::Set(drain);
+        }
+        if let Some(wait) = self.host_wait {
+            ours(spec).host_wait = Change::Set(wait);
         }
         if let Some(auto) = self.auto_rebalance {
             ours(spec).auto_rebalance = Change::Set(auto);

@@ -3,6 +3,7 @@
 use crate::pretty::{Sheet, pair};
 use crate::units::{binary_size, format_duration, human_duration};
 use api_types::service::{Service, UpdateConfig};
+use api_types::starling::WAIT_FOREVER;
 use api_types::task::{ContainerSpec, Resources};
 use api_types::{StringMap, Timestamp};
 use bytes::Bytes;
@@ -311,6 +312,11 @@ fn ours(sheet: &mut Sheet, service: &Service) {
         }
         if let Some(drain) = spec.drain_period.value() {
             own.line(format!(" Drain period:\t{}", format_duration(*drain)));
+        }
+        match spec.host_wait.value() {
+            Some(&WAIT_FOREVER) => own.line(" Host wait:\tforever"),
+            Some(wait) => own.line(format!(" Host wait:\t{}", format_duration(*wait))),
+            None => {}
         }
         if spec.auto_rebalance.value() == Some(&true) {
             own.line(" Rebalances:\tyes");

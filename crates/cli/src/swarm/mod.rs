@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::parse::csv;
 use crate::session::{Session, object};
 use crate::units::parse_positive_duration;
+use api_types::starling::Change;
 use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm, UnlockKey};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
@@ -148,6 +149,9 @@ pub struct SpecFlags {
     /// Entries of the log between snapshots (default 10000)
     #[arg(long, value_name = "N")]
     pub snapshot_interval: Option<u64>,
+    /// Keep tasks on the hosts that have their volumes (default true in new clusters); false releases all claims
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub volume_claims: Option<bool>,
 }
 
 impl SpecFlags {
@@ -164,6 +168,9 @@ impl SpecFlags {
             .unwrap_or(spec.dispatcher.heartbeat_period);
         spec.ca_config.node_cert_expiry =
             self.cert_expiry.unwrap_or(spec.ca_config.node_cert_expiry);
+        if let Some(on) = self.volume_claims {
+            spec.starling.get_or_insert_default().volume_claims = Change::Set(on);
+        }
         if !self.external_ca.is_empty() {
             spec.ca_config.external_cas.clone_from(&self.external_ca);
         }

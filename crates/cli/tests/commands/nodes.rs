@@ -154,7 +154,7 @@ fn volumes() {
                     r#"{"Name":"data","Driver":"local","Labels":null,"Options":null,"Scope":"local"}"#,
                 )
             },
-            ("GET", "/volumes") => json(
+            ("GET", "/volumes" | "/volumes?claims=1") => json(
                 r#"{"Volumes":[{"Name":"data","Driver":"local","Labels":null,"Options":null,"Scope":"local"}],"Warnings":null}"#,
             ),
             ("DELETE", "/volumes/data?force=1") => Answer {

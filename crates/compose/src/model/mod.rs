@@ -22,5 +22,5 @@ use std::collections::BTreeMap;
 pub type Texts = BTreeMap<String, String>;
 /// Variables. One without a value was named alone, and the client has none of that name.
 pub type Variables = BTreeMap<String, Option<String>>;
-/// The keys that begin with `x-`. They mean nothing, and are only printed again.
+/// The keys that begin with `x-`. They are printed again; only a service's `x-host-wait` means something, to stacks.
 pub type Extensions = BTreeMap<String, serde_json::Value>;

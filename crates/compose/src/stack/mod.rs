@@ -14,6 +14,7 @@ mod service;
 pub use networks::{WantedNetwork, is_predefined};
 pub use payloads::{Kind, WantedPayload};
 pub use plan::{Action, Found, Image, Plan, Step, plan};
+pub use service::host_wait;
 
 use api_types::service::ServiceSpec;
 

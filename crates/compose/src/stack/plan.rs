@@ -257,6 +257,9 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
     own.drain_period = by_hand.drain_period;
     own.auto_rebalance = by_hand.auto_rebalance;
     own.secret_env = by_hand.secret_env;
+    if own.host_wait == Change::Keep {
+        own.host_wait = by_hand.host_wait;
+    }
     let differences = compare::align(old, spec);
     Ok(match found.stalled.get(name) {
         _ if !differences.is_empty() => Action::Update(differences),

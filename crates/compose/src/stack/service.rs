@@ -8,6 +8,21 @@ use api_types::task::{ContainerSpec, DnsConfig};
 use super::{IMAGE, container, deploy, full_name, given, labelled, mounts, networks, payloads};
 use crate::{Device, Error, Files, Logging, Project, Remarks, Service, Warning};
 
+/// The key of a service that stands for `service create --host-wait`.
+const HOST_WAIT: &str = "x-host-wait";
+
+/// `5m` or `forever`, as the API's `Starling.HostWait`.
+///
+/// # Errors
+/// When it is neither.
+pub fn host_wait(text: &str) -> Result<i64, String> {
+    match text {
+        "forever" => Ok(starling::WAIT_FOREVER),
+        _ => notation::units::parse_positive_duration(text)
+            .map_err(|why| format!("{why}: write a duration such as 5m, or forever")),
+    }
+}
+
 pub(super) fn convert(
     project: &Project,
     name: &str,
@@ -21,6 +36,7 @@ pub(super) fn convert(
         cap_add, cap_drop, command, configs, devices, dns, dns_opt, dns_search, entrypoint, environment, extra_hosts,
         group_add, healthcheck, hostname, init, isolation, labels, logging, oom_score_adj, ports, privileged, read_only,
         secrets, security_opt, stdin_open, stop_grace_period, stop_signal, sysctls, tty, ulimits, user, working_dir,
+        extensions,
         // Ignored or refused.
         annotations, attach, blkio_config, build, cgroup, cgroup_parent, container_name, cpu_count, cpu_percent,
         cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, develop, device_cgroup_rules, domainname,
@@ -33,7 +49,7 @@ pub(super) fn convert(
         // In `mounts` and `networks`.
         shm_size: _, tmpfs: _, volumes: _, links: _, network_mode: _, networks: _,
         // The project knows these.
-        image: _, profiles: _, extensions: _,
+        image: _, profiles: _,
         // All ports are open within a network.
         expose: _,
     } = service.clone();
@@ -145,9 +161,16 @@ pub(super) fn convert(
         container_path: target,
         permissions,
     };
+    let wait = extensions.get(HOST_WAIT).map(|value| {
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        host_wait(&text).map_err(|why| Error::new(format!("services.{name}.{HOST_WAIT}: {why}")))
+    });
     spec.starling = Some(StarlingServiceSpec {
         devices: change(devices.into_iter().map(device).collect()),
         privileged: change(privileged),
+        host_wait: wait.transpose()?.map_or(Change::Keep, change),
         depends_on: change(deploy::dependencies(project, service, remarks)),
         stopped: Change::Clear,
         ..StarlingServiceSpec::default()

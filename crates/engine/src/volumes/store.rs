@@ -30,7 +30,7 @@ const UNFINISHED: &str = "volume.json.new";
 /// Mark of a volume that an image's content is being copied to.
 const FILLING: &str = "filling";
 /// Mode of a volume's directory: programs of any user may go through it, only root sees what is in it.
-const MODE: u32 = 0o701;
+pub(super) const MODE: u32 = 0o701;
 /// Events that a listener may be behind.
 const QUEUE: usize = 1024;
 

@@ -37,6 +37,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         registry_auth: None,
         attachments: Vec::new(),
         ports: Vec::new(),
+        claims: Vec::new(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{ATTEMPT_TIMEOUT, Failed, Here, forward, query};
 use crate::clock::wall;
+use model::claim::FORMAT_WITH_CLAIMS;
 use model::control::{ControlError, Found, Query, Write};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -58,6 +59,9 @@ pub(super) async fn answer(
                 query,
             );
             found.map(Some).map_err(Failed::Final)
+        }
+        Query::Claims if reads(here, leader).await? < FORMAT_WITH_CLAIMS => {
+            Ok(Some(Found::default()))
         }
         _ => Ok(None),
     }

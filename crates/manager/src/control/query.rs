@@ -7,6 +7,7 @@ use model::{
     Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKind, PayloadSpec, Service,
     ServiceId, Task, Timestamp,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::{FindError, Store};
 
@@ -47,6 +48,12 @@ pub(crate) fn answer(
             found.payloads = payloads.into_iter().map(without_secret).collect();
         }
         Query::Networks(selector) => found.networks = select_networks(view, selector)?,
+        Query::Claims => {
+            found.claims = view.claims().cloned().collect();
+            let ids: BTreeSet<&NodeId> = view.claims().map(|claim| &claim.node).collect();
+            let nodes = ids.into_iter().filter_map(|id| view.node(id).cloned());
+            found.nodes = nodes.map(|node| found_node(node, managers)).collect();
+        }
         Query::Plan(_) | Query::Diagnosis => {
             let text = "the leader does this";
             return Err(ControlError::FailedPrecondition(text.into()));
@@ -78,7 +85,7 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
         let away = away.map(|node| format!("on its node {}", node.status.message));
         away.or_else(|| orchestrator::waiting_reason(task, now))
     });
-    let task = match waits {
+    let task = match orchestrator::silence_reason(view, &task, now).or(waits) {
         Some(reason) => {
             let mut waiting = Task::clone(&task);
             waiting.status.error = reason;

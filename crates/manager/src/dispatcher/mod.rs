@@ -1,6 +1,7 @@
 //! Sessions of agents with the leader: what comes in goes to the driver, what the leader decides goes out.
 
 mod ask;
+mod claims;
 mod images;
 mod service;
 mod sessions;

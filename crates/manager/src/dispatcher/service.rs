@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
-use wire::pb::dispatcher::{ImageNames, WhichImages};
+use wire::pb::dispatcher::{ImageNames, VolumeNames, WhichImages, WhichVolumes};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// Time for an agent to say Hello: it has nothing to wait for.
@@ -124,6 +124,17 @@ impl Dispatcher for DispatcherService {
         Ok(Response::new(super::images::of_services(
             &self.machine.view(),
         )))
+    }
+
+    async fn claimed_volumes(
+        &self,
+        request: Request<WhichVolumes>,
+    ) -> Result<Response<VolumeNames>, Status> {
+        let node = self.gate.node(&request)?;
+        let current = self.raft.read_barrier().await;
+        current.map_err(|error| Status::unavailable(error.to_string()))?;
+        let names = super::claims::on_node(&self.machine.view(), &node);
+        Ok(Response::new(names))
     }
 
     async fn publish_logs(

@@ -326,7 +326,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     }
                 }
             }
-            Event::Cluster(_) | Event::Payload(_) => {}
+            Event::Cluster(_) | Event::Payload(_) | Event::Claim(_) => {}
         }
     }
     touched.extend(networks);

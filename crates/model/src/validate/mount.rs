@@ -1,6 +1,7 @@
 //! Mounts of a container.
 
 use super::{Invalid, cluster, first_duplicate, invalid, template};
+use crate::claim::CLAIM_LABEL;
 use crate::container::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOptions};
 
 pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
@@ -96,6 +97,13 @@ fn volume(source: &str, options: Option<&VolumeOptions>) -> Result<(), Invalid> 
         return Ok(());
     };
     cluster::labels("the volume", &options.labels)?;
+    if let Some(value) = options.labels.get(CLAIM_LABEL)
+        && !matches!(value.as_str(), "true" | "false")
+    {
+        return invalid(format!(
+            "invalid value {value:?} of the volume label {CLAIM_LABEL}: use true or false"
+        ));
+    }
     let driver = options.driver.iter().flat_map(|d| d.options.values());
     for text in options.labels.values().chain(driver) {
         template::check("mounts", text)?;

@@ -121,7 +121,9 @@ impl Invariants {
             };
             let mut live_slots = 0;
             for (slot, tasks) in store.slots_of_service(id) {
-                let live = tasks.iter().filter(|t| is_live(t));
+                // A successor that is only prepared runs beside nothing.
+                let waits = |t: &Task| store.predecessor(t).is_some_and(|old| old.is_wanted());
+                let live = tasks.iter().filter(|t| is_live(t) && !waits(t));
                 let live = live.count();
                 assert!(live <= most, "{live} wanted in {id}.{slot}: {tasks:#?}");
                 live_slots += u64::from(live > 0);

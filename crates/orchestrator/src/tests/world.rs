@@ -107,7 +107,12 @@ impl World {
             manager_token: cluster::JoinSecret(String::new()),
             tokens: Vec::new(),
         };
-        world.commit(vec![Change::CreateCluster(Box::new(cluster))]);
+        world.commit(vec![
+            Change::CreateCluster(Box::new(cluster)),
+            Change::RaiseFormat {
+                format: model::claim::FORMAT_WITH_CLAIMS,
+            },
+        ]);
         for node in nodes {
             world.join(node);
         }
@@ -263,8 +268,13 @@ impl World {
             free.claim(node, task.spec.generic_reservations())
         };
         let load = |node: &Node| {
+            let old = self.store.predecessor(task).filter(|old| old.is_wanted());
+            let leaves = u64::from(old.is_some_and(|old| old.node.as_ref() == Some(&node.id)));
             let other = self.store.active_on(&task.service, &node.id);
-            (other, self.store.node_usage(&node.id).active)
+            (
+                other - leaves,
+                self.store.node_usage(&node.id).active - leaves,
+            )
         };
         let node = self
             .store

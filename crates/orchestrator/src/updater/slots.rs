@@ -3,6 +3,7 @@
 use super::is_paused;
 use crate::plan::{Member, Place, Plan, Start};
 use crate::{Context, drain, slot};
+use model::claim::FORMAT_WITH_CLAIMS;
 use model::service::{UpdateConfig, UpdateOrder};
 use model::task::ReplaceReason;
 use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
@@ -11,6 +12,7 @@ use std::sync::Arc;
 /// In slots with more than one task, one stays, an up-to-date one if there is one. The others go: at once, or under
 /// start-first when the new one runs.
 pub(crate) fn settle(plan: &mut Plan<'_>) {
+    withdraw_successors(plan);
     let paused = is_paused(plan);
     let update_order = super::config(plan).order;
     let mut surplus = Vec::new();
@@ -47,6 +49,52 @@ pub(crate) fn settle(plan: &mut Plan<'_>) {
     for (slot, index) in surplus {
         plan.set_desired(&slot, index, DesiredState::Shutdown);
     }
+}
+
+/// A successor that waits for a running task to be stopped is of no use when that will not happen: the update is paused, or
+/// the order has become start-first.
+fn withdraw_successors(plan: &mut Plan<'_>) {
+    let paused = is_paused(plan);
+    let update_order = super::config(plan).order;
+    let mut useless = Vec::new();
+    for (slot, members) in &plan.slots {
+        let waits = |m: &Member| m.is_wanted() && running_predecessor(members, m).is_some();
+        let Some(index) = members.iter().position(waits) else {
+            continue;
+        };
+        let order = drain::order_of(plan, members).unwrap_or(update_order);
+        if order == UpdateOrder::StartFirst || (paused && is_of_paused_update(members)) {
+            useless.push((slot.clone(), index));
+        }
+    }
+    for (slot, index) in useless {
+        plan.set_desired(&slot, index, DesiredState::Shutdown);
+    }
+}
+
+/// The task that runs on until `new` is prepared.
+fn running_predecessor<'m>(members: &'m [Member], new: &Member) -> Option<&'m Member> {
+    let id = new.predecessor.as_ref()?;
+    let mut members = members.iter();
+    members.find(|m| m.id == *id && m.is_wanted() && m.is_running())
+}
+
+/// The task that is to run on until its successor has the image. Older managers do not know of predecessors.
+fn worth_keeping(plan: &Plan<'_>, members: &[Member]) -> Option<usize> {
+    let keeps = |m: &Member| m.is_wanted() && m.is_running() && m.dirty;
+    let known = plan.view.format() >= FORMAT_WITH_CLAIMS;
+    members.iter().position(keeps).filter(|_| known)
+}
+
+/// Whether the old task may be stopped for `new`: that could start at once, or needs the old one's address to get anywhere.
+fn may_take_over(members: &[Member], new: &Member, now: Timestamp) -> bool {
+    let is_prepared = new.state() == TaskState::Ready && new.place == Place::Held;
+    let has_no_address = new
+        .task
+        .as_ref()
+        .is_some_and(|task| task.status.state == TaskState::New && !task.status.error.is_empty());
+    let is_due = new.start_after.is_none_or(|at| at <= now);
+    running_predecessor(members, new).is_none() || (is_due && (is_prepared || has_no_address))
 }
 
 /// The old task and the new one of a paused update stay as they are.
@@ -98,9 +146,19 @@ pub(super) fn replace(
             continue;
         }
         match members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
-            None => replace_slot(ctx, plan, config.order, slot),
-            // An update in the other order has begun with it.
-            Some(new) if config.order == UpdateOrder::StopFirst => {
+            None => match worth_keeping(plan, members).filter(|_| takes_out) {
+                Some(old) => {
+                    prepare_successor(ctx, plan, slot, old);
+                    busy += u64::from(!is_counted);
+                    continue;
+                }
+                None => replace_slot(ctx, plan, config.order, slot),
+            },
+            // It was prepared, or an update in the other order has begun with it.
+            Some(new)
+                if config.order == UpdateOrder::StopFirst
+                    && may_take_over(members, &members[new], ctx.now) =>
+            {
                 plan.dismiss(slot, DesiredState::Shutdown, Some(new));
             }
             Some(_) => continue,
@@ -159,6 +217,16 @@ pub(crate) fn replace_slot(
     };
     let kept = start_first.then(|| to_be_kept(&plan.slots[slot])).flatten();
     plan.dismiss(slot, DesiredState::Shutdown, kept);
+    plan.create(ctx, slot, start);
+}
+
+/// Gives a slot a new task that is placed and fetches its image while the `old` one runs on.
+fn prepare_successor(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, old: usize) {
+    let start = Start {
+        predecessor: Some(plan.slots[slot][old].id.clone()),
+        ..start(ctx, plan, slot)
+    };
+    plan.dismiss(slot, DesiredState::Shutdown, Some(old));
     plan.create(ctx, slot, start);
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_type
         Event::Network(Changed { old, new, .. }) => {
             of_network(old.as_deref(), new.as_deref(), index, now)
         }
-        Event::Cluster(_) => None,
+        Event::Cluster(_) | Event::Claim(_) => None,
     }
 }
 

@@ -74,6 +74,7 @@ impl Host {
             generic: config.generic_resources.clone(),
             allows_privileged: config.allow_privileged_services,
             has_networks: true,
+            has_claims: true,
             // Of the cluster that it is in, if any.
             tunnel_key: None,
             data_path: None,

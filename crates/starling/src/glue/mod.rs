@@ -1,6 +1,7 @@
 //! What connects the crates: each file implements one crate's trait on another crate's types.
 
 mod address;
+pub(crate) mod claims;
 pub(crate) mod events;
 pub(crate) mod executor;
 mod facts;

@@ -1,6 +1,7 @@
 //! This host's volumes, as the HTTP API shows them.
 
 use crate::causes::told;
+use crate::glue::claims::Claims;
 use api::ApiError;
 use api::backend::{ListedVolume, Volumes, WantedVolume};
 use api_types::Timestamp;
@@ -8,9 +9,10 @@ use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use engine::{Engine, LOCAL_DRIVER, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
+use manager::Swarm;
 
-/// The engine behind the API's trait.
-pub(crate) struct EngineVolumes(pub(crate) Engine);
+/// The engine behind the API's trait, and the swarm that may have claimed its volumes.
+pub(crate) struct EngineVolumes(pub(crate) Engine, pub(crate) Swarm);
 
 /// With all causes in the text.
 fn refused(error: VolumeError) -> ApiError {
@@ -68,11 +70,21 @@ impl Volumes for EngineVolumes {
     }
 
     async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError> {
+        // Of one that is in use or not there, the engine says so in Docker's words.
+        if self.0.volume(name).is_ok_and(|view| view.users.is_empty())
+            && let Some(why) = Claims::ask(&self.1, &self.0).await.objection(name)
+        {
+            let text = format!("remove {name}: {why}");
+            return Err(ApiError::new(StatusCode::CONFLICT, text));
+        }
         self.0.remove_volume(name, force).await.map_err(refused)
     }
 
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
-        let wanted = move |volume: &engine::Volume| wanted(&shown(volume));
+        let claims = Claims::ask(&self.1, &self.0).await;
+        let wanted = move |volume: &engine::Volume| {
+            wanted(&shown(volume)) && claims.objection(&volume.name).is_none()
+        };
         let pruned = self.0.prune_volumes(wanted).await;
         Ok(VolumePruneResponse {
             volumes_deleted: Some(pruned.names),

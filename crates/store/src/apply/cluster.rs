@@ -33,6 +33,9 @@ impl Run<'_> {
                 }
                 self.write_spec(&mut new.meta);
                 self.put(new);
+                if !spec.volume_claims {
+                    self.remove_all_claims();
+                }
             }
             Change::SetTokens { if_version, tokens } => {
                 let old = self.tables.known_cluster()?;

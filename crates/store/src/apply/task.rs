@@ -21,6 +21,19 @@ impl Run<'_> {
                 )?;
                 self.write_task(&old, |task| task.replace = *reason)
             }
+            Change::SetPredecessor { id, predecessor } => {
+                let old = self.tables.known_task(id)?;
+                let other = self.tables.known_task(predecessor)?;
+                ensure(
+                    old.placed_on().is_none() && old.desired == DesiredState::Ready,
+                    "a task gets its predecessor before it is placed or to run",
+                )?;
+                ensure(
+                    (&other.service, other.slot_key()) == (&old.service, old.slot_key()),
+                    "a task and its predecessor are of the same slot",
+                )?;
+                self.write_task(&old, |task| task.predecessor = Some(predecessor.clone()))
+            }
             Change::AssignTask {
                 id,
                 node,
@@ -94,6 +107,7 @@ impl Run<'_> {
             running_at: None,
             failure_counted: false,
             attachments: Vec::new(),
+            predecessor: None,
         });
         Ok(())
     }

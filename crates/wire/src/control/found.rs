@@ -1,6 +1,7 @@
 //! Answers, and plans in them.
 
 use crate::DecodeError;
+use crate::convert::claim::{read_claims, write_claims};
 use crate::convert::{each, maybe};
 use crate::error::need;
 use crate::pb::control as pb;
@@ -50,6 +51,7 @@ impl From<&Found> for pb::Found {
             services: found.services.iter().map(|s| s.as_ref().into()).collect(),
             payloads: found.payloads.iter().map(|p| p.as_ref().into()).collect(),
             networks: found.networks.iter().map(|n| n.as_ref().into()).collect(),
+            claims: write_claims(&found.claims),
             plan: found.plan.as_ref().map(Into::into),
             diagnosis: found.diagnosis.as_ref().map(Into::into),
             templates: templates.finish(),
@@ -91,6 +93,7 @@ impl TryFrom<pb::Found> for Found {
             services: services.collect::<Result<_, DecodeError>>()?,
             payloads: payloads.collect::<Result<_, DecodeError>>()?,
             networks: networks.collect::<Result<_, DecodeError>>()?,
+            claims: read_claims(found.claims)?,
             plan: maybe(found.plan)?,
             diagnosis: found.diagnosis.map(Into::into),
             tasks: found

@@ -20,6 +20,7 @@ impl From<&Query> for pb::QueryRequest {
                 selector: Some(selector.into()),
             }),
             Query::Networks(selector) => Kind::Networks(selector.into()),
+            Query::Claims => Kind::Claims(pb::All {}),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
             Query::Plan(write) => Kind::Plan(pb::WriteRequest {
                 id: None,
@@ -45,6 +46,7 @@ impl TryFrom<pb::QueryRequest> for Query {
                     need("the selector of secrets or configs", query.selector)?.try_into()?,
                 ),
                 Kind::Networks(selector) => Query::Networks(selector.try_into()?),
+                Kind::Claims(pb::All {}) => Query::Claims,
                 Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
                 Kind::Plan(request) => Query::Plan(Box::new(read_write(request.write)?)),
             },

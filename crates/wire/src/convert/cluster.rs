@@ -83,6 +83,7 @@ impl From<&ClusterSpec> for pb::ClusterSpec {
                 .collect(),
             subnet_size: spec.networks.subnet_size.into(),
             data_port: spec.networks.data_port.into(),
+            volume_claims: spec.volume_claims,
         }
     }
 }
@@ -103,6 +104,7 @@ impl TryFrom<pb::ClusterSpec> for ClusterSpec {
         };
         Ok(ClusterSpec {
             networks,
+            volume_claims: spec.volume_claims,
             name: spec.name,
             labels: spec.labels,
             task_history_limit: spec.task_history_limit,

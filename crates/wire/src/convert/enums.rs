@@ -30,6 +30,9 @@ macro_rules! enumerations {
 }
 
 enumerations! {
+    "the state of a claim": model::ClaimState, pb::ClaimState {
+        New = New, Adopted = Adopted, Marked = Marked,
+    }
     "the role of a node": model::Role, pb::Role { Worker = Worker, Manager = Manager }
     "the availability of a node": model::Availability, pb::Availability {
         Active = Active, Pause = Pause, Drain = Drain,

@@ -93,6 +93,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
                 .data_path
                 .map_or_else(String::new, |addr| addr.to_string()),
             lacks_ipv6: description.lacks_ipv6,
+            has_claims: description.has_claims,
         }
     }
 }
@@ -115,6 +116,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
                 address => Some(parse("address", address)?),
             },
             lacks_ipv6: description.lacks_ipv6,
+            has_claims: description.has_claims,
         })
     }
 }

@@ -8,7 +8,7 @@ use crate::error::need;
 use crate::pb::objects as pb;
 use model::dependency::{Dependency, Hold};
 use model::service::{
-    EndpointSpec, JobStatus, Mode, RegistryAuth, Revision, RevisionCause, UpdateConfig,
+    EndpointSpec, HostWait, JobStatus, Mode, RegistryAuth, Revision, RevisionCause, UpdateConfig,
 };
 use model::{Service, ServiceId, ServiceSpec, Timestamp, UpdateStatus};
 use std::sync::Arc;
@@ -192,6 +192,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
+            host_wait: spec.host_wait.map(Into::into),
         }
     }
 }
@@ -212,7 +213,25 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
             depends_on: each(spec.depends_on)?,
+            host_wait: maybe(spec.host_wait)?,
         })
+    }
+}
+
+impl From<HostWait> for pb::HostWait {
+    fn from(wait: HostWait) -> Self {
+        let limit = match wait {
+            HostWait::For(limit) => Some(limit.into()),
+            HostWait::Forever => None,
+        };
+        pb::HostWait { limit }
+    }
+}
+
+impl TryFrom<pb::HostWait> for HostWait {
+    type Error = DecodeError;
+    fn try_from(wait: pb::HostWait) -> Result<Self, DecodeError> {
+        Ok(maybe(wait.limit)?.map_or(HostWait::Forever, HostWait::For))
     }
 }
 

@@ -168,6 +168,16 @@ fn write(change: &Change) -> Kind {
             container: container.clone(),
         }),
         Change::RemoveNetwork { id } => Kind::RemoveNetwork(id.as_str().into()),
+        Change::SetPredecessor { id, predecessor } => Kind::SetPredecessor(pb::SetPredecessor {
+            id: id.as_str().into(),
+            predecessor: predecessor.as_str().into(),
+        }),
+        Change::CreateClaim(claim) => Kind::CreateClaim(claim.as_ref().into()),
+        Change::MarkClaim { volume, task } => Kind::MarkClaim(pb::MarkClaim {
+            volume: volume.clone(),
+            task: task.as_str().into(),
+        }),
+        Change::RemoveClaim { volume } => Kind::RemoveClaim(volume.clone()),
         Change::RaiseFormat { format } => Kind::RaiseFormat(*format),
     }
 }
@@ -291,6 +301,16 @@ impl TryFrom<pb::Change> for Change {
                 container: remove.container,
             }),
             Kind::RemoveNetwork(id) => Ok(Change::RemoveNetwork { id: id.into() }),
+            Kind::SetPredecessor(set) => Ok(Change::SetPredecessor {
+                id: set.id.into(),
+                predecessor: set.predecessor.into(),
+            }),
+            Kind::CreateClaim(claim) => Ok(Change::CreateClaim(Box::new(claim.try_into()?))),
+            Kind::MarkClaim(mark) => Ok(Change::MarkClaim {
+                volume: mark.volume,
+                task: mark.task.into(),
+            }),
+            Kind::RemoveClaim(volume) => Ok(Change::RemoveClaim { volume }),
             Kind::RaiseFormat(format) => Ok(Change::RaiseFormat { format }),
         }
     }

@@ -11,6 +11,7 @@
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
 use model::Proposal;
+use model::claim::FORMAT_WITH_CLAIMS;
 use model::control::Write;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -80,6 +81,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("networks".into(), true);
             return Some(News { what, is_vital });
         }
+        Request::ReleaseClaim(_) if format < FORMAT_WITH_CLAIMS => {
+            let (what, is_vital) = ("volume claims".into(), true);
+            return Some(News { what, is_vital });
+        }
         Request::CreateNetwork(spec) => (NETWORK_SPEC, spec.encode_to_vec()),
         Request::RemoveService(_)
         | Request::RollbackService(_)
@@ -89,6 +94,7 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         | Request::RemovePayload(_)
         | Request::CreateToken(_)
         | Request::RemoveToken(_)
+        | Request::ReleaseClaim(_)
         | Request::RemoveNetwork(_) => return None,
     };
     look(message, &bytes, format.max(OLDEST)).ok().flatten()

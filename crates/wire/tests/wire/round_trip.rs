@@ -55,6 +55,10 @@ fn change() -> BoxedStrategy<Change> {
         id().prop_map(|id| Change::RemovePayload { id }),
         network().prop_map(|n| Change::CreateNetwork(Box::new(n))),
         id().prop_map(|id| Change::RemoveNetwork { id }),
+        claim().prop_map(|claim| Change::CreateClaim(Box::new(claim))),
+        (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
+        text().prop_map(|volume| Change::RemoveClaim { volume }),
+        (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
         (id(), guest()).prop_map(|(network, guest)| Change::PutGuest { network, guest }),
         (id(), text()).prop_map(|(network, container)| Change::RemoveGuest { network, container }),
@@ -190,11 +194,12 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
             time(),
             0..=formats::NEWEST,
             vec(network().prop_map(Arc::new), 0..3),
+            vec(claim().prop_map(Arc::new), 0..3),
         ),
     )
         .prop_map(
             |(index, cluster, services, tasks, nodes, payloads, requests, rest)| {
-                let (failures, removed, time, format, networks) = rest;
+                let (failures, removed, time, format, networks, claims) = rest;
                 Snapshot {
                     index,
                     cluster,
@@ -203,6 +208,7 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
                     nodes,
                     payloads,
                     networks,
+                    claims,
                     requests,
                     failures,
                     removed,
@@ -250,6 +256,7 @@ fn write() -> BoxedStrategy<Write> {
             labels
         }),
         text().prop_map(|name| Write::RemoveToken { name }),
+        text().prop_map(Write::ReleaseClaim),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
         (id(), any::<u64>(), service_spec()).prop_map(|(id, version, spec)| {
             Write::UpdateService {
@@ -310,6 +317,7 @@ fn query() -> BoxedStrategy<Query> {
     prop_oneof![
         Just(Query::Cluster),
         Just(Query::Diagnosis),
+        Just(Query::Claims),
         selector().prop_map(Query::Nodes),
         selector().prop_map(Query::Services),
         tasks.prop_map(Query::Tasks),
@@ -389,9 +397,11 @@ fn found() -> BoxedStrategy<Found> {
         vec(payload().prop_map(Arc::new), 0..3),
         vec(network().prop_map(Arc::new), 0..3),
         of(plan()),
+        vec(claim().prop_map(Arc::new), 0..3),
     )
         .prop_map(
-            |(cluster, nodes, services, tasks, payloads, networks, plan)| Found {
+            |(cluster, nodes, services, tasks, payloads, networks, plan, claims)| Found {
+                claims,
                 networks,
                 cluster,
                 nodes,
@@ -406,21 +416,27 @@ fn found() -> BoxedStrategy<Found> {
 }
 
 fn assignments() -> BoxedStrategy<Assignments> {
-    let put = (task(), of(registry_auth())).prop_map(|(task, registry_auth)| {
-        AssignmentChange::Put(AssignedTask {
-            id: task.id,
-            service: task.service,
-            service_name: task.service_name,
-            service_labels: task.service_labels,
-            slot: task.slot,
-            spec: task.spec,
-            desired: task.desired,
-            generic: task.generic,
-            registry_auth,
-            attachments: task.attachments,
-            ports: task.endpoint.map(|e| e.ports).unwrap_or_default(),
-        })
-    });
+    let put = (
+        task(),
+        of(registry_auth()),
+        vec(claim().prop_map(Arc::new), 0..3),
+    )
+        .prop_map(|(task, registry_auth, claims)| {
+            AssignmentChange::Put(AssignedTask {
+                id: task.id,
+                service: task.service,
+                service_name: task.service_name,
+                service_labels: task.service_labels,
+                slot: task.slot,
+                spec: task.spec,
+                desired: task.desired,
+                generic: task.generic,
+                registry_auth,
+                attachments: task.attachments,
+                ports: task.endpoint.map(|e| e.ports).unwrap_or_default(),
+                claims,
+            })
+        });
     let change = prop_oneof![
         put,
         (id(), desired()).prop_map(|(id, desired)| AssignmentChange::SetDesired(id, desired)),

@@ -33,6 +33,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         registry_auth: None,
         attachments: Vec::new(),
         ports: Vec::new(),
+        claims: Vec::new(),
     }
 }
 

@@ -251,5 +251,6 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         registry_auth: service.and_then(|s| s.spec.registry_auth.clone()),
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
+        claims: view.claims_held_by(task).into_iter().cloned().collect(),
     }
 }

@@ -91,6 +91,7 @@ impl Subject {
             }
             Write::RemoveService(_)
             | Write::RestartTasks(_)
+            | Write::ReleaseClaim(_)
             | Write::RemovePayload { .. }
             | Write::RemoveNetwork(_)
             | Write::RemoveNode { .. }

@@ -1,6 +1,6 @@
 //! The cluster object.
 
-use super::{Desk, Planned, in_sequence, not_found};
+use super::{Desk, Planned, claims, in_sequence, not_found};
 use model::cluster::{CLUSTER_NAME, JoinSecret};
 use model::control::Written;
 use model::{Change, ClusterSpec, IdSource, id, validate};
@@ -22,6 +22,10 @@ pub(super) fn update(
     };
     validate::cluster(&spec)?;
     in_sequence(cluster.meta.version, version)?;
+    let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
+        true => claims::adopt(desk.view)?,
+        false => Vec::new(),
+    };
     let mut secret = |wanted: bool| wanted.then(|| new_secret(desk.ids));
     let change = Change::UpdateCluster {
         if_version: version,
@@ -29,5 +33,5 @@ pub(super) fn update(
         worker_token: secret(rotate_worker),
         manager_token: secret(rotate_manager),
     };
-    Ok((vec![change], Written::Done))
+    Ok(([vec![change], adopted].concat(), Written::Done))
 }

@@ -1,5 +1,6 @@
 //! Clients' requests: checked against the view, proposed, answered when they are committed or refused.
 
+mod claims;
 mod cluster;
 mod networks;
 mod nodes;
@@ -239,5 +240,6 @@ pub(crate) fn decide(desk: &mut Desk<'_>, write: Write) -> Planned {
         ),
         Write::CreateToken { name, role, labels } => tokens::create(desk, name, role, labels),
         Write::RemoveToken { name } => tokens::remove(desk, &name),
+        Write::ReleaseClaim(volume) => claims::release(desk, volume),
     }
 }

@@ -1,6 +1,6 @@
 //! Nodes (`swarmkit/manager/controlapi/node.go`). Roles are only wished for here: the leader's role loop follows.
 
-use super::{Desk, Planned, Rejected, in_sequence, not_found, precondition};
+use super::{Desk, Planned, Rejected, claims, in_sequence, not_found, precondition};
 use model::control::Written;
 use model::{Change, Node, NodeId, NodeSpec, NodeState, Role, TaskState, TaskStatus, validate};
 use store::Store;
@@ -56,6 +56,9 @@ pub(super) fn remove(desk: &Desk<'_>, id: NodeId, force: bool) -> Planned {
     }
     if !force && node.status.state == NodeState::Ready {
         return precondition(format!("node {id} is not down and can't be removed"));
+    }
+    if !force {
+        claims::none_on(desk.view, &id)?;
     }
     let tasks = desk.view.tasks_on_node(&id).filter(|t| t.may_run());
     let orphaned = tasks.map(|task| {

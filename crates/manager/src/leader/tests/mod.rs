@@ -1,12 +1,14 @@
 //! A leader with an ideal log and agents that do what they are told.
 
 mod assign;
+mod claims;
 mod facts;
 mod liveness;
 mod plan;
 mod rebalance;
 mod refusals;
 mod requests;
+mod successors;
 
 use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, Witness};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
@@ -62,6 +64,8 @@ struct Agent {
     stuck: bool,
     /// Whatever it starts fails.
     fails: bool,
+    /// An image that it cannot get.
+    lacks: Option<&'static str>,
     /// Messages that it got.
     messages: usize,
 }
@@ -121,6 +125,11 @@ impl Agent {
                 continue;
             }
             let next = match task.desired {
+                DesiredState::Ready | DesiredState::Running
+                    if self.lacks == Some(task.spec.container.image.as_str()) =>
+                {
+                    TaskState::Rejected
+                }
                 DesiredState::Ready => TaskState::Ready,
                 DesiredState::Running if self.fails => TaskState::Failed,
                 DesiredState::Running => TaskState::Running,
@@ -184,6 +193,7 @@ fn description(id: &str) -> NodeDescription {
             memory_bytes: 1 << 40,
         },
         has_networks: true,
+        has_claims: true,
         ..NodeDescription::default()
     }
 }
@@ -277,7 +287,12 @@ impl Lab {
             supervised: BTreeSet::new(),
             presence_port: None,
         };
-        let mut changes = vec![Change::CreateCluster(Box::new(cluster()))];
+        let mut changes = vec![
+            Change::CreateCluster(Box::new(cluster())),
+            Change::RaiseFormat {
+                format: model::claim::FORMAT_WITH_CLAIMS,
+            },
+        ];
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
         changes.extend(nodes.into_iter().map(|n| Change::CreateNode(Box::new(n))));
         lab.write(changes);

@@ -237,6 +237,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         of(any::<u64>()),
         any::<bool>(),
         vec(dependency(), 0..2),
+        of(of(duration())),
     );
     (first, second)
         .prop_map(|(a, b)| ServiceSpec {
@@ -252,6 +253,9 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
             stopped: b.2,
             auto_rebalance: b.3,
             depends_on: b.4,
+            host_wait: b
+                .5
+                .map(|limit| limit.map_or(service::HostWait::Forever, service::HostWait::For)),
         })
         .boxed()
 }
@@ -417,6 +421,7 @@ pub fn task() -> BoxedStrategy<Task> {
         of(any::<u64>()),
         of(replace_reason()),
         attachments(),
+        of(id()),
     );
     (first, second, third)
         .prop_map(|(a, b, c)| Task {
@@ -440,6 +445,7 @@ pub fn task() -> BoxedStrategy<Task> {
             job_iteration: c.1,
             replace: c.2,
             attachments: c.3,
+            predecessor: c.4,
         })
         .boxed()
 }
@@ -490,6 +496,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             tunnel_key: d.7.1,
             data_path: d.7.2,
             lacks_ipv6: d.7.3,
+            has_claims: d.7.0 != d.7.3,
         })
         .boxed()
 }
@@ -544,6 +551,20 @@ pub fn node() -> BoxedStrategy<Node> {
         .boxed()
 }
 
+pub fn claim() -> impl Strategy<Value = Claim> {
+    let states = vec![ClaimState::New, ClaimState::Adopted, ClaimState::Marked];
+    let state = proptest::sample::select(states);
+    (text(), meta(), id(), text(), text(), id(), state).prop_map(|c| Claim {
+        volume: c.0,
+        meta: c.1,
+        node: c.2,
+        host: c.3,
+        service: c.4,
+        task: c.5,
+        state: c.6,
+    })
+}
+
 pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
     let numbers = any::<[u64; 5]>();
     (
@@ -570,6 +591,7 @@ pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
                     heartbeat_period,
                     node_cert_expiry,
                     networks: NetworkDefaults::default(),
+                    volume_claims: history % 2 == 0,
                 }
             },
         )

@@ -1,0 +1,117 @@
+//! Data stays where it is: a task never gets another node than the one that has its volume.
+
+use super::{Rule, Step};
+use model::service::HostWait;
+use model::{Change, DesiredState, Mode, NodeId, NodeState, Task, TaskState};
+use store::{Changed, Event, Store};
+
+pub(super) fn check(step: &Step<'_>) -> Rule {
+    let by_operator = |change: &Change| {
+        matches!(
+            change,
+            Change::RemoveClaim { .. } | Change::UpdateCluster { .. }
+        )
+    };
+    for event in step.events {
+        match event {
+            Event::Claim(Changed {
+                id,
+                old: Some(old),
+                new,
+                ..
+            }) => {
+                let stays = new.as_ref().is_some_and(|new| new.node == old.node);
+                if !stays && !step.changes.iter().any(by_operator) {
+                    return Err(format!("volume {id} lost its claim on {}", old.node));
+                }
+            }
+            Event::Task(Changed {
+                old: Some(old),
+                new: Some(new),
+                ..
+            }) => {
+                if old.placed_on().is_none() && new.status.state == TaskState::Assigned {
+                    is_with_its_data(step, new)?;
+                }
+                if old.is_wanted() && new.desired == DesiredState::Shutdown {
+                    is_not_given_up_for_silence(step, old)?;
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The name of a task's volume.
+fn volume(task: &Task) -> Option<String> {
+    let mount = task
+        .spec
+        .container
+        .mounts
+        .first()
+        .filter(|_| task.slot > 0)?;
+    Some(
+        mount
+            .source
+            .replace("{{.Task.Slot}}", &task.slot.to_string()),
+    )
+}
+
+/// The node that has a task's claimed volume.
+pub(super) fn home<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
+    Some(&view.claim(&volume(task)?)?.node)
+}
+
+fn is_with_its_data(step: &Step<'_>, task: &Task) -> Rule {
+    let (view, id) = (step.view, &task.id);
+    let (Some(name), Some(service), Some(cluster)) =
+        (volume(task), view.service(&task.service), view.cluster())
+    else {
+        return Ok(());
+    };
+    let mount = &task.spec.container.mounts[0];
+    let is_alone = service.spec.mode == Mode::Replicated { replicas: Some(1) };
+    let needs_claim = !mount.read_only && (is_alone || mount.source != name);
+    let was_known = !step.is_fresh(service.meta.version) && !step.is_fresh(cluster.meta.version);
+    match view.claim(&name) {
+        // One that was made by the same decision may have come after this task.
+        Some(claim) if claim.meta.version == step.index && !needs_claim => Ok(()),
+        Some(claim) if task.node.as_ref() != Some(&claim.node) => Err(format!(
+            "task {id} was put on {:?}, and its volume {name} is on {}",
+            task.node, claim.node
+        )),
+        None if cluster.spec.volume_claims && needs_claim && was_known => {
+            Err(format!("task {id} was placed without a claim of {name}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Of a task that runs on a node that is down, and that nobody has asked to be replaced.
+fn is_not_given_up_for_silence(step: &Step<'_>, task: &Task) -> Rule {
+    let view = step.view;
+    let node = task.placed_on().and_then(|id| view.node(id));
+    let (Some(node), Some(service)) = (node, view.service(&task.service)) else {
+        return Ok(());
+    };
+    let is_silent = node.status.state == NodeState::Down && !step.is_fresh(node.meta.changed);
+    let slot = view.tasks_in_slot(&task.service, &task.slot_key());
+    let has_rival = |other: &Task| other.is_wanted() && other.meta.version < step.index;
+    let is_settled = task.status.state == TaskState::Running
+        && task.replace.is_none()
+        && task.spec_version == service.spec_version
+        && !service.spec.mode.is_job()
+        && !slot.iter().any(|other| has_rival(other));
+    let claim = volume(task).and_then(|name| view.claim(&name));
+    let is_claimed = claim.is_some_and(|c| c.node == node.id && !step.is_fresh(c.meta.version));
+    let waits = match service.spec.host_wait {
+        Some(HostWait::Forever) => true,
+        Some(HostWait::For(limit)) => node.status.since + limit > step.at,
+        None => false,
+    };
+    match is_silent && is_settled && (is_claimed || waits) {
+        true => Err(format!("task {} did not wait for {}", task.id, node.id)),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,192 @@
+//! A database never starts on an empty volume. Needs root.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, ids, settled, summary, tasks};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
+use serde_json::{Value, json};
+use test_support::DEADLINE;
+
+/// A service that adds a line to its volume at each start.
+fn create(manager: &Host, name: &str, flags: &str) -> Result<Vec<Value>> {
+    let script = format!("echo started >>/data/starts; {RUN_UNTIL_STOPPED}");
+    let line = format!(
+        "service create -d --no-resolve-image --restart-delay 100ms --name {name} {flags} {IMAGE} sh -c"
+    );
+    manager.docker_words(&line, &[&script])?;
+    settled(&manager.api(), name, 1, DEADLINE)
+}
+
+fn volume(host: &Host) -> PathBuf {
+    host.dir().join("data/volumes/data")
+}
+
+fn has_started(host: &Host, times: usize) -> Result<()> {
+    eventually("the database has started on its data", DEADLINE, || {
+        let starts = fs::read_to_string(volume(host).join("_data/starts"))?;
+        ensure!(starts.lines().count() == times, "{starts}");
+        Ok(())
+    })
+}
+
+fn a_task_says(manager: &Host, service: &str, words: &str) -> Result<()> {
+    eventually(words, DEADLINE, || {
+        let says = |task: &Value| {
+            task["Status"]["Err"]
+                .as_str()
+                .is_some_and(|e| e.contains(words))
+        };
+        let all = tasks(&manager.api(), service)?;
+        ensure!(
+            all.iter().any(says),
+            "{}",
+            summary(&manager.api(), service)?
+        );
+        Ok(())
+    })
+}
+
+fn has_no_container(host: &Host) -> Result<()> {
+    eventually("the containers are gone", DEADLINE, || {
+        let left = host.docker_words("ps -aq --filter volume=data", &[])?;
+        ensure!(left.trim().is_empty(), "{left}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_database_stays_with_its_volume() -> Result<()> {
+    const DB: &str = "--mount source=data,target=/data";
+    let story = Story::begin("volume claims");
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
+    let api = manager.api();
+    let before = story.step(
+        "a database, a cache and a single writer on the worker",
+        || {
+            manager.docker_words("node update --availability pause m1", &[])?;
+            let db = create(manager, "db", DB)?;
+            let cache = "--mount source=cache,target=/data,volume-label=starling.claim=false";
+            create(manager, "cache", cache)?;
+            let file = cluster.dir().join("stack.yaml");
+            let service = json!({"image": IMAGE, "command": ["sh", "-c", RUN_UNTIL_STOPPED], "x-host-wait": "forever"});
+            fs::write(&file, json!({"services": {"writer": service}}).to_string())?;
+            let deploy = "stack deploy --resolve-image never nfs -c";
+            manager.cli_words(deploy, &[&file.display().to_string()])?;
+            let writer = settled(&api, "nfs_writer", 1, DEADLINE)?;
+            manager.docker_words("node update --availability active m1", &[])?;
+            let listed = manager.cli_words("volume ls", &[])?;
+            ensure!(
+                listed.contains("db on w1") && !listed.contains("cache"),
+                "{listed}"
+            );
+            let names = manager.cli_words("volume ls -q", &[])?;
+            ensure!(names.trim().is_empty(), "{names}");
+            Ok((db, writer))
+        },
+    )?;
+    story.step("the host is cut off: only the cache moves", || {
+        worker.cut()?;
+        a_task_says(manager, "db", "waits for volume data on host w1")?;
+        a_task_says(manager, "nfs_writer", "waits for host w1")?;
+        eventually("the cache runs on the manager", DEADLINE, || {
+            manager.docker_words("volume inspect cache", &[])
+        })?;
+        worker.heal()?;
+        cluster.wait_all_ready()?;
+        ensure!(ids(&settled(&api, "db", 1, DEADLINE)?) == ids(&before.0));
+        ensure!(ids(&settled(&api, "nfs_writer", 1, DEADLINE)?) == ids(&before.1));
+        has_started(worker, 1)
+    })?;
+    story.step("the data outlives its service and a clean-up", || {
+        manager.docker_words("service rm db", &[])?;
+        has_no_container(worker)?;
+        worker.cli_words("volume prune -a -f", &[])?;
+        let refusal = worker.docker_refuses("volume rm -f data", &[])?;
+        ensure!(refusal.contains("volume release data"), "{refusal}");
+        create(manager, "db", DB)?;
+        has_started(worker, 2)
+    })?;
+    story.step("a drain names the volume, and the slot waits", || {
+        let said = manager.try_cli(&["node", "drain", "w1"])?;
+        let warning = String::from_utf8_lossy(&said.stderr);
+        ensure!(warning.contains("volume data of service db"), "{said:?}");
+        a_task_says(manager, "db", "on host w1: the node is drained")
+    })?;
+    story.step("a volume that is missing or replaced is an error", || {
+        fs::remove_dir_all(volume(worker))?;
+        manager.docker_words("node update --availability active w1", &[])?;
+        a_task_says(
+            manager,
+            "db",
+            "the claimed volume data on host w1 is missing",
+        )?;
+        ensure!(!volume(worker).exists() && !volume(manager).exists());
+        fs::create_dir_all(volume(worker).join("_data"))?;
+        manager.docker_words("service update -d --force db", &[])?;
+        a_task_says(manager, "db", "was replaced by another one")
+    })?;
+    story.step("an operator gives the data up", || {
+        manager.docker_words("node update --availability pause w1", &[])?;
+        manager.cli_words("volume release data", &[])?;
+        manager.docker_words("service update -d --force db", &[])?;
+        has_started(manager, 1)
+    })?;
+    cluster.take_down()
+}
+
+#[test]
+fn claims_are_turned_on_later_and_a_missing_image_stops_nothing() -> Result<()> {
+    let story = Story::begin("volume claims, later");
+    let cluster = Cluster::builder().start()?;
+    let manager = cluster.host("m1");
+    let api = manager.api();
+    manager.cli_words("swarm update --volume-claims=false", &[])?;
+    let flags = "--mount source=data,target=/data --publish mode=host,published=8080,target=80";
+    let before = create(manager, "db", flags)?;
+    story.step(
+        "info and the doctor name the service and the command",
+        || {
+            let command = "starling swarm update --volume-claims";
+            let warnings = api.get("/info")?["Swarm"]["Warnings"].to_string();
+            let findings = api.get("/swarm/doctor")?["Findings"].to_string();
+            for text in [warnings, findings] {
+                ensure!(
+                    text.contains("host: db") && text.contains(command),
+                    "{text}"
+                );
+            }
+            manager.cli_words(command.trim_start_matches("starling "), &[])?;
+            // Docker's client does not know the setting, and must not turn it off.
+            manager.docker_words("swarm update --task-history-limit 4", &[])?;
+            let claims =
+                manager.cli_words("volume ls --cluster --format {{.Name}}@{{.Host}}", &[])?;
+            ensure!(claims.trim() == "data@m1", "{claims}");
+            ensure!(api.get("/info")?["Swarm"]["Warnings"].is_null());
+            Ok(())
+        },
+    )?;
+    story.step("an image that cannot be had pauses the update", || {
+        let missing = format!("sha256:{}", "0".repeat(64));
+        let update = "service update --no-resolve-image db --image";
+        let refusal = manager.cli_refuses(update, &[&missing])?;
+        ensure!(refusal.contains("paused"), "{refusal}");
+        let all = tasks(&api, "db")?;
+        let old = all.iter().find(|task| task["ID"] == before[0]["ID"]);
+        let old = old.context("the old task is forgotten")?;
+        ensure!(
+            old["DesiredState"] == "running" && old["Status"]["State"] == "running",
+            "{old}"
+        );
+        has_started(manager, 1)
+    })?;
+    story.step("the next one takes over the port and the data", || {
+        let update = "service update -d --no-resolve-image --force db --image";
+        manager.docker_words(update, &[IMAGE])?;
+        has_started(manager, 2)?;
+        settled(&api, "db", 1, DEADLINE).map(drop)
+    })?;
+    cluster.take_down()
+}

@@ -1,0 +1,133 @@
+//! Volume claims: their list, their release, and what operators are warned of.
+
+use super::system::CLUSTER_WAIT;
+use crate::body::{self, Body};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::starling::VolumeClaim;
+use http::{Response, StatusCode};
+use model::claim::{self, CLAIM_LABEL};
+use model::control::{ControlError, Found, Query, Selector, Write};
+use model::doctor::Finding;
+use model::{Availability, Claim, NodeState, ServiceId, ServiceSpec};
+
+/// What turns claims on.
+const TURN_ON: &str = "starling swarm update --volume-claims";
+/// The status of a claim whose node is not there.
+const REMOVED: &str = "removed";
+
+pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let write = Write::ReleaseClaim(volume.into());
+    call.api.swarm.write(write).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// What is asked here comes with other answers, which must not wait for a cluster without a leader.
+async fn ask(api: &Api, query: Query) -> Result<Found, ControlError> {
+    let answer = tokio::time::timeout(CLUSTER_WAIT, api.swarm.query(query)).await;
+    answer.unwrap_or_else(|_| Err(ControlError::Unavailable(ControlError::NO_LEADER.into())))
+}
+
+/// All claims, by volume.
+pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
+    let found = ask(api, Query::Claims).await?;
+    let here = api.swarm.local().node_id;
+    let shown = |claim: &Claim| {
+        let mut nodes = found.nodes.iter().map(|found| &found.node);
+        let node = nodes.find(|node| node.id == claim.node);
+        let status = node.map_or(REMOVED, |node| {
+            match (node.status.state, node.spec.availability) {
+                (NodeState::Ready, Availability::Pause | Availability::Drain) => {
+                    node.spec.availability.name()
+                }
+                (state, _) => state.name(),
+            }
+        });
+        VolumeClaim {
+            volume: claim.volume.clone(),
+            node_id: claim.node.to_string(),
+            host: node.map_or(claim.host.as_str(), |n| n.hostname()).into(),
+            status: status.into(),
+            service: claim.service.clone(),
+            local: claim.node.as_str() == here,
+        }
+    };
+    Ok(found.claims.iter().map(|claim| shown(claim)).collect())
+}
+
+async fn are_on(api: &Api) -> Result<bool, ControlError> {
+    let cluster = ask(api, Query::Cluster).await?.cluster;
+    Ok(cluster.is_some_and(|cluster| cluster.spec.volume_claims))
+}
+
+/// While claims are off: the services that need them.
+pub(super) async fn risk(api: &Api) -> Result<Option<Finding>, ControlError> {
+    let services = ask(api, Query::Services(Selector::All)).await?.services;
+    let names = claim::at_risk(services.iter().map(AsRef::as_ref));
+    let problem = format!(
+        "volume claims are off, so these services can start on an empty volume of another host: {}",
+        names.join(", ")
+    );
+    let remedy = format!("'{TURN_ON}' keeps them with their data");
+    Ok((!names.is_empty()).then(|| finding(Vec::new(), problem, remedy)))
+}
+
+/// What `swarm doctor` says of volumes.
+pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
+    if !are_on(api).await? {
+        return Ok(Vec::from_iter(risk(api).await?));
+    }
+    let claims = list(api).await?.into_iter();
+    let stranded = claims.filter(|c| c.status == REMOVED || c.status == NodeState::Down.name());
+    let told = |claim: VolumeClaim| {
+        let VolumeClaim {
+            volume,
+            host,
+            status,
+            service,
+            ..
+        } = claim;
+        let problem = format!(
+            "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
+        );
+        let remedy = format!(
+            "bring the host back, or give the data up with 'starling volume release {volume}'"
+        );
+        finding(vec![host], problem, remedy)
+    };
+    Ok(stranded.map(told).collect())
+}
+
+fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
+    Finding {
+        severe: false,
+        check: "volumes".into(),
+        from: Vec::new(),
+        to,
+        problem,
+        remedy,
+    }
+}
+
+/// What may surprise whoever has just given a service several replicas that write to one volume name. The write has
+/// succeeded, so a cluster that does not answer only costs the warning.
+pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
+    let mut shared = spec.local_volumes(id);
+    shared.retain(|volume| spec.replicas() > 1 && volume.writable && !volume.per_slot);
+    if shared.is_empty() || are_on(api).await != Ok(true) {
+        return Vec::new();
+    }
+    let Ok(claims) = list(api).await else {
+        return Vec::new();
+    };
+    let warning = |name: &str| match claims.iter().find(|claim| claim.volume == name) {
+        Some(claim) => format!(
+            "volume {name} is claimed on host {}: all replicas run there and share it",
+            claim.host
+        ),
+        None => format!(
+            "each host has its own volume {name}, and a replica that moves leaves its data behind: put {{{{.Task.Slot}}}} in the name to keep replicas with their data, or label a cache {CLAIM_LABEL}=false"
+        ),
+    };
+    shared.iter().map(|volume| warning(&volume.name)).collect()
+}

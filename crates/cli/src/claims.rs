@@ -1,0 +1,122 @@
+//! Volume claims, as `volume` and `node` show them.
+
+use crate::error::{Error, Result};
+use crate::listing::{Format, Layout, Row, natural_order, row};
+use crate::session::Session;
+use api_types::starling::VolumeClaim;
+use api_types::volume::{Volume, VolumeList};
+
+/// Asks a manager to add the claims to its list of volumes. Other daemons ignore it.
+pub(crate) const WITH_CLAIMS: (&str, &str) = ("claims", "1");
+
+const CLAIMS: Layout = Layout {
+    headings: &[
+        ("Name", "VOLUME NAME"),
+        ("Host", "HOST"),
+        ("Status", "STATUS"),
+        ("Service", "SERVICE"),
+        ("NodeID", "NODE ID"),
+    ],
+    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}",
+};
+
+const BOTH: Layout = Layout {
+    headings: &[
+        ("Driver", "DRIVER"),
+        ("Name", "VOLUME NAME"),
+        ("Claim", "CLAIM"),
+    ],
+    table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}",
+};
+
+/// `volume ls --cluster`.
+pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -> Result<()> {
+    let Some(ours) = answer.starling else {
+        return Err(Error::Failed(
+            "this host does not know the cluster's volume claims: ask a manager that has a leader"
+                .into(),
+        ));
+    };
+    let mut claims = ours.claims;
+    claims.sort_by(|a, b| natural_order(&a.volume, &b.volume));
+    let line = |claim: VolumeClaim| {
+        row([
+            ("Name", claim.volume.into()),
+            ("Host", claim.host.into()),
+            ("Status", claim.status.into()),
+            ("Service", claim.service.into()),
+            ("NodeID", claim.node_id.into()),
+        ])
+    };
+    format.write(session, &CLAIMS, claims.into_iter().map(line).collect())
+}
+
+/// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts.
+pub(crate) fn table(volumes: &[Volume], claims: &[VolumeClaim]) -> Result<String> {
+    let is_claimed = |volume: &&Volume| claims.iter().any(|c| c.local && c.volume == volume.name);
+    let unclaimed = volumes.iter().filter(|volume| !is_claimed(volume));
+    let unclaimed = unclaimed.map(|v| (v.driver.as_str(), v.name.as_str(), String::new()));
+    let claimed = claims.iter().map(|claim| {
+        let VolumeClaim { host, service, .. } = claim;
+        let text = match claim.status.as_str() {
+            "ready" => format!("{service} on {host}"),
+            status => format!("{service} on {host} ({status})"),
+        };
+        ("local", claim.volume.as_str(), text)
+    });
+    let mut lines: Vec<_> = unclaimed.chain(claimed).collect();
+    lines.sort_by(|a, b| natural_order(a.1, b.1));
+    let line = |(driver, name, claim): (&str, &str, String)| -> Row {
+        row([
+            ("Driver", driver.into()),
+            ("Name", name.into()),
+            ("Claim", claim.into()),
+        ])
+    };
+    Format::default().render(&BOTH, lines.into_iter().map(line).collect())
+}
+
+/// Names what cannot leave a node that was just drained. The drain has succeeded, whatever becomes of this question.
+pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
+    let answer: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
+    let claims = answer.ok().and_then(|answer| answer.starling);
+    let claims = claims.into_iter().flat_map(|ours| ours.claims);
+    for claim in claims.filter(|claim| claim.node_id == node) {
+        session.console.complain(format!(
+            "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again",
+            claim.volume, claim.service, claim.host
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_here_is_not_the_claimed_one_of_another_host() {
+        let volume = |name: &str| Volume {
+            driver: "local".into(),
+            name: name.into(),
+            ..Volume::default()
+        };
+        let claim = |name: &str, host: &str, status: &str| VolumeClaim {
+            volume: name.into(),
+            host: host.into(),
+            status: status.into(),
+            service: "db".into(),
+            local: host == "m1",
+            ..VolumeClaim::default()
+        };
+        let claims = [claim("data", "w1", "down"), claim("wal", "m1", "ready")];
+        let text = table(&[volume("data"), volume("wal")], &claims).unwrap();
+        let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
+        let expected = [
+            "DRIVER    VOLUME NAME   CLAIM",
+            "local     data",
+            "local     data          db on w1 (down)",
+            "local     wal           db on m1",
+        ];
+        assert_eq!(lines, expected);
+    }
+}

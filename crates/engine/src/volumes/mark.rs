@@ -1,0 +1,61 @@
+//! `<data root>/volumes/<name>/claim`: which claim of a cluster a volume belongs to. It tells the claimed volume from a later one
+//! of the same name. All of this reads the disk, so that it sees what was deleted or restored by hand.
+
+use super::store::MODE;
+use crate::engine::Engine;
+use crate::files;
+use std::io::{self, Write as _};
+
+const MARK: &str = "claim";
+/// The mark while it is written.
+const UNFINISHED: &str = "claim.new";
+
+/// What is on disk under a volume's name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VolumeMark {
+    /// No volume.
+    Missing,
+    /// A volume that was never claimed.
+    Unmarked,
+    /// A volume with this mark.
+    Marked(String),
+}
+
+impl Engine {
+    /// The mark of a volume. Blocks.
+    ///
+    /// # Errors
+    /// When its directory cannot be read.
+    pub fn volume_mark(&self, name: &str) -> io::Result<VolumeMark> {
+        let directory = self.0.paths.volumes().join(name);
+        if !directory.join("_data").try_exists()? {
+            return Ok(VolumeMark::Missing);
+        }
+        match std::fs::read_to_string(directory.join(MARK)) {
+            Ok(mark) => Ok(VolumeMark::Marked(mark.trim().into())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(VolumeMark::Unmarked),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Marks a volume, durably. One whose directory was deleted by hand gets an empty one. Blocks.
+    ///
+    /// # Errors
+    /// When its directory cannot be written.
+    pub fn mark_volume(&self, name: &str, mark: &str) -> io::Result<()> {
+        let directory = self.0.paths.volumes().join(name);
+        for (path, mode) in [
+            (&directory, MODE),
+            (&directory.join("_data"), files::PUBLIC),
+        ] {
+            if !path.try_exists()? {
+                files::make_directory(path, mode)?;
+            }
+        }
+        let mut file = std::fs::File::create(directory.join(UNFINISHED))?;
+        writeln!(file, "{mark}")?;
+        file.sync_all()?;
+        std::fs::rename(directory.join(UNFINISHED), directory.join(MARK))?;
+        std::fs::File::open(directory)?.sync_all()
+    }
+}

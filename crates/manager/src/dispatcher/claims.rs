@@ -1,0 +1,32 @@
+//! The volumes that a node must not delete: those that are claimed there.
+
+use crate::Connector;
+use model::NodeId;
+use std::io;
+use store::Store;
+use tonic::Code;
+use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
+use wire::pb::dispatcher::{VolumeNames, WhichVolumes};
+
+pub(super) fn on_node(view: &Store, node: &NodeId) -> VolumeNames {
+    let claims = view.claims().filter(|claim| claim.node == *node);
+    VolumeNames {
+        names: claims.map(|claim| claim.volume.clone()).collect(),
+    }
+}
+
+impl Connector {
+    /// Names of the volumes that are claimed on this node.
+    ///
+    /// # Errors
+    /// When the manager at `leader` cannot be reached or does not lead.
+    pub async fn claimed_volumes(&self, leader: &str) -> io::Result<Vec<String>> {
+        let mut client = DispatcherClient::new(self.channel(leader).await?);
+        match client.claimed_volumes(WhichVolumes {}).await {
+            Ok(answer) => Ok(answer.into_inner().names),
+            // A cluster with so old a manager has no claims.
+            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Err(status) => Err(io::Error::other(status)),
+        }
+    }
+}

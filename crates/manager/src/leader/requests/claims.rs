@@ -1,0 +1,72 @@
+//! Volume claims: turning them on, and releasing one.
+
+use super::{Desk, Planned, Rejected, not_found, precondition};
+use model::control::Written;
+use model::{Change, Claim, NodeId, NodeState, Task, TaskState};
+use std::collections::BTreeMap;
+use store::Store;
+
+/// The claims with which services keep the nodes that they are on.
+pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
+    let mut claims: BTreeMap<String, Claim> = BTreeMap::new();
+    for claim in orchestrator::claims_to_adopt(view) {
+        let Claim {
+            volume,
+            host,
+            service,
+            ..
+        } = &claim;
+        if !view.node(&claim.node).is_some_and(|node| node.has_claims()) {
+            return precondition(format!(
+                "node {host} has the volume {volume} of service {service}, and runs a version of starling that does not know volume claims: upgrade it first"
+            ));
+        }
+        if let Some(other) = claims.get(volume).filter(|other| other.node != claim.node) {
+            return precondition(format!(
+                "service {service} on {host} and service {} on {} have different volumes that are both named {volume}, and a claim is for one: give one of the mounts another name, or the label {}=false",
+                other.service,
+                other.host,
+                model::claim::CLAIM_LABEL
+            ));
+        }
+        claims.entry(volume.clone()).or_insert(claim);
+    }
+    let create = |claim| Change::CreateClaim(Box::new(claim));
+    Ok(claims.into_values().map(create).collect())
+}
+
+pub(super) fn release(desk: &Desk<'_>, volume: String) -> Planned {
+    let view = desk.view;
+    let Some(claim) = view.claim(&volume) else {
+        return not_found("claim of volume", &volume);
+    };
+    // It would be claimed again at once.
+    let uses = |task: &Task| {
+        view.is_meant_to_run(&task.id)
+            && matches!(task.status.state, TaskState::Starting | TaskState::Running)
+            && view.claims_held_by(task).contains(&claim)
+    };
+    if let Some(node) = view.node(&claim.node)
+        && node.status.state != NodeState::Down
+        && let Some(task) = view.tasks_on_node(&node.id).find(|task| uses(task))
+    {
+        let (service, host) = (&task.service_name, node.hostname());
+        return precondition(format!(
+            "service {service} runs with volume {volume} on {host}: stop or remove the service first"
+        ));
+    }
+    Ok((vec![Change::RemoveClaim { volume }], Written::Done))
+}
+
+/// Nobody removes a node by mistake that has the only copy of a service's data.
+pub(super) fn none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
+    let claims = view.claims().filter(|claim| claim.node == *node);
+    let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    precondition(format!(
+        "node {node} has claimed volumes ({}): give them up with 'starling volume release', or use --force, after which their tasks wait until you do",
+        volumes.join(", ")
+    ))
+}

@@ -1,0 +1,101 @@
+//! An update prepares the new task before it stops the old one.
+
+use super::*;
+use model::network::{Port, Protocol, PublishMode};
+use model::service::{EndpointSpec, FailureAction, UpdateConfig, UpdateState};
+use model::task::ResourceRequirements;
+
+const MONITOR: Duration = Duration::from_secs(20);
+
+fn with_image(spec: &ServiceSpec, image: &str) -> ServiceSpec {
+    changed(spec, |task| task.container.image = image.into())
+}
+
+/// No second task fits beside one of these: it has a port of its node, and all of its memory.
+fn exclusive(spec: &ServiceSpec) -> ServiceSpec {
+    let port = Port {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: 80,
+        mode: PublishMode::Host,
+        address: None,
+    };
+    let mut spec = changed(spec, |task| {
+        task.resources = Some(ResourceRequirements {
+            reservations: Some(description("a").resources),
+            ..ResourceRequirements::default()
+        });
+    });
+    spec.endpoint = Some(EndpointSpec {
+        mode: None,
+        ports: vec![port],
+    });
+    spec
+}
+
+fn state(lab: &Lab, id: &ServiceId) -> UpdateState {
+    lab.service(id).update_status.as_ref().unwrap().state
+}
+
+#[test]
+fn an_image_that_cannot_be_had_leaves_the_old_task_running() {
+    for mode in [Mode::default(), Mode::Global] {
+        for (failure_action, end) in [
+            (FailureAction::Pause, UpdateState::Paused),
+            (FailureAction::Rollback, UpdateState::RollbackCompleted),
+            (FailureAction::Continue, UpdateState::Updating),
+        ] {
+            let mut lab = Lab::new(&["a"]);
+            lab.agents.get_mut("a").unwrap().lacks = Some("missing");
+            let mut spec = exclusive(&spec("db", mode.clone()));
+            spec.update = Some(UpdateConfig {
+                failure_action,
+                ..UpdateConfig::default()
+            });
+            let id = lab.start(spec.clone());
+            let old = lab.running(&id);
+            lab.update(&id, with_image(&spec, "missing")).unwrap();
+            lab.pass(MONITOR);
+            assert_eq!((lab.running(&id), state(&lab, &id)), (old.clone(), end));
+
+            lab.update(&id, with_image(&spec, "image:2")).unwrap();
+            lab.pass(MONITOR);
+            assert_eq!(state(&lab, &id), UpdateState::Completed);
+            assert_eq!(lab.places(&id), "a:1");
+            assert_ne!(lab.running(&id), old);
+        }
+    }
+}
+
+#[test]
+fn a_successor_without_a_node_stops_nothing() {
+    let mut lab = Lab::new(&["a"]);
+    let spec = exclusive(&replicated("db", 1));
+    let id = lab.start(spec.clone());
+    let old = lab.running(&id);
+    let larger = changed(&spec, |task| {
+        let resources = task.resources.as_mut().unwrap();
+        resources.reservations.as_mut().unwrap().memory_bytes += 1;
+    });
+    lab.update(&id, larger).unwrap();
+    lab.pass(MONITOR);
+    assert_eq!(lab.running(&id), old);
+    assert!(lab.reason(&id).contains("insufficient resources"));
+}
+
+#[test]
+fn successors_are_spread_as_if_the_old_tasks_were_gone() {
+    for parallelism in [1, 2, 0] {
+        let mut lab = Lab::new(&["a", "b", "c"]);
+        let mut spec = replicated("web", 6);
+        spec.update = Some(UpdateConfig {
+            parallelism,
+            ..UpdateConfig::default()
+        });
+        let id = lab.start(spec.clone());
+        lab.update(&id, with_image(&spec, "image:2")).unwrap();
+        lab.settle();
+        assert_eq!(lab.places(&id), "a:2 b:2 c:2", "{parallelism}");
+    }
+}

@@ -1,0 +1,242 @@
+//! Volume claims: a claim ties a local volume to the node that has its data, so that no task starts on an empty one elsewhere.
+
+use crate::container::{Mount, MountKind};
+use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
+use notation::template::{Value, service};
+
+/// Label of a volume mount: with the value `false` it neither makes a claim nor follows one.
+pub const CLAIM_LABEL: &str = "starling.claim";
+/// The first log format with claims and with [`Task::predecessor`].
+pub const FORMAT_WITH_CLAIMS: u32 = 4;
+
+/// A claim in the replicated state. It outlives its service and its node; only an operator releases it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The volume's name, which identifies the claim. Written once.
+    pub volume: String,
+    /// Written by the store.
+    pub meta: Meta,
+    /// Where the volume is. Written once.
+    pub node: NodeId,
+    /// That node's host name at the time, for when the node is gone. Written once.
+    pub host: String,
+    /// Name of the service that it was made for. Written once.
+    pub service: String,
+    /// The task that it was made for. The volume is marked with this id. Written once.
+    pub task: TaskId,
+    /// Written by the orchestrator.
+    pub state: ClaimState,
+}
+
+/// What is known of a claimed volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimState {
+    /// No task has been prepared with it yet: it may have to be created.
+    New,
+    /// A task used it before there was a claim: it must exist, and is not marked yet.
+    Adopted,
+    /// It must exist and carry the claim's mark.
+    Marked,
+}
+
+impl Claim {
+    /// A claim of `volume` on `node`, for `task`.
+    pub fn new(volume: String, task: &Task, node: &Node, state: ClaimState) -> Claim {
+        Claim {
+            volume,
+            meta: Meta::default(),
+            node: node.id.clone(),
+            host: node.hostname().into(),
+            service: task.service_name.to_string(),
+            task: task.id.clone(),
+            state,
+        }
+    }
+}
+
+/// A named local volume that a task mounts, and that may be claimed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalVolume {
+    /// Its name, with templates expanded.
+    pub name: String,
+    /// Each slot has its own.
+    pub per_slot: bool,
+    /// The task may write to it.
+    pub writable: bool,
+}
+
+impl LocalVolume {
+    /// Whether a task of `service` makes a claim of it. Other tasks only follow a claim that exists.
+    pub fn is_claimed_by(&self, service: &ServiceSpec) -> bool {
+        let single = match service.mode {
+            Mode::Replicated { .. } => service.replicas() == 1,
+            _ => service.completions().is_some_and(|(_, total)| total == 1),
+        };
+        self.writable && (single || self.per_slot)
+    }
+}
+
+impl Task {
+    /// The volumes that can tie it to a node. A task of a global service has none: each node has its own.
+    pub fn local_volumes(&self) -> Vec<LocalVolume> {
+        let owner = (&self.service, &*self.service_name, &*self.service_labels);
+        local_volumes(&self.spec.container.mounts, owner, self.slot)
+    }
+}
+
+impl ServiceSpec {
+    /// As [`Task::local_volumes`], for the first slot of the service `id`.
+    pub fn local_volumes(&self, id: &ServiceId) -> Vec<LocalVolume> {
+        let slot = u64::from(!self.mode.is_global());
+        let owner = (id, self.name.as_str(), &self.labels);
+        local_volumes(&self.task.container.mounts, owner, slot)
+    }
+}
+
+/// Id, name and labels of a service.
+type Owner<'a> = (&'a ServiceId, &'a str, &'a Labels);
+
+fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolume> {
+    let mut volumes: Vec<LocalVolume> = Vec::new();
+    for mount in mounts.iter().filter(|mount| slot > 0 && is_local(mount)) {
+        let Some(name) = expand(&mount.source, owner, slot) else {
+            continue;
+        };
+        match volumes.iter_mut().find(|known| known.name == name) {
+            Some(known) => known.writable |= !mount.read_only,
+            None => volumes.push(LocalVolume {
+                per_slot: expand(&mount.source, owner, slot + 1).as_ref() != Some(&name),
+                name,
+                writable: !mount.read_only,
+            }),
+        }
+    }
+    volumes
+}
+
+/// Its data lies in the node's data root, and it has not opted out.
+fn is_local(mount: &Mount) -> bool {
+    let MountKind::Volume(options) = &mount.kind else {
+        return false;
+    };
+    options.as_ref().is_none_or(|options| {
+        let opted_out = options
+            .labels
+            .get(CLAIM_LABEL)
+            .is_some_and(|v| v == "false");
+        let on_disk = options.driver.as_ref().is_none_or(|driver| {
+            matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
+        });
+        on_disk && !opted_out
+    })
+}
+
+/// None for an anonymous volume, and for a name that depends on the node or on the task's id: no later task elsewhere means
+/// the same volume by it.
+fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<String> {
+    if !source.contains("{{") {
+        return Some(source.to_owned()).filter(|name| !name.is_empty());
+    }
+    let labels = labels.iter().map(|(k, v)| (k.as_str(), v.as_str()));
+    let of_service = [
+        ("ID", Value::from(id.as_str())),
+        ("Name", Value::from(name)),
+        ("Labels", Value::from_iter(labels)),
+    ];
+    let context = Value::from_iter([
+        ("Service", Value::from_iter(of_service)),
+        ("Task", Value::from_iter([("Slot", slot.to_string())])),
+    ]);
+    let name = service::expand(source, &context).ok()?;
+    Some(name).filter(|name| !name.is_empty())
+}
+
+/// Names of the services that would have claims, in order: without them they can start on an empty volume.
+pub fn at_risk<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<&'a str> {
+    let has_data = |service: &&Service| {
+        let volumes = service.spec.local_volumes(&service.id);
+        volumes.iter().any(|v| v.is_claimed_by(&service.spec))
+    };
+    let names = services.filter(has_data).map(|s| s.spec.name.as_str());
+    let mut names: Vec<&str> = names.collect();
+    names.sort_unstable();
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Driver;
+    use crate::container::VolumeOptions;
+    use std::sync::Arc;
+
+    /// The volume of a service's first slot, and whether the service claims it.
+    fn judged(source: &str, mode: Mode, edit: impl FnOnce(&mut Mount)) -> Option<(String, bool)> {
+        let mut mount = Mount {
+            kind: MountKind::Volume(None),
+            source: source.into(),
+            target: "/data".into(),
+            read_only: false,
+            consistency: String::new(),
+        };
+        edit(&mut mount);
+        let mut spec = ServiceSpec {
+            name: "db".into(),
+            mode,
+            ..ServiceSpec::default()
+        };
+        Arc::make_mut(&mut spec.task).container.mounts.push(mount);
+        let volume = spec.local_volumes(&"id".into()).pop()?;
+        let claimed = volume.is_claimed_by(&spec);
+        Some((volume.name, claimed))
+    }
+
+    #[test]
+    fn one_replica_or_the_slot_in_the_name_makes_a_claim() {
+        let replicas = |n| Mode::Replicated { replicas: Some(n) };
+        let job = |n| Mode::ReplicatedJob {
+            max_concurrent: None,
+            total_completions: Some(n),
+        };
+        for (source, mode, expected) in [
+            ("data", replicas(1), Some(("data", true))),
+            ("data", replicas(2), Some(("data", false))),
+            ("data", job(1), Some(("data", true))),
+            ("data", job(2), Some(("data", false))),
+            ("data", Mode::Global, None),
+            ("", replicas(1), None),
+            (
+                "{{.Service.Name}}-{{.Task.Slot}}",
+                replicas(3),
+                Some(("db-1", true)),
+            ),
+            ("{{.Service.Name}}", replicas(3), Some(("db", false))),
+            ("v-{{.Task.ID}}", replicas(1), None),
+            ("v-{{.Node.Hostname}}", replicas(1), None),
+        ] {
+            let expected = expected.map(|(name, claimed)| (name.to_owned(), claimed));
+            assert_eq!(judged(source, mode, |_| {}), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn readers_only_follow_and_caches_and_shares_are_left_alone() {
+        let read_only = judged("data", Mode::default(), |mount| mount.read_only = true);
+        assert_eq!(read_only, Some(("data".into(), false)));
+        let cache = VolumeOptions {
+            labels: [(CLAIM_LABEL.into(), "false".into())].into(),
+            ..VolumeOptions::default()
+        };
+        let share = VolumeOptions {
+            driver: Some(Driver {
+                name: "local".into(),
+                options: [("device".into(), ":/export".into())].into(),
+            }),
+            ..VolumeOptions::default()
+        };
+        for options in [cache, share] {
+            let edit = |mount: &mut Mount| mount.kind = MountKind::Volume(Some(options));
+            assert_eq!(judged("data", Mode::default(), edit), None);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Claims of tasks that are placed already: the scheduler makes those of a first placement.
+
+use crate::plan::{Place, Plan};
+use model::{Change, Claim, ClaimState, Service, Task, TaskState};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::Store;
+
+/// Claims the volumes of running tasks that have come to need it, such as the last replica of several, and notes which claimed
+/// volumes their nodes have marked.
+pub(crate) fn keep(plan: &mut Plan<'_>) {
+    let view = plan.view;
+    if !view.claims_are_on() {
+        return;
+    }
+    let mut decided = BTreeSet::new();
+    let mut changes = Vec::new();
+    for member in plan.slots.values().flatten() {
+        let Some(task) = &member.task else { continue };
+        for claim in view.claims_held_by(task) {
+            if has_marked(task, claim) && decided.insert(claim.volume.clone()) {
+                changes.push(Change::MarkClaim {
+                    volume: claim.volume.clone(),
+                    task: claim.task.clone(),
+                });
+            }
+        }
+        if member.is_wanted() && member.is_running() && member.place == Place::Held {
+            let knows = plan.node(member).is_some_and(|node| node.has_claims());
+            let claims = adopted(view, plan.service, task).into_iter();
+            let new = claims.filter(|claim| knows && decided.insert(claim.volume.clone()));
+            changes.extend(new.map(|claim| Change::CreateClaim(Box::new(claim))));
+        }
+    }
+    plan.decision.changes.extend(changes);
+}
+
+/// Its node was told of the claim with the task, and has made the task's container.
+fn has_marked(task: &Task, claim: &Claim) -> bool {
+    let was_told = task.meta.version > claim.meta.version
+        || (claim.state == ClaimState::New && claim.task == task.id);
+    let prepared = (TaskState::Ready..=TaskState::Running).contains(&task.status.state)
+        || task.status.container.is_some();
+    claim.state != ClaimState::Marked && was_told && prepared
+}
+
+/// The claims that are missing for a task that has used its volumes.
+fn adopted(view: &Store, service: &Service, task: &Task) -> Vec<Claim> {
+    let Some(node) = task.placed_on().and_then(|id| view.node(id)) else {
+        return Vec::new();
+    };
+    let volumes = task.local_volumes().into_iter();
+    volumes
+        .filter(|v| v.is_claimed_by(&service.spec) && view.claim(&v.name).is_none())
+        .map(|v| Claim::new(v.name, task, node, ClaimState::Adopted))
+        .collect()
+}
+
+/// What is to be claimed when claims are turned on: for each slot the volumes of the task that runs, or that ran last. A volume
+/// comes more than once when several tasks use its name.
+pub fn claims_to_adopt(view: &Store) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for service in view.services() {
+        for (_, tasks) in view.slots_of_service(&service.id) {
+            let has_run = |task: &&Arc<Task>| {
+                let started = task.running_at.is_some() || task.status.container.is_some();
+                started && task.desired != model::DesiredState::Remove
+            };
+            let ran = || tasks.iter().filter(has_run);
+            let runs = ran().rfind(|task| task.is_wanted() && task.may_run());
+            if let Some(task) = runs.or_else(|| ran().next_back()) {
+                claims.extend(adopted(view, service, task));
+            }
+        }
+    }
+    claims
+}

@@ -1,0 +1,272 @@
+//! Tasks whose place depends on more than their template: on a volume claim, or on a predecessor that still runs.
+//! They are placed one by one, by a look at each node that they may go to.
+
+use super::{Group, Placer, assign};
+use crate::class::HostNo;
+use crate::explain::{Tally, refusal};
+use crate::filter::{Demand, Filter, Seen};
+use crate::index::Host;
+use crate::ports;
+use model::claim::LocalVolume;
+use model::task::GenericResource;
+use model::{Availability, Change, Claim, ClaimState, DesiredState, Node, NodeId, NodeState, Task};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What ties a task.
+pub(super) struct Ties<'a> {
+    task: &'a Task,
+    predecessor: Option<&'a Task>,
+    /// Those that it claims or follows.
+    volumes: Vec<LocalVolume>,
+}
+
+/// Tasks of a service as they will be once predecessors have made room: by node, and by branch of the spread preferences.
+#[derive(Default)]
+struct Spread {
+    nodes: BTreeMap<NodeId, u64>,
+    branches: BTreeMap<Vec<String>, u64>,
+}
+
+/// The branches that a node is in, outer to inner.
+fn branches(demand: &Demand<'_>, node: &Node) -> Vec<Vec<String>> {
+    let labels = demand.preferred().iter();
+    let path: Vec<String> = labels.map(|label| label.value(node).into()).collect();
+    (1..=path.len()).map(|end| path[..end].to_vec()).collect()
+}
+
+impl Spread {
+    fn add(&mut self, demand: &Demand<'_>, node: &Node, tasks: u64) {
+        *self.nodes.entry(node.id.clone()).or_default() += tasks;
+        for branch in branches(demand, node) {
+            *self.branches.entry(branch).or_default() += tasks;
+        }
+    }
+
+    fn on(&self, node: &Node) -> u64 {
+        self.nodes.get(&node.id).copied().unwrap_or(0)
+    }
+
+    fn around(&self, demand: &Demand<'_>, node: &Node) -> Vec<u64> {
+        let count = |branch| self.branches.get(branch).copied().unwrap_or(0);
+        branches(demand, node).iter().map(count).collect()
+    }
+}
+
+/// Where a task goes, with the generic resources that it gets there; or why it waits.
+type Choice = Result<(HostNo, Arc<Node>, Vec<GenericResource>), String>;
+
+impl<'a> Placer<'a> {
+    /// None for a task that goes wherever the others of its group go.
+    pub(super) fn ties(&self, task: &'a Task) -> Option<Ties<'a>> {
+        let mut volumes = Vec::new();
+        if self.view.claims_are_on() {
+            let service = self.view.service(&task.service);
+            volumes = task.local_volumes();
+            volumes.retain(|volume| {
+                self.claim(&volume.name).is_some()
+                    || service.is_some_and(|s| volume.is_claimed_by(&s.spec))
+            });
+        }
+        let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
+        (predecessor.is_some() || !volumes.is_empty()).then_some(Ties {
+            task,
+            predecessor,
+            volumes,
+        })
+    }
+
+    /// As of this decision.
+    fn claim(&self, volume: &str) -> Option<&Claim> {
+        let known = self.view.claim(volume).map(AsRef::as_ref);
+        known.or_else(|| self.claimed.get(volume))
+    }
+
+    pub(super) fn place_tied(&mut self, group: &Group<'a>, demand: &Demand<'_>, tied: &[Ties<'a>]) {
+        let mut spread = self.spread(group, demand);
+        let failing = self.failing_hosts(group);
+        for ties in tied {
+            let claims = ties.volumes.iter().filter_map(|v| self.claim(&v.name));
+            let claims: Vec<&Claim> = claims.collect();
+            let choice = match claims.as_slice() {
+                [] => self.choose(ties, demand, &spread, &failing),
+                claims => self.follow(ties, claims, demand, &spread),
+            };
+            let (no, node, given) = match choice {
+                Ok(choice) => choice,
+                Err(why) => {
+                    self.say(ties.task, &why);
+                    continue;
+                }
+            };
+            for LocalVolume { name, .. } in &ties.volumes {
+                if self.claim(name).is_none() {
+                    let claim = Claim::new(name.clone(), ties.task, &node, ClaimState::New);
+                    self.claimed.insert(name.clone(), claim.clone());
+                    self.changes.push(Change::CreateClaim(Box::new(claim)));
+                }
+            }
+            let change = assign(ties.task, &node, given.clone(), self.now);
+            self.changes.push(change);
+            self.count(demand, &[(no, 1)], &[(no, given)]);
+            spread.add(demand, &node, 1);
+        }
+    }
+
+    fn spread(&self, group: &Group<'a>, demand: &Demand<'_>) -> Spread {
+        let mut spread = Spread::default();
+        for (_, tasks) in self.view.slots_of_service(group.service) {
+            let wanted = || tasks.iter().filter(|task| task.is_wanted());
+            let leaves = |old: &Task| wanted().any(|t| t.predecessor.as_ref() == Some(&old.id));
+            let staying = wanted().filter(|task| task.holds_resources() && !leaves(task));
+            for node in staying.filter_map(|task| self.view.node(task.node.as_ref()?)) {
+                spread.add(demand, node, 1);
+            }
+        }
+        for (no, tasks) in &self.placed {
+            if let Some(host) = self.index.host(*no) {
+                spread.add(demand, &host.node, u64::from(*tasks));
+            }
+        }
+        spread
+    }
+
+    /// The best node in the order of [`crate`]. Of those that spread the service equally well the predecessor's comes first:
+    /// it has most of the image, and whatever the task has kept there.
+    fn choose(
+        &self,
+        ties: &Ties<'_>,
+        demand: &Demand<'_>,
+        spread: &Spread,
+        failing: &[HostNo],
+    ) -> Choice {
+        let own = ties.task.node.as_ref();
+        let hosts: Vec<(HostNo, &Host)> = match own {
+            Some(id) => self.host(id).into_iter().collect(),
+            None => self.index.hosts().collect(),
+        };
+        let old_node = ties.predecessor.and_then(|old| old.node.as_ref());
+        let mut tally = Tally::default();
+        let mut best = None;
+        for (no, host) in hosts {
+            let node = &host.node;
+            let rank = (
+                spread.around(demand, node),
+                failing.contains(&no),
+                spread.on(node),
+                old_node != Some(&node.id),
+                host.usage.active,
+                &node.id,
+            );
+            if best.as_ref().is_some_and(|(other, _)| *other < rank) {
+                continue;
+            }
+            let refused = |filter, seen: &Seen<'_>| tally.add(filter, demand, seen);
+            if let Ok(given) = self.try_host(ties, demand, spread, (no, host), refused) {
+                best = Some((rank, (no, node.clone(), given)));
+            }
+        }
+        best.map(|(_, choice)| choice)
+            .ok_or_else(|| tally.explain())
+    }
+
+    /// The node that has the task's claimed volumes, of which there is at least one.
+    fn follow(
+        &self,
+        ties: &Ties<'_>,
+        claims: &[&Claim],
+        demand: &Demand<'_>,
+        spread: &Spread,
+    ) -> Choice {
+        let claim = claims[0];
+        let place = |claim: &Claim| {
+            let node = self.view.node(&claim.node);
+            let host = node.map_or(claim.host.as_str(), |node| node.hostname());
+            format!("volume {} on host {host}", claim.volume)
+        };
+        let waits = |why: &str| format!("waits for {}: {why}", place(claim));
+        if let Some(other) = claims.iter().find(|other| other.node != claim.node) {
+            let why = format!("it needs {} too; release one of them", place(other));
+            return Err(waits(&why));
+        }
+        let Some((no, host)) = self.host(&claim.node) else {
+            return Err(waits(&format!(
+                "the node was removed; 'starling volume release {}' lets the task start elsewhere, without the data",
+                claim.volume
+            )));
+        };
+        let node = &host.node;
+        let refused = |filter, seen: &Seen<'_>| match (filter, node.spec.availability) {
+            (Filter::Ready, _) if node.status.state != NodeState::Ready => {
+                format!("the node is {}", node.status.state.name())
+            }
+            (Filter::Ready, Availability::Pause) => "the node is paused".into(),
+            (Filter::Ready, _) => "the node is drained".into(),
+            _ => refusal(filter, demand, seen),
+        };
+        let given = self.try_host(ties, demand, spread, (no, host), refused);
+        let given = given.map_err(|why| waits(&why))?;
+        match self.leftover(node, claims) {
+            Some(old) => Err(waits(&format!(
+                "task {} has not stopped on that node yet",
+                old.name()
+            ))),
+            None => Ok((no, node.clone(), given)),
+        }
+    }
+
+    /// A task of a removed service or slot that may still write to one of the volumes. Within a slot, the orchestrator keeps
+    /// writers apart.
+    fn leftover(&self, node: &Node, claims: &[&Claim]) -> Option<&'a Arc<Task>> {
+        let is_ours = |v: &LocalVolume| v.writable && claims.iter().any(|c| c.volume == v.name);
+        self.view.tasks_on_node(&node.id).find(|task| {
+            task.holds_resources()
+                && (task.desired == DesiredState::Remove
+                    || self.view.service(&task.service).is_none())
+                && task.local_volumes().iter().any(is_ours)
+        })
+    }
+
+    fn host(&self, id: &NodeId) -> Option<(HostNo, &Host)> {
+        let no = self.index.find(id)?;
+        Some((no, self.index.host(no)?))
+    }
+
+    /// The generic resources that the task gets on a host, or what `refused` makes of the filter that keeps it away.
+    fn try_host<E>(
+        &self,
+        ties: &Ties<'_>,
+        demand: &Demand<'_>,
+        spread: &Spread,
+        (no, host): (HostNo, &Host),
+        refused: impl FnOnce(Filter, &Seen<'_>) -> E,
+    ) -> Result<Vec<GenericResource>, E> {
+        let node = &host.node;
+        let mut usage = host.usage;
+        let in_use = self.index.generic_use(self.view, no);
+        let mut in_use = in_use.cloned().unwrap_or_default();
+        let mut asked_ports = demand.ports.clone();
+        if let Some(old) = ties.predecessor
+            && old.node.as_ref() == Some(&node.id)
+        {
+            usage.subtract(old);
+            in_use.subtract(&old.generic);
+            asked_ports.retain(|port| !ports::wanted(old.endpoint.as_ref()).any(|p| p == *port));
+        }
+        let seen = Seen {
+            node,
+            reserved: usage.reserved,
+            generic: Some(&in_use),
+            of_service: spread.on(node),
+            ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
+        };
+        let is_too_old = !ties.volumes.is_empty() && !node.has_claims();
+        match demand
+            .refused_by(&seen)
+            .or(is_too_old.then_some(Filter::Version))
+        {
+            Some(filter) => Err(refused(filter, &seen)),
+            None => Ok(demand.claim(node, Some(&in_use)).unwrap_or_default()),
+        }
+    }
+}

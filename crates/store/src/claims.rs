@@ -1,0 +1,41 @@
+//! Reading volume claims.
+
+use crate::Store;
+use crate::tables::Tables;
+use model::{Claim, Task};
+use std::sync::Arc;
+
+impl Tables {
+    pub(crate) fn claims_of(&self, task: &Task) -> Vec<&Arc<Claim>> {
+        if self.claims.is_empty() {
+            return Vec::new();
+        }
+        let volumes = task.local_volumes().into_iter();
+        volumes.filter_map(|v| self.claims.get(&v.name)).collect()
+    }
+}
+
+impl Store {
+    /// Whether tasks stay with their local volumes in this cluster.
+    pub fn claims_are_on(&self) -> bool {
+        self.cluster().is_some_and(|c| c.spec.volume_claims)
+    }
+
+    /// The claim of the volume with this name.
+    pub fn claim(&self, volume: &str) -> Option<&Arc<Claim>> {
+        self.tables.claims.get(volume)
+    }
+
+    /// All claims, by volume.
+    pub fn claims(&self) -> impl ExactSizeIterator<Item = &Arc<Claim>> {
+        self.tables.claims.values()
+    }
+
+    /// The claims that tie a task to the node that it is placed on. One that was placed before a claim was made elsewhere
+    /// has another volume of that name.
+    pub fn claims_held_by(&self, task: &Task) -> Vec<&Arc<Claim>> {
+        let mut claims = self.tables.claims_of(task);
+        claims.retain(|claim| task.placed_on() == Some(&claim.node));
+        claims
+    }
+}
