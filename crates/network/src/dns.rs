@@ -18,7 +18,7 @@ pub use resolver::Resolver;
 pub use sockets::{SocketError, Sockets};
 pub use upstreams::Upstreams;
 
-use crate::Shards;
+use crate::{Bag, Shards};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -33,15 +33,15 @@ pub struct Names {
     pub network: String,
     /// Each name in lower case and without a dot at its end. One without addresses is known all the same: nobody else is asked
     /// for it.
-    pub addresses: Shards<String, Vec<IpAddr>>,
+    pub addresses: Shards<String, Bag<IpAddr>>,
     /// The name of each address.
     pub reverse: Shards<IpAddr, String>,
     /// Where a service listens, by the name that RFC 2782 gives it: `_http._tcp.web`.
-    pub listeners: Shards<String, Vec<Listener>>,
+    pub listeners: Shards<String, Bag<Listener>>,
 }
 
 /// A task that listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Listener {
     /// Its own name, which has addresses.
     pub host: String,
@@ -51,17 +51,15 @@ pub struct Listener {
 
 impl Zone {
     /// The addresses of a name, if it is known.
-    pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
+    pub fn addresses(&self, name: &str) -> Option<&Bag<IpAddr>> {
         let mut networks = self.0.iter();
-        let found = networks.find_map(|names| names.find(&names.addresses, name));
-        found.map(Vec::as_slice)
+        networks.find_map(|names| names.find(&names.addresses, name))
     }
 
     /// Who listens under the name of a service's port, if it is known.
-    pub fn listeners(&self, name: &str) -> Option<&[Listener]> {
+    pub fn listeners(&self, name: &str) -> Option<&Bag<Listener>> {
         let mut networks = self.0.iter();
-        let found = networks.find_map(|names| names.find(&names.listeners, name));
-        found.map(Vec::as_slice)
+        networks.find_map(|names| names.find(&names.listeners, name))
     }
 
     /// The name of an address.

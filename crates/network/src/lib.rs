@@ -5,6 +5,7 @@
 //! Beside it are the networks of this host alone, [`local`].
 
 mod address;
+mod bag;
 pub mod dns;
 pub mod doctor;
 mod holder;
@@ -22,6 +23,7 @@ pub use address::{
     AddressError, DEFAULT_SWARM_PORT, is_local, resolve_advertise, resolve_listen, resolve_remote,
     system_address,
 };
+pub use bag::Bag;
 pub use holder::Holder;
 pub use interfaces::{Interface, NetlinkError, interfaces};
 pub use kernel::KernelError;

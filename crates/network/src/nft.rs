@@ -15,13 +15,14 @@ mod flows;
 mod foreign;
 mod host;
 mod local;
+mod published;
 mod spread;
 mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::Shards;
 use crate::netlink::Socket;
+use crate::{Bag, Shards};
 use batch::Message;
 pub use container::Services;
 use exchange::exchange;
@@ -30,6 +31,7 @@ use ipnet::IpNet;
 pub(crate) use local::{Bridge, Forward, LocalRules};
 use model::network::Protocol;
 use nix::errno::Errno;
+use published::Ports;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::{fmt, io};
 use table::Table;
@@ -75,7 +77,7 @@ pub struct Mesh {
 const SEEN: [(Family, u8); 3] = [(Family::V4, TCP), (Family::V4, UDP), (Family::V6, TCP)];
 
 /// Virtual addresses. Each new connection goes to one of their members; when there are none it is refused at once.
-pub type Balanced = Shards<IpAddr, Vec<IpAddr>>;
+pub type Balanced = Shards<IpAddr, Bag<IpAddr>>;
 
 /// What the host's table does.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,7 +112,7 @@ pub struct Published {
     /// The only address of this host that has it, if it is one alone.
     pub address: Option<IpAddr>,
     /// Each new connection goes to one of them. When there are none, the port is the host's as if it were not published.
-    pub members: Vec<SocketAddr>,
+    pub members: Bag<SocketAddr>,
     /// The bridge to them. Unless it is one of [`HostRules::outside`], this host has to have an address on it, which members
     /// may see as their client's.
     pub device: String,
@@ -172,17 +174,45 @@ pub struct Filter {
     table: Option<Table>,
     /// Kept, since closing it takes the kernel longer than a change does.
     socket: Option<Socket>,
+    /// For a container, instead of `table`: the rules that are in it, as far as that is known.
+    container: Option<ContainerRules>,
+    /// Of the host's table.
+    ports: Option<Ports>,
 }
 
 impl Filter {
     /// Makes it a container's table. To be called in the network namespace that it is of.
     pub fn follow_container(&mut self, rules: &ContainerRules) -> Result<(), NftError> {
-        self.follow(TABLE, container::table(rules)?)
+        let new = container::table(rules)?;
+        let old = self.container.take();
+        self.table = old.as_ref().map(container::table).transpose()?;
+        self.follow(TABLE, new)?;
+        (self.table, self.container) = (None, Some(rules.clone()));
+        Ok(())
+    }
+
+    /// Gives a container's table other services, by the batch that was prepared for all containers. Any thread may call it.
+    /// False when that was not possible: then it takes [`Filter::follow_container`].
+    pub(crate) fn update_services(&mut self, new: &Services) -> bool {
+        let (Some(socket), Some(rules)) = (&self.socket, &mut self.container) else {
+            return false;
+        };
+        let is_done = new.update_from(&rules.services).is_some_and(|update| {
+            // The kernel takes all of a batch or nothing.
+            update.is_empty() || exchange(socket, update).is_ok()
+        });
+        if is_done {
+            rules.services = new.clone();
+        }
+        is_done
     }
 
     /// Makes it the host's table. To be called in the network namespace that it is of.
     pub fn follow_host(&mut self, rules: &HostRules) -> Result<(), NftError> {
-        self.follow(TABLE, host::table(rules)?)
+        let ports = self.ports.get_or_insert_default();
+        ports.follow(&rules.published);
+        let table = host::table(rules, ports)?;
+        self.follow(TABLE, table)
     }
 
     /// Makes it the table of a host's own networks. To be called in the network namespace that it is of.
@@ -196,7 +226,7 @@ impl Filter {
 
     /// Its content is not what it was.
     pub(crate) fn distrust(&mut self) {
-        self.table = None;
+        (self.table, self.container) = (None, None);
     }
 
     fn follow(&mut self, name: &str, new: Table) -> Result<(), NftError> {

@@ -29,6 +29,7 @@ use crate::dns::SocketError;
 use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
 use crate::nft::NftError;
+pub(crate) use container::CABLE;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};
@@ -170,7 +171,7 @@ impl DataPlane {
         let news: Vec<Facts> = news.collect();
         let mut state = self.0.state.lock().await;
         state.learn(news, &self.0.settings.node);
-        self.0.follow(&mut state).await
+        self.0.update(&mut state).await
     }
 
     /// No client is sent where the last facts do not say, whatever else could not be done.

@@ -1,20 +1,30 @@
 //! A map of which many versions are alive at a time: of what a network has, and of what the kernel was told of it.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
-/// A change copies one of so many parts, and a comparison looks at all of them: about as many as an entry of a large network has
-/// neighbours in its part.
-const PARTS: usize = 128;
+/// Bits of a key's hash that choose among the children of a branch.
+const BITS: u32 = 4;
+const CHILDREN: usize = 1 << BITS;
+/// Entries of a leaf before it is split. A change copies one leaf, and one branch for each level above it.
+const LEAF_ENTRIES: usize = 8;
+/// Levels that a hash has bits for. Leaves down there grow instead.
+const LEVELS: u32 = u64::BITS / BITS;
 
-type Part<K, V> = Option<Arc<BTreeMap<K, V>>>;
+type Tree<K, V> = Option<Arc<Node<K, V>>>;
+
+#[derive(Clone)]
+enum Node<K, V> {
+    /// Sorted by key, and never empty.
+    Leaf(Vec<(K, V)>),
+    Branch(Box<[Tree<K, V>; CHILDREN]>),
+}
 
 /// A map whose versions share what they have in common: a copy costs nothing, and a change or a comparison as much as what
-/// differs, however large it is.
-pub struct Shards<K, V>(Option<Arc<[Part<K, V>; PARTS]>>);
+/// differs, however large it is. It is a hash trie.
+pub struct Shards<K, V>(Tree<K, V>);
 
 /// An entry of two versions, at least one of which has it.
 pub(crate) struct Difference<'a, K, V> {
@@ -29,18 +39,12 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
     where
         K: Borrow<Q>,
     {
-        let parts = self.0.as_ref()?;
-        parts.get(place(key))?.as_ref()?.get(key)
+        find(&self.0, key, 0)
     }
 
     /// Puts a value in the place of the one that the key may have.
     pub fn insert(&mut self, key: K, value: V) {
-        let parts = self
-            .0
-            .get_or_insert_with(|| Arc::new([const { None }; PARTS]));
-        if let Some(part) = Arc::make_mut(parts).get_mut(place(&key)) {
-            Arc::make_mut(part.get_or_insert_default()).insert(key, value);
-        }
+        insert(&mut self.0, hash(&key), 0, (key, value));
     }
 
     /// Removes a key, if it is there.
@@ -48,28 +52,27 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
     where
         K: Borrow<Q>,
     {
-        if self.get(key).is_none() {
-            return;
-        }
-        let part = self
-            .0
-            .as_mut()
-            .and_then(|parts| Arc::make_mut(parts).get_mut(place(key)));
-        if let Some(part) = part
-            && let Some(entries) = part
-        {
-            let entries = Arc::make_mut(entries);
-            entries.remove(key);
-            if entries.is_empty() {
-                *part = None;
-            }
-        }
+        self.take(key);
+    }
+
+    /// Removes a key and returns its value, which can then be changed without another copy.
+    pub(crate) fn take<Q: Ord + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        // What is shared is copied only for a change.
+        self.get(key)?;
+        take(&mut self.0, hash(key), 0, key)
+    }
+
+    /// It has no entries.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
     }
 
     /// All entries, in no order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        let parts = self.0.iter().flat_map(|parts| parts.iter());
-        parts.flatten().flat_map(|part| part.iter())
+        entries(&self.0)
     }
 
     /// What differs from another version.
@@ -80,37 +83,146 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
     where
         V: PartialEq,
     {
-        (0..PARTS).flat_map(move |number| {
-            let part = |map: &'a Shards<K, V>| map.0.as_ref()?.get(number)?.as_ref();
-            let (old, new) = (part(old), part(self));
-            let is_same = old.map(Arc::as_ptr) == new.map(Arc::as_ptr);
-            let (old, new) = if is_same { (None, None) } else { (old, new) };
-            let gone = old.into_iter().flat_map(|old| old.iter());
-            let gone = gone.filter(move |(key, _)| new.is_none_or(|new| !new.contains_key(*key)));
-            let gone = gone.map(|(key, value)| Difference {
-                key,
-                old: Some(value),
-                new: None,
-            });
-            let here = new.into_iter().flat_map(|new| new.iter());
-            let here = here.filter_map(move |(key, value)| {
-                let old = old.and_then(|old| old.get(key));
-                (old != Some(value)).then_some(Difference {
-                    key,
-                    old,
-                    new: Some(value),
-                })
-            });
-            gone.chain(here)
-        })
+        let mut found = Vec::new();
+        compare(&old.0, &self.0, 0, &mut found);
+        found.into_iter()
     }
 }
 
-fn place<Q: Hash + ?Sized>(key: &Q) -> usize {
+fn hash<Q: Hash + ?Sized>(key: &Q) -> u64 {
     // The same for every map of this process, and for a key as for what stands for it.
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);
-    hasher.finish() as usize % PARTS
+    hasher.finish()
+}
+
+fn child(hash: u64, level: u32) -> usize {
+    (hash >> (level * BITS)) as usize % CHILDREN
+}
+
+fn position<K: Borrow<Q>, V, Q: Ord + ?Sized>(leaf: &[(K, V)], key: &Q) -> Result<usize, usize> {
+    leaf.binary_search_by(|(other, _)| other.borrow().cmp(key))
+}
+
+fn find<'a, K: Borrow<Q>, V, Q: Ord + Hash + ?Sized>(
+    mut tree: &'a Tree<K, V>,
+    key: &Q,
+    mut level: u32,
+) -> Option<&'a V> {
+    let mut hashed = None;
+    loop {
+        match tree.as_deref()? {
+            Node::Leaf(leaf) => return Some(&leaf[position(leaf, key).ok()?].1),
+            Node::Branch(children) => {
+                tree = &children[child(*hashed.get_or_insert_with(|| hash(key)), level)];
+                level += 1;
+            }
+        }
+    }
+}
+
+fn insert<K: Ord + Hash + Clone, V: Clone>(
+    tree: &mut Tree<K, V>,
+    hashed: u64,
+    level: u32,
+    entry: (K, V),
+) {
+    let Some(node) = tree else {
+        *tree = Some(Arc::new(Node::Leaf(vec![entry])));
+        return;
+    };
+    let node = Arc::make_mut(node);
+    match node {
+        Node::Branch(children) => {
+            insert(
+                &mut children[child(hashed, level)],
+                hashed,
+                level + 1,
+                entry,
+            );
+        }
+        Node::Leaf(leaf) => {
+            match position(leaf, &entry.0) {
+                Ok(at) => leaf[at] = entry,
+                Err(at) => leaf.insert(at, entry),
+            }
+            if leaf.len() > LEAF_ENTRIES && level < LEVELS {
+                let mut children = Box::new([const { None }; CHILDREN]);
+                for entry in leaf.drain(..) {
+                    let hashed = hash(&entry.0);
+                    insert(
+                        &mut children[child(hashed, level)],
+                        hashed,
+                        level + 1,
+                        entry,
+                    );
+                }
+                *node = Node::Branch(children);
+            }
+        }
+    }
+}
+
+fn take<K: Borrow<Q> + Clone, V: Clone, Q: Ord + ?Sized>(
+    tree: &mut Tree<K, V>,
+    hashed: u64,
+    level: u32,
+    key: &Q,
+) -> Option<V> {
+    let (value, is_empty) = match Arc::make_mut(tree.as_mut()?) {
+        Node::Leaf(leaf) => (leaf.remove(position(leaf, key).ok()?).1, leaf.is_empty()),
+        Node::Branch(children) => (
+            take(&mut children[child(hashed, level)], hashed, level + 1, key)?,
+            children.iter().all(Option::is_none),
+        ),
+    };
+    if is_empty {
+        *tree = None;
+    }
+    Some(value)
+}
+
+fn entries<K, V>(tree: &Tree<K, V>) -> impl Iterator<Item = (&K, &V)> {
+    let (mut next, mut later) = (tree.as_deref(), Vec::new());
+    let leaves = std::iter::from_fn(move || {
+        loop {
+            match next.take().or_else(|| later.pop())? {
+                Node::Leaf(leaf) => return Some(leaf),
+                Node::Branch(children) => later.extend(children.iter().flat_map(Option::as_deref)),
+            }
+        }
+    });
+    leaves.flatten().map(|(key, value)| (key, value))
+}
+
+fn compare<'a, K: Ord + Hash, V: PartialEq>(
+    old: &'a Tree<K, V>,
+    new: &'a Tree<K, V>,
+    level: u32,
+    found: &mut Vec<Difference<'a, K, V>>,
+) {
+    if old.as_ref().map(Arc::as_ptr) == new.as_ref().map(Arc::as_ptr) {
+        return;
+    }
+    if let (Some(Node::Branch(old)), Some(Node::Branch(new))) = (old.as_deref(), new.as_deref()) {
+        for (old, new) in old.iter().zip(new.iter()) {
+            compare(old, new, level + 1, found);
+        }
+        return;
+    }
+    // One side is a leaf at most, so all but a few entries of the other side differ.
+    let gone = entries(old).filter(|(key, _)| find(new, *key, level).is_none());
+    found.extend(gone.map(|(key, value)| Difference {
+        key,
+        old: Some(value),
+        new: None,
+    }));
+    for (key, value) in entries(new) {
+        let (old, new) = (find(old, key, level), Some(value));
+        if old != new {
+            found.push(Difference { key, old, new });
+        }
+    }
 }
 
 impl<K, V> Clone for Shards<K, V> {
@@ -152,6 +264,38 @@ impl<K: Ord + Hash + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for S
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
+
+    /// Counts how often it is copied or compared.
+    #[derive(Debug)]
+    struct Counted<'a>(&'a std::cell::Cell<usize>);
+
+    impl Clone for Counted<'_> {
+        fn clone(&self) -> Self {
+            self.0.set(self.0.get() + 1);
+            Counted(self.0)
+        }
+    }
+
+    impl PartialEq for Counted<'_> {
+        fn eq(&self, _: &Self) -> bool {
+            self.0.set(self.0.get() + 1);
+            true
+        }
+    }
+
+    #[test]
+    fn a_change_touches_one_leaf_however_large_the_map_is() {
+        let touched = std::cell::Cell::new(0);
+        let old: Shards<u32, Counted<'_>> = (0..20_000).map(|n| (n, Counted(&touched))).collect();
+        for key in 20_000..20_100 {
+            touched.set(0);
+            let mut new = old.clone();
+            new.insert(key, Counted(&touched));
+            assert_eq!(new.since(&old).count(), 1);
+            assert!(touched.get() <= 2 * LEAF_ENTRIES, "{}", touched.get());
+        }
+    }
 
     #[test]
     fn versions_are_maps_and_tell_what_differs() {

@@ -3,6 +3,7 @@
 use super::namespace::THREAD;
 use super::{KernelError, Namespace, Tried};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
+use crate::plane::CABLE;
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, setsockopt,
@@ -27,6 +28,9 @@ const ADDRESS_ADDED: u16 = 20;
 const ADDRESS_REMOVED: u16 = 21;
 const ROUTE_REMOVED: u16 = 25;
 const NEIGHBOUR_REMOVED: u16 = 29;
+/// Messages that are of no interest. They come for each task of the cluster, and would fill the socket.
+const ROUTE_ADDED: u16 = 24;
+const NEIGHBOUR_ADDED: u16 = 28;
 /// The end of a change of nftables, and its attribute with the name of the thread that made it. (Another one has its number,
 /// which means nothing to processes in a namespace.)
 const FILTERS_CHANGED: u16 = 0xa << 8 | 15;
@@ -43,8 +47,10 @@ const UNREAD: usize = 16 << 20;
 
 /// What has changed.
 pub(crate) enum Changed {
-    /// Devices, addresses or neighbours, maybe by this process.
+    /// Devices or addresses, maybe by this process.
     Devices,
+    /// The same, and neighbours, forwarding entries or routes may be gone.
+    Entries,
     /// Our table of the packet filter, by somebody else.
     Filter,
 }
@@ -66,6 +72,7 @@ impl Changes {
     ) -> Result<Changes, KernelError> {
         let open = || {
             let routes = listen(SockProtocol::NetlinkRoute, OF_ROUTES)?;
+            ignore_additions(&routes)?;
             let filters = listen(SockProtocol::NetlinkNetFilter, OF_FILTERS)?;
             // Without the right to it there is the usual room.
             let _ = setsockopt(&filters, sockopt::RcvBufForce, &UNREAD);
@@ -91,9 +98,19 @@ impl Changes {
             self.is_ours.fetch_or(is_ours, Ordering::Relaxed);
             false
         };
+        let entries = AtomicBool::new(false);
+        let routes = |kind, data: &[u8]| {
+            entries.fetch_or(loses_entries(kind, data), Ordering::Relaxed);
+            is_loss(kind, data)
+        };
         let changed = tokio::select! {
-            changed = heard(&self.routes, is_loss) => changed.map(|()| Changed::Devices),
-            changed = heard(&self.filters, filters) => changed.map(|()| Changed::Filter),
+            changed = heard(&self.routes, routes) => changed.map(|is_whole| {
+                match is_whole && !entries.load(Ordering::Relaxed) {
+                    true => Changed::Devices,
+                    false => Changed::Entries,
+                }
+            }),
+            changed = heard(&self.filters, filters) => changed.map(|_| Changed::Filter),
         };
         changed.tried(|| "hear of changes of the network".to_owned())
     }
@@ -112,8 +129,43 @@ fn listen(protocol: SockProtocol, groups: u32) -> Result<OwnedFd, Errno> {
     Ok(socket)
 }
 
-/// Reads all that is there until something counts.
-async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -> io::Result<()> {
+/// Has the kernel drop news of neighbours and routes that were added. Each is a datagram of its own.
+fn ignore_additions(socket: &OwnedFd) -> Result<(), Errno> {
+    /// Place of the kind in a message. The filter reads it as big-endian.
+    const KIND: u32 = 4;
+    let step = |code: u32, k, jt| libc::sock_filter {
+        code: code as u16,
+        jt,
+        jf: 0,
+        k,
+    };
+    let is = |kind: u16, skip| step(libc::BPF_JMP | libc::BPF_JEQ, kind.to_be().into(), skip);
+    let mut steps = [
+        step(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, KIND, 0),
+        is(ROUTE_ADDED, 2),
+        is(NEIGHBOUR_ADDED, 1),
+        step(libc::BPF_RET, u32::MAX, 0),
+        step(libc::BPF_RET, 0, 0),
+    ];
+    let program = libc::sock_fprog {
+        len: steps.len() as u16,
+        filter: steps.as_mut_ptr(),
+    };
+    // SAFETY: the option's value is a `sock_fprog` of the given size, whose steps live until the kernel has copied them.
+    let result = unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_ATTACH_FILTER,
+            (&raw const program).cast(),
+            size_of_val(&program) as libc::socklen_t,
+        )
+    };
+    Errno::result(result).map(drop)
+}
+
+/// Reads all that is there until something counts. False when news were lost.
+async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -> io::Result<bool> {
     let mut buffer = vec![0; LONGEST];
     let mut news = false;
     loop {
@@ -126,7 +178,7 @@ async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -
             }
         });
         let Some(length) = read.await? else {
-            return Ok(());
+            return Ok(false);
         };
         let mut rest = buffer.get(..length).unwrap_or_default();
         while let (Some(length), Some(kind)) = (u32_at(rest, 0), u16_at(rest, 4)) {
@@ -137,7 +189,7 @@ async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -
             rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         }
         if news {
-            return Ok(());
+            return Ok(true);
         }
     }
 }
@@ -154,6 +206,24 @@ fn is_loss(kind: u16, data: &[u8]) -> bool {
         NEIGHBOUR_REMOVED,
     ]
     .contains(&kind)
+}
+
+/// Whether entries may have gone, with a word or without: a device that is switched off loses its routes silently. That of a
+/// container has none, and each begins switched off.
+fn loses_entries(kind: u16, data: &[u8]) -> bool {
+    /// Bytes of a device before its attributes, the place of its flags, and the attribute with its name.
+    const DEVICE: usize = 16;
+    const FLAGS: usize = 8;
+    const NAME: u16 = 3;
+    match kind {
+        DEVICE_CHANGED => {
+            let is_up = u32_at(data, FLAGS).is_some_and(|flags| flags & libc::IFF_UP as u32 != 0);
+            let name = data.get(DEVICE..).and_then(|rest| find(rest, NAME));
+            !is_up && !name.is_some_and(|name| name.starts_with(CABLE.as_bytes()))
+        }
+        ADDRESS_ADDED => false,
+        _ => is_loss(kind, data),
+    }
 }
 
 /// A route to a single neighbour, as to each task behind a published port. Some hosts change thousands of other routes.

@@ -25,6 +25,24 @@ pub(super) struct Resolver {
     names: parts::Names,
     asks_host: bool,
     filter: Filter,
+    services: Services,
+    /// What `services` was made of, by network.
+    balanced: BTreeMap<String, Balanced>,
+}
+
+impl Resolver {
+    fn follow_services(&mut self, new: BTreeMap<String, Balanced>) {
+        let none = Balanced::default();
+        for (network, old) in &self.balanced {
+            self.services.follow(old, new.get(network).unwrap_or(&none));
+        }
+        for (network, new) in &new {
+            if !self.balanced.contains_key(network) {
+                self.services.follow(&none, new);
+            }
+        }
+        self.balanced = new;
+    }
 }
 
 impl State {
@@ -72,7 +90,7 @@ impl State {
         }
         names.addresses = addresses
             .into_iter()
-            .map(|(name, all)| (name, Vec::from_iter(all)))
+            .map(|(name, all)| (name, all.into_iter().collect()))
             .collect();
         names
     }
@@ -99,15 +117,12 @@ impl State {
         Arc::new(Zone(networks))
     }
 
-    fn services(&self, place: &Place) -> Services {
-        let mut services = Services::default();
-        for overlay in place
-            .endpoints()
-            .filter_map(|e| self.overlays.get(&e.network_id))
-        {
-            services.follow(&Balanced::default(), &overlay.services);
-        }
-        services
+    fn services(&self, place: &Place) -> BTreeMap<String, Balanced> {
+        let services = place.endpoints().filter_map(|endpoint| {
+            let overlay = self.overlays.get(&endpoint.network_id)?;
+            Some((endpoint.network_id.clone(), overlay.services.clone()))
+        });
+        services.collect()
     }
 }
 
@@ -148,6 +163,8 @@ impl LocalNetworks {
                         names,
                         asks_host,
                         filter,
+                        services: Services::default(),
+                        balanced: BTreeMap::new(),
                     },
                     true,
                 )
@@ -155,8 +172,9 @@ impl LocalNetworks {
         };
         let resolver = sandbox.resolver.insert(resolver);
         resolver.names.follow(&zone);
+        resolver.follow_services(services);
         let rules = ContainerRules {
-            services,
+            services: resolver.services.clone(),
             mesh: None,
             resolver: Some(resolver.names.port),
         };

@@ -35,6 +35,7 @@ const FLAGS: usize = 6;
 const ELEMENTS: usize = 32 << 10;
 
 /// What is sent.
+#[derive(Debug)]
 pub(super) struct Message {
     pub(super) bytes: Vec<u8>,
     /// What the message of each sequence number is about.
@@ -136,11 +137,13 @@ impl<'a> Batch<'a> {
         for (name, set) in only_in(&new.sets, &old.sets) {
             match old.sets.get(name) {
                 Some(there) => {
-                    let changes = || set.elements.since(&there.elements);
-                    let gone = changes().filter(|change| change.old.is_some());
+                    let changes: Vec<_> = set.elements.since(&there.elements).collect();
+                    let gone = changes.iter().filter(|change| change.old.is_some());
                     let gone = gone.map(|change| (change.key, &Value::Nothing));
                     self.elements(DELETE_ELEMENTS, name, gone);
-                    let new = changes().filter_map(|change| Some((change.key, change.new?)));
+                    let new = changes
+                        .iter()
+                        .filter_map(|change| Some((change.key, change.new?)));
                     self.elements(NEW_ELEMENTS, name, new);
                 }
                 None => self.elements(NEW_ELEMENTS, name, set.elements.iter()),

@@ -1,5 +1,6 @@
 //! The table in a container's network namespace: virtual addresses and names.
 
+use super::batch::{self, Message};
 use super::expressions::{
     ConnectionState, Family, Verdict, decide, is_answer, is_family, is_in, is_in_by, is_in_state,
     is_marked, is_port, is_protocol, is_to, is_unmarked, load_connection_mark, load_destination,
@@ -9,11 +10,12 @@ use super::expressions::{
 use super::spread::{Spread, address_kind};
 use super::table::{Hook, Table, Value};
 use super::{
-    Balanced, ContainerRules, DESTINATION_NAT, Mesh, NftError, ONCE_AND_AGAIN, SEEN, TCP, UDP,
-    add_keep, device, family_of, octets,
+    Balanced, ContainerRules, DESTINATION_NAT, Mesh, NftError, ONCE_AND_AGAIN, SEEN, TABLE, TCP,
+    UDP, add_keep, device, family_of, octets,
 };
-use std::collections::BTreeSet;
+use crate::Bag;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 /// Where containers find their name server.
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
@@ -27,12 +29,22 @@ const SOURCE_NAT: i32 = 100;
 const MANGLE: i32 = -150;
 
 /// How containers reach services: the same for all that are on the same networks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Services {
     table: Table,
     v4: Spread,
     v6: Spread,
+    /// An earlier table, and the batch that makes this one of it.
+    update: Option<Arc<(Table, Message)>>,
 }
+
+impl PartialEq for Services {
+    fn eq(&self, other: &Services) -> bool {
+        self.table == other.table
+    }
+}
+
+impl Eq for Services {}
 
 impl Default for Services {
     fn default() -> Services {
@@ -68,7 +80,12 @@ impl Default for Services {
                 ],
             );
         }
-        Services { table, v4, v6 }
+        Services {
+            table,
+            v4,
+            v6,
+            update: None,
+        }
     }
 }
 
@@ -82,23 +99,44 @@ impl Services {
 
     /// Takes what is new in the place of what is there.
     pub(crate) fn follow(&mut self, old: &Balanced, new: &Balanced) {
+        let none = Bag::default();
         for change in new.since(old) {
+            self.update = None;
             let family = family_of(change.key);
             let key = octets(change.key);
+            let (added, removed) = change
+                .new
+                .unwrap_or(&none)
+                .since(change.old.unwrap_or(&none));
             // Others cannot be reached by it.
-            let members = change.new.into_iter().flatten();
-            let members = members.filter(|member| family_of(member) == family);
-            let members: BTreeSet<Vec<u8>> = members.map(octets).collect();
-            let is_deserted = change.new.is_some() && members.is_empty();
+            let [added, removed] = [added, removed].map(|members| {
+                let members = members.into_iter();
+                members
+                    .filter(|member| family_of(member) == family)
+                    .map(octets)
+            });
             let spread = match family {
                 Family::V4 => &mut self.v4,
                 Family::V6 => &mut self.v6,
             };
-            spread.put(&mut self.table, &key, &members);
+            spread.change(&mut self.table, &key, added, removed);
+            let is_deserted = change.new.is_some() && !spread.has(&key);
             let deserted = deserted(family);
             self.table
                 .element(&deserted, key, is_deserted.then_some(Value::Nothing));
         }
+    }
+
+    /// Encodes the change from `old` once, for all containers that have those.
+    pub(crate) fn prepare_update(&mut self, old: &Services) {
+        let update = batch::change(TABLE, &old.table, &self.table);
+        self.update = update.map(|update| Arc::new((old.table.clone(), update)));
+    }
+
+    /// What was prepared, if it was for `old`.
+    pub(super) fn update_from(&self, old: &Services) -> Option<&Message> {
+        let (from, update) = self.update.as_deref()?;
+        (*from == old.table).then_some(update)
     }
 }
 

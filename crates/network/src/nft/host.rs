@@ -6,14 +6,14 @@ use super::expressions::{
     is_redirected, is_to, is_to_local, is_to_others, load_destination, load_from, load_port,
     load_protocol, masquerade, redirect,
 };
-use super::spread::{Spread, address_kind};
+use super::published::Ports;
+use super::spread::address_kind;
 use super::table::{Hook, Kind, Shown, Table, Value};
 use super::{
-    HostRules, NftError, ONCE_AND_AGAIN, SEEN, UDP, add_keep, device, family_of, octets,
-    protocol_number,
+    HostRules, NftError, ONCE_AND_AGAIN, SEEN, UDP, add_keep, device, octets, protocol_number,
 };
 use ipnet::{IpNet, Ipv4Net};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Before conntrack, which would take time for what is dropped.
@@ -23,7 +23,7 @@ pub(super) const SOURCE_NAT: i32 = 100;
 
 pub(super) const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
 
-pub(super) fn table(rules: &HostRules) -> Result<Table, NftError> {
+pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError> {
     let mut table = Table::default();
     table.base_chain("raw", "filter", Hook::Prerouting, RAW);
     // Redirected connections from the host to itself need `route_localnet`, which would let neighbours in, too.
@@ -69,7 +69,7 @@ pub(super) fn table(rules: &HostRules) -> Result<Table, NftError> {
         );
     }
 
-    add_published(&mut table, rules);
+    add_published(&mut table, rules, ports);
     table.base_chain("masquerade", "nat", Hook::Postrouting, SOURCE_NAT);
     for (bridge, subnet) in &outside {
         add_way_outside(&mut table, bridge, subnet);
@@ -99,14 +99,7 @@ fn add_seal(table: &mut Table, port: u16, tunnels: &DeviceName) {
     }
 }
 
-type Members = BTreeSet<SocketAddr>;
-
-fn add_published(table: &mut Table, rules: &HostRules) {
-    let mut ports: BTreeMap<(u8, u16), Members> = BTreeMap::new();
-    for published in rules.published.iter().filter(|p| p.address.is_none()) {
-        let key = (protocol_number(published.protocol), published.port);
-        ports.entry(key).or_default().extend(&published.members);
-    }
+fn add_published(table: &mut Table, rules: &HostRules, ports: &Ports) {
     table.chain("published");
     // The kernel brings no answer from elsewhere to ::1.
     table.rule(
@@ -118,24 +111,7 @@ fn add_published(table: &mut Table, rules: &HostRules) {
         ],
     );
     add_bound(table, rules);
-    for family in Family::BOTH {
-        let mut spread = Spread::new(
-            table,
-            format!("published{family}"),
-            (family, true),
-            (
-                Kind(2, Shown::PROTOCOL.and(Shown::PORT)),
-                load_protocol(0).and(load_port(1)),
-            ),
-            (&["published"], "published ports to their members"),
-        );
-        for ((protocol, port), members) in &ports {
-            let members = members.iter();
-            let members = members.filter(|member| family_of(&member.ip()) == family);
-            let members = members.map(member_octets).collect();
-            spread.put(table, &port_key(*protocol, *port), &members);
-        }
-    }
+    table.include(&ports.table);
     for (chains, hook) in [
         (["prerouting", "prerouting-again"], Hook::Prerouting),
         (["output", "output-again"], Hook::Output),
@@ -162,7 +138,7 @@ fn add_bound(table: &mut Table, rules: &HostRules) {
         };
         let port = port_key(protocol_number(published.protocol), published.port);
         let key = [port.as_slice(), &address.octets()].concat();
-        Some((key, member_octets(published.members.first()?)))
+        Some((key, member_octets(published.members.iter().next()?)))
     });
     let address = Shown::PROTOCOL.and(Shown::PORT).and(Shown::IPV4);
     let kinds = (Kind(3, address), address_kind(family, true));

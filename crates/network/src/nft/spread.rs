@@ -2,8 +2,9 @@
 
 use super::expressions::{Family, dispatch, is_family, load_from, load_random, redirect};
 use super::table::{Kind, Shown, Table, Value};
+use crate::Shards;
 use crate::netlink::Attributes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A map from keys to members.
 ///
@@ -21,6 +22,10 @@ pub(super) struct Spread {
     ports: bool,
     /// How many keys have so many members.
     counts: BTreeMap<usize, usize>,
+    /// How many members each key has.
+    sizes: Shards<Vec<u8>, usize>,
+    /// By key and member: the member's number, and how often it was added.
+    numbers: Shards<Vec<u8>, (usize, u32)>,
 }
 
 impl Spread {
@@ -40,6 +45,8 @@ impl Spread {
             load_key,
             ports,
             counts: BTreeMap::new(),
+            sizes: Shards::default(),
+            numbers: Shards::default(),
         };
         let Kind(words, shown) = key;
         let numbered = Kind(words + 1, shown.and(Shown::NUMBER));
@@ -60,58 +67,77 @@ impl Spread {
         spread
     }
 
-    /// Gives a key new members in the place of those that it has. Those that stay keep their numbers, but for the last ones,
-    /// which take the places of those that go: a change is small, however many there are.
-    pub(super) fn put(&mut self, table: &mut Table, key: &[u8], members: &BTreeSet<Vec<u8>>) {
+    /// Adds members to a key, and removes some. Those that stay keep their numbers, but for the last ones, which take the places
+    /// of those that go: a change is small, however many there are. A member that was added twice has to be removed twice.
+    pub(super) fn change(
+        &mut self,
+        table: &mut Table,
+        key: &[u8],
+        added: impl IntoIterator<Item = Vec<u8>>,
+        removed: impl IntoIterator<Item = Vec<u8>>,
+    ) {
         let set = self.members();
         let numbered = |number: usize| [key, &(number as u32).to_ne_bytes()].concat();
-        let old: Vec<Vec<u8>> = {
-            let set = table.sets.get(&set);
-            let member = |number| match set?.elements.get(&numbered(number))? {
-                Value::Bytes(member) => Some(member.clone()),
-                _ => None,
+        let old = self.sizes.get(key).copied().unwrap_or(0);
+        let mut size = old;
+        for member in added {
+            let entry = [key, &member].concat();
+            let (number, count) = self.numbers.get(&entry).copied().unwrap_or((size, 0));
+            self.numbers.insert(entry, (number, count + 1));
+            if count == 0 {
+                table.element(&set, numbered(number), Some(Value::Bytes(member)));
+                size += 1;
+            }
+        }
+        for member in removed {
+            let entry = [key, &member].concat();
+            let Some((number, count)) = self.numbers.take(&entry) else {
+                continue;
             };
-            (0..).map_while(member).collect()
-        };
-        let mut new = old.clone();
-        let mut number = 0;
-        while let Some(member) = new.get(number) {
-            match members.contains(member) {
-                true => number += 1,
-                false => _ = new.swap_remove(number),
+            if count > 1 {
+                self.numbers.insert(entry, (number, count - 1));
+                continue;
+            }
+            size -= 1;
+            if let Some(Value::Bytes(last)) = table.take_element(&set, &numbered(size)) {
+                let entry = [key, &last].concat();
+                if let Some((_, count)) = self.numbers.take(&entry) {
+                    self.numbers.insert(entry, (number, count));
+                    table.element(&set, numbered(number), Some(Value::Bytes(last)));
+                }
             }
         }
-        let there: BTreeSet<&Vec<u8>> = old.iter().collect();
-        let more = members.iter().filter(|member| !there.contains(member));
-        new.extend(more.cloned());
-        for number in new.len()..old.len() {
-            table.element(&set, numbered(number), None);
+        if size != old {
+            self.resize(table, key, old, size);
         }
-        for (number, member) in new.iter().enumerate() {
-            if old.get(number) != Some(member) {
-                let member = Value::Bytes(member.clone());
-                table.element(&set, numbered(number), Some(member));
-            }
-        }
-        if old.len() == new.len() {
-            return;
-        }
-        if !new.is_empty() {
-            let keys = self.counts.entry(new.len()).or_default();
+    }
+
+    /// Leads a key to the chain for its new number of members.
+    fn resize(&mut self, table: &mut Table, key: &[u8], old: usize, new: usize) {
+        if new == 0 {
+            self.sizes.remove(key);
+        } else {
+            self.sizes.insert(key.to_vec(), new);
+            let keys = self.counts.entry(new).or_default();
             *keys += 1;
             if *keys == 1 {
-                self.add_chain(table, new.len());
+                self.add_chain(table, new);
             }
         }
-        let chain = (!new.is_empty()).then(|| Value::Chain(self.chain(new.len())));
+        let chain = (new > 0).then(|| Value::Chain(self.chain(new)));
         table.element(&self.name, key.to_vec(), chain);
-        if let Some(keys) = self.counts.get_mut(&old.len()) {
+        if let Some(keys) = self.counts.get_mut(&old) {
             *keys -= 1;
             if *keys == 0 {
-                self.counts.remove(&old.len());
-                table.chains.remove(&self.chain(old.len()));
+                self.counts.remove(&old);
+                table.chains.remove(&self.chain(old));
             }
         }
+    }
+
+    /// Whether a key has members.
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.sizes.get(key).is_some()
     }
 
     fn members(&self) -> String {
@@ -155,6 +181,7 @@ pub(super) fn address_kind(family: Family, port: bool) -> Kind {
 mod tests {
     use super::*;
     use crate::nft::expressions::load_destination;
+    use std::collections::BTreeSet;
 
     #[test]
     fn every_member_has_a_number_and_a_change_is_small() {
@@ -169,11 +196,14 @@ mod tests {
             seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             let (key, member) = (vec![(seed >> 30) as u8], vec![(seed >> 25 & 31) as u8]);
             let members = all.entry(key.clone()).or_default();
-            if !members.remove(&member) {
-                members.insert(member);
-            }
             let before = table.clone();
-            spread.put(&mut table, &key, members);
+            match members.remove(&member) {
+                true => spread.change(&mut table, &key, [], [member]),
+                false => {
+                    members.insert(member.clone());
+                    spread.change(&mut table, &key, [member], []);
+                }
+            }
             let set = |table: &Table, name: &str| table.sets[name].elements.clone();
             let now = set(&table, "all-members");
             assert!(now.since(&set(&before, "all-members")).count() <= 2);

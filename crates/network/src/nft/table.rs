@@ -134,6 +134,22 @@ impl Table {
         self.sets.insert(name.to_owned(), Arc::new(set));
     }
 
+    /// Adds the sets and chains of another table. Its rules come behind those that a chain has here.
+    pub(super) fn include(&mut self, other: &Table) {
+        self.sets.extend(other.sets.clone());
+        for (name, chain) in &other.chains {
+            self.chains
+                .entry(name.clone())
+                .and_modify(|own| Arc::make_mut(own).rules.extend_from_slice(&chain.rules))
+                .or_insert_with(|| Arc::clone(chain));
+        }
+    }
+
+    /// Takes an element out of a set, and returns it.
+    pub(super) fn take_element(&mut self, set: &str, key: &[u8]) -> Option<Value> {
+        Arc::make_mut(self.sets.get_mut(set)?).elements.take(key)
+    }
+
     /// Puts an element into a set, or takes it out.
     pub(super) fn element(&mut self, set: &str, key: Vec<u8>, value: Option<Value>) {
         if let Some(set) = self.sets.get_mut(set) {

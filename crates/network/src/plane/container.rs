@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// How names of the hosts' ends of cables begin.
-const CABLE: &str = "sc";
+pub(crate) const CABLE: &str = "sc";
 
 const DNS_PORT: u16 = 53;
 
@@ -122,8 +122,7 @@ impl Container {
             furnish(&self.namespace, &cables).await?;
             self.furnished = true;
         }
-        let told = self.view.as_ref();
-        if self.record.joining.is_alone() || told.is_some_and(|told| Arc::ptr_eq(told, view)) {
+        if self.update(view) {
             return Ok(());
         }
         if self.names.is_none() {
@@ -159,6 +158,26 @@ impl Container {
         parts::filter(&self.namespace, &mut self.filter, rules).await?;
         self.view = Some(Arc::clone(view));
         Ok(())
+    }
+
+    /// Takes a view in which only names and services differ from the last one, without entering its namespace. False when it
+    /// takes [`Container::follow`].
+    pub(crate) fn update(&mut self, view: &Arc<View>) -> bool {
+        if self.record.joining.is_alone() {
+            return self.furnished;
+        }
+        let (Some(told), Some(names)) = (&self.view, &self.names) else {
+            return false;
+        };
+        if Arc::ptr_eq(told, view) {
+            return true;
+        }
+        if told.mesh != view.mesh || !self.filter.update_services(&view.services) {
+            return false;
+        }
+        names.follow(&view.zone);
+        self.view = Some(Arc::clone(view));
+        true
     }
 
     /// Makes the ways by which it answers clients of published ports: by each host.

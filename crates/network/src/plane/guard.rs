@@ -4,10 +4,14 @@ use super::work::Shared;
 use crate::kernel::{Changed, Changes, KernelError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Between a change and the look at what is different: changes come in groups, our own ones among them.
 const PAUSE: Duration = Duration::from_millis(500);
+/// A look costs as much as the networks are large, and tasks that come and go ask for one after the other. The next one waits
+/// so many times as long as the last one took, up to a limit.
+const REST_FACTOR: u32 = 20;
+const LONGEST_REST: Duration = Duration::from_secs(10);
 /// After an error, before the kernel is listened to again.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -19,10 +23,11 @@ pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
 }
 
 async fn watch(changes: Changes, shared: Weak<Shared>) {
+    let mut rested = Instant::now();
     while shared.strong_count() > 0 {
         let heard = timeout(RETRY, changes.next()).await;
         match &heard {
-            Ok(Ok(_)) => sleep(PAUSE).await,
+            Ok(Ok(_)) => sleep_until(rested.max(Instant::now() + PAUSE)).await,
             Ok(Err(error)) => {
                 tracing::warn!(%error, "changes of this host's networks are not seen");
                 sleep(RETRY).await;
@@ -53,11 +58,15 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
         if is_filter || is_unknown {
             state.distrust_filter();
         }
-        state.distrust_tables();
+        if !all.iter().all(|one| matches!(one, Ok(Changed::Devices))) {
+            state.distrust_tables();
+        }
         if state.knows() {
             let (was_whole, before) = (!state.is_behind, shared.links.made());
             // What fails is in the log, and is tried again with the next change.
+            let began = Instant::now();
             let _ = shared.follow(&mut state).await;
+            rested = Instant::now() + (began.elapsed() * REST_FACTOR).min(LONGEST_REST);
             if was_whole && (is_filter || shared.links.made() > before) {
                 tracing::warn!("somebody has changed this host's networks: they are repaired");
                 shared.repairs.send_modify(|repairs| *repairs += 1);

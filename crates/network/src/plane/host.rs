@@ -4,10 +4,10 @@ use super::PlaneError;
 use super::leg;
 use super::outside;
 use super::plan::{self, Plan, Remote, Segment};
-use crate::Shards;
 use crate::kernel::{
     Forwarding, KernelError, Kind, Link, Links, Mac, Namespace, Neighbour, Vxlan, sysctl,
 };
+use crate::{Bag, Shards};
 use futures_util::future::try_join_all;
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,10 +173,17 @@ pub(crate) async fn follow(
                 }
             };
             let leg = leg::follow(links, host, &all, network, segment, &devices.bridge);
-            if let Err(error) = leg.await {
+            let leg = leg.await.unwrap_or_else(|error| {
                 note(error.into());
-            }
-            want.add(network, &devices, segment, &attached.macs);
+                None
+            });
+            let table = Table::new(
+                (devices.bridge.index, devices.tunnel),
+                leg,
+                segment,
+                &attached.macs,
+            );
+            want.0.insert(network.clone(), table);
         }
     }
     if !want.0.is_empty()
@@ -299,6 +306,50 @@ struct Table {
     bridge: u32,
     tunnel: u32,
     remote: Shards<Mac, Remote>,
+    /// The host's own device on the network, and the tasks to which it has routes by it.
+    leg: Option<Link>,
+    targets: Bag<IpAddr>,
+}
+
+impl Table {
+    fn new(
+        (bridge, tunnel): (u32, u32),
+        leg: Option<Link>,
+        segment: &Segment,
+        attached: &BTreeSet<Mac>,
+    ) -> Table {
+        let mut remote = segment.remote.clone();
+        attached.iter().for_each(|here| remote.remove(here));
+        Table {
+            bridge,
+            tunnel,
+            remote,
+            leg,
+            targets: segment.targets.clone(),
+        }
+    }
+
+    /// Leaves the host routes to the tasks, and to nobody else there.
+    async fn route(&self, links: &Links, last: Option<&Table>) -> Result<(), KernelError> {
+        let Some(leg) = &self.leg else {
+            return Ok(());
+        };
+        let last = last.filter(|last| last.leg.as_ref().is_some_and(|l| l.index == leg.index));
+        let there = match last {
+            Some(last) => last.targets.clone(),
+            None => links.ways_by(leg).await?.into_iter().collect(),
+        };
+        let (new, old) = self.targets.since(&there);
+        let new: Vec<_> = new
+            .into_iter()
+            .map(|new| links.add_way(leg, *new))
+            .collect();
+        together(new.into_iter()).await?;
+        for old in old {
+            links.remove_way(leg, *old).await?;
+        }
+        Ok(())
+    }
 }
 
 /// What the kernel has of some tasks.
@@ -309,26 +360,30 @@ struct Entries {
 }
 
 impl Tables {
-    fn add(
-        &mut self,
-        network: &NetworkId,
-        devices: &Devices,
-        segment: &Segment,
+    /// Writes what differs in a plan that needs the same devices, without a look at the kernel.
+    pub(crate) async fn update(
+        self,
+        links: &Links,
+        plan: &Plan,
         attached: &BTreeSet<Mac>,
-    ) {
-        let mut remote = segment.remote.clone();
-        attached.iter().for_each(|here| remote.remove(here));
-        let table = Table {
-            bridge: devices.bridge.index,
-            tunnel: devices.tunnel,
-            remote,
-        };
-        self.0.insert(network.clone(), table);
+    ) -> Result<Tables, KernelError> {
+        let new = self.0.iter().filter_map(|(network, old)| {
+            let segment = plan.networks.get(network)?;
+            let new = Table::new((old.bridge, old.tunnel), old.leg.clone(), segment, attached);
+            Some((network.clone(), new))
+        });
+        let new = Tables(new.collect());
+        new.write(links, Some(self)).await?;
+        Ok(new)
     }
 
     /// Writes what differs from the last ones, or from what there is. What is new comes first: an entry replaces the one that it
     /// contradicts.
     async fn write(&self, links: &Links, last: Option<Tables>) -> Result<(), KernelError> {
+        for (network, table) in &self.0 {
+            let last = last.as_ref().and_then(|last| last.0.get(network));
+            table.route(links, last).await?;
+        }
         let (mut old, mut new) = (Entries::default(), Entries::default());
         match last {
             Some(last) => {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Makes the host a neighbour on `bridge` if it has an address there, and none if it has not. It is one like any container:
-/// a cable with an address of its own, not the bridge's.
+/// a cable with an address of its own, not the bridge's. Returns the host's end.
 pub(crate) async fn follow(
     links: &Links,
     host: &Namespace,
@@ -16,7 +16,7 @@ pub(crate) async fn follow(
     network: &NetworkId,
     segment: &Segment,
     bridge: &Link,
-) -> Result<(), KernelError> {
+) -> Result<Option<Link>, KernelError> {
     let (name, end) = (plan::leg(network), plan::leg_port(network));
     let addresses: Vec<IpAddr> = segment.leg.iter().map(IpNet::addr).collect();
     let mac = Mac::of_endpoint(&addresses);
@@ -30,12 +30,12 @@ pub(crate) async fn follow(
             there_is.any(|a| a.device == there.index && a.address == wanted)
         });
         if there.mac == mac && there.up && plugged && addressed {
-            return route(links, there, segment).await;
+            return Ok(Some(there.clone()));
         }
         links.delete(there).await?;
     }
     let Some(mac) = mac else {
-        return Ok(());
+        return Ok(None);
     };
     let cable = Veth {
         name: &end,
@@ -59,7 +59,7 @@ pub(crate) async fn follow(
     }
     links.switch_on_silently(&port).await?;
     links.switch_on_silently(&leg).await?;
-    route(links, &leg, segment).await
+    Ok(Some(leg))
 }
 
 /// What it has there. Without subnets: the host has other ways to the rest of them, and must keep these.
@@ -69,16 +69,4 @@ fn own(segment: &Segment, mac: Option<Mac>) -> impl Iterator<Item = IpNet> {
     // By it the host asks for neighbours when it passes on packets of others.
     let link_local = mac.filter(|_| has_v6).map(|mac| mac.link_local().into());
     addresses.chain(link_local).map(IpNet::from)
-}
-
-/// The host's ways to the tasks, and to nobody else there.
-async fn route(links: &Links, leg: &Link, segment: &Segment) -> Result<(), KernelError> {
-    let there = links.ways_by(leg).await?;
-    for new in segment.targets.difference(&there) {
-        links.add_way(leg, *new).await?;
-    }
-    for old in there.difference(&segment.targets) {
-        links.remove_way(leg, *old).await?;
-    }
-    Ok(())
 }

@@ -1,13 +1,13 @@
 //! What should be there.
 
 use super::ports::Opening;
-use crate::Shards;
 use crate::dns::Names;
 use crate::kernel::{Mac, WayBack};
 use crate::nft::Balanced;
 use crate::secure::Peers;
+use crate::{Bag, Shards};
 use ipnet::IpNet;
-use model::NetworkId;
+use model::{NetworkId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -46,19 +46,19 @@ pub(crate) struct Segment {
     /// It has a subnet of IPv6.
     pub(crate) has_v6: bool,
     /// All addresses of tasks.
-    pub(crate) members: Shards<IpAddr, ()>,
+    pub(crate) members: Bag<IpAddr>,
     /// Tasks on other hosts.
     pub(crate) remote: Shards<Mac, Remote>,
     /// Tasks that the host has to reach for published ports.
-    pub(crate) targets: BTreeSet<IpAddr>,
+    pub(crate) targets: Bag<IpAddr>,
     /// The addresses that the host itself has there.
     pub(crate) leg: Vec<IpNet>,
     /// How tasks answer clients of published ports that they see: by the host that was asked.
     pub(crate) gates: BTreeSet<WayBack>,
     pub(crate) services: Balanced,
     pub(crate) names: Arc<Names>,
-    /// Ports that hosts publish.
-    pub(crate) openings: Vec<Opening>,
+    /// Ports that hosts publish, by service.
+    pub(crate) openings: BTreeMap<ServiceId, Vec<Opening>>,
     pub(super) secure: Option<SecurePlan>,
 }
 
@@ -114,17 +114,25 @@ impl Plan {
     /// Ports that hosts publish.
     pub(crate) fn openings(&self) -> impl Iterator<Item = &Opening> {
         let networks = self.networks.values();
-        networks.flat_map(|segment| &segment.openings)
+        networks.flat_map(|segment| segment.openings.values().flatten())
+    }
+
+    /// Both need the same devices and tunnels: at most members and services differ.
+    pub(crate) fn has_devices_of(&self, other: &Plan) -> bool {
+        let devices = |s: &Segment| (s.vni, s.encrypted, s.port, s.mtu, s.has_v6, s.leg.clone());
+        let mut both = self.networks.values().zip(other.networks.values());
+        self.secure == other.secure
+            && self.networks.keys().eq(other.networks.keys())
+            && both.all(|(a, b)| Arc::ptr_eq(a, b) || devices(a) == devices(b))
     }
 
     /// The members that this plan had and `new` has not, by network.
     pub(crate) fn gone(&self, new: &Plan) -> BTreeMap<NetworkId, Vec<IpAddr>> {
         let gone = self.networks.iter().map(|(id, old)| {
-            let none = Shards::default();
+            let none = Bag::default();
             let new = new.networks.get(id).map_or(&none, |new| &new.members);
-            let changes = new.since(&old.members);
-            let gone = changes.filter(|change| change.new.is_none());
-            (id.clone(), gone.map(|gone| *gone.key).collect())
+            let (_, gone) = new.since(&old.members);
+            (id.clone(), gone.into_iter().copied().collect())
         });
         gone.filter(|(_, gone): &(_, Vec<IpAddr>)| !gone.is_empty())
             .collect()

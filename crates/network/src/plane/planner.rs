@@ -1,9 +1,8 @@
-//! Makes the plan of a host from facts alone. A change costs as much as the services that it is about, however many there are;
-//! only what hosts publish, and with whom they speak secretly, is looked through each time.
+//! Makes the plan of a host from facts alone. A change of a task costs the same however many tasks and services there are; a
+//! change of a service costs as much as its tasks.
 
 use super::plan::{Plan, SecurePlan, Segment};
-use super::ports::openings;
-use super::share::{Share, merge};
+use super::share::{Change, Shares, Users};
 use crate::dns::Names;
 use crate::kernel::WayBack;
 use crate::secure::Peers;
@@ -36,20 +35,16 @@ pub(crate) struct Planner {
 struct Known {
     /// The tasks of each service.
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
-    /// What is in the plan, by service.
-    shares: BTreeMap<ServiceId, Share>,
-    /// The services that have a name.
-    owners: BTreeMap<String, BTreeSet<ServiceId>>,
-    /// Two services have the same address: a manager has told of the new owner first. The next change makes everything anew, for
-    /// the old one would take the address with it.
-    is_disputed: bool,
+    users: Users,
 }
 
-/// What is new on a network.
+/// What has changed on a network, as it was before; none for what is new.
 #[derive(Default)]
 struct News {
     itself: bool,
-    services: BTreeSet<ServiceId>,
+    hosts: bool,
+    services: BTreeMap<ServiceId, Option<ServiceFact>>,
+    members: BTreeMap<TaskId, Option<MemberFact>>,
 }
 
 /// What a host has to know that has no IPv6.
@@ -96,89 +91,83 @@ impl Planner {
     pub(crate) fn learn(&mut self, facts: Facts) {
         let changed = facts.update(&mut self.facts);
         let mut news: BTreeMap<NetworkId, News> = BTreeMap::new();
-        for (key, old) in &changed {
+        for (key, old) in changed {
             let news = news.entry(key.network().clone()).or_default();
+            let new = self.facts.get(&key);
             match key {
                 FactKey::Network(_) => news.itself = true,
-                FactKey::Service(_, service) => _ = news.services.insert(service.clone()),
+                FactKey::Service(_, service) => {
+                    let old = old.as_ref().and_then(as_service);
+                    news.services.insert(service, old.cloned());
+                }
                 FactKey::Member(network, task) => {
-                    let known = self.networks.entry(network.clone()).or_default();
-                    if let Some(Fact::Member(old)) = old {
-                        known.forget(task, &old.service);
-                        news.services.insert(old.service.clone());
+                    let known = self.networks.entry(network).or_default();
+                    let old = match old {
+                        Some(Fact::Member(old)) => Some(old),
+                        _ => None,
+                    };
+                    if let Some(old) = &old {
+                        known.forget(&task, &old.service);
+                        news.hosts |= old.service.as_str() == HOSTS;
                     }
-                    if let Some(Fact::Member(new)) = self.facts.get(key) {
+                    if let Some(Fact::Member(new)) = new {
                         let tasks = known.tasks.entry(new.service.clone()).or_default();
                         tasks.insert(task.clone());
-                        news.services.insert(new.service.clone());
+                        news.hosts |= new.service.as_str() == HOSTS;
                     }
+                    news.members.insert(task, old);
                 }
             }
         }
         for (id, news) in news {
-            self.follow(id, news);
+            self.follow(id, &news);
         }
         self.plan.secure = self.secure();
     }
 
-    fn follow(&mut self, id: NetworkId, mut news: News) {
+    fn follow(&mut self, id: NetworkId, news: &News) {
         let known = self.networks.entry(id.clone()).or_default();
         let Some(Fact::Network(network)) = self.facts.get(&FactKey::Network(id.clone())) else {
             self.plan.networks.remove(&id);
-            (known.shares, known.owners) = Default::default();
+            known.users = Users::default();
             if known.tasks.is_empty() {
                 self.networks.remove(&id);
             }
             return;
         };
-        let segment = self.plan.networks.entry(id.clone()).or_default();
-        let segment = Arc::make_mut(segment);
-        if news.itself || known.is_disputed {
-            known.is_disputed = false;
-            (known.shares, known.owners) = Default::default();
-            *segment = empty(network);
-            news.services.extend(known.tasks.keys().cloned());
-            let services = services(&self.facts, &id).map(|service| service.service.clone());
-            news.services.extend(services);
-        }
-        let shares = news.services.iter().map(|service| {
-            let fact = self
-                .facts
-                .get(&FactKey::Service(id.clone(), service.clone()));
-            let fact = fact.and_then(|fact| match fact {
-                Fact::Service(service) => Some(service),
-                _ => None,
-            });
-            let tasks = members_of(&self.facts, &id, known.tasks.get(service));
-            let share = Share::new(network, fact, &tasks, &self.here);
-            (service.clone(), share)
-        });
-        let shares = shares.collect();
-        known.put(segment, shares);
-        if news.services.contains(HOSTS) {
-            let hosts = members_of(&self.facts, &id, known.tasks.get(HOSTS));
-            let hosts: Vec<&MemberFact> = hosts.into_values().collect();
-            segment.leg = own_addresses(network, &hosts, &self.here);
+        let facts = OnNetwork {
+            facts: &self.facts,
+            id: &id,
+            tasks: &known.tasks,
+        };
+        let segment = Arc::make_mut(self.plan.networks.entry(id.clone()).or_default());
+        let mut rebuild = news.itself || known.users.is_disputed;
+        if rebuild || news.hosts {
+            let hosts: Vec<&MemberFact> = facts.members_of(HOSTS).collect();
+            let leg = own_addresses(network, &hosts, &self.here);
+            // Which tasks a published port can lead to depends on them.
+            rebuild |= leg != segment.leg;
+            if rebuild {
+                (*segment, known.users) = (empty(network), Users::default());
+            }
+            segment.leg = leg;
             segment.gates = match network.spec.ingress && !network.spec.hides_clients() {
                 true => gates(&hosts),
                 false => BTreeSet::new(),
             };
         }
-        let members = || members(&self.facts, &id);
-        if network.spec.ingress {
-            let tasks = members().filter(|m| m.service.as_str() != HOSTS);
-            segment.targets = tasks.flat_map(|m| m.addresses.clone()).collect();
-            let openings = services(&self.facts, &id).flat_map(|service| {
-                let tasks = known.tasks.get(&service.service);
-                let tasks = members_of(&self.facts, &id, tasks).into_values();
-                openings(service, &tasks.collect::<Vec<_>>())
-            });
-            segment.openings = openings.collect();
+        let mut shares = Shares {
+            network,
+            here: &self.here,
+            segment,
+            users: &mut known.users,
+        };
+        match rebuild {
+            true => facts.add_all(&mut shares),
+            false => facts.replace(news, &mut shares),
         }
         if let Some(secure) = &mut segment.secure {
-            let elsewhere = members().filter(|member| member.node != self.here);
-            let peers = elsewhere.filter_map(|member| Some((member.tunnel_key?, member.host)));
-            secure.peers = peers.collect();
+            secure.peers = known.users.peers.keys().copied().collect();
         }
     }
 
@@ -201,107 +190,98 @@ impl Known {
             }
         }
     }
+}
 
-    /// Puts new shares in the place of old ones. First all that is old goes: what one service had may be another's now.
-    fn put(&mut self, segment: &mut Segment, shares: BTreeMap<ServiceId, Share>) {
-        let none = Share::default();
-        let mut names = BTreeSet::new();
-        for (service, new) in &shares {
-            let old = self.shares.get(service).unwrap_or(&none);
-            for (name, is_new) in differences(old, new) {
-                let owners = self.owners.entry(name.clone()).or_default();
-                match is_new {
-                    true => owners.insert(service.clone()),
-                    false => owners.remove(service),
-                };
-                names.insert(name);
-            }
-            old.members
-                .iter()
-                .for_each(|gone| segment.members.remove(gone));
-            old.remote
-                .iter()
-                .for_each(|(gone, _)| segment.remote.remove(gone));
-            old.services
-                .iter()
-                .for_each(|(gone, _)| segment.services.remove(gone));
+/// The facts of one network.
+struct OnNetwork<'a> {
+    facts: &'a BTreeMap<FactKey, Fact>,
+    id: &'a NetworkId,
+    tasks: &'a BTreeMap<ServiceId, BTreeSet<TaskId>>,
+}
+
+impl OnNetwork<'_> {
+    fn add_all(&self, shares: &mut Shares<'_>) {
+        let first = FactKey::Service(self.id.clone(), ServiceId::from(""));
+        let services = self
+            .facts
+            .range(first..)
+            .map_while(|(_, fact)| as_service(fact));
+        for service in services.take_while(|service| service.network == *self.id) {
+            shares.service(Change::Add, service);
         }
-        let all = Arc::make_mut(&mut segment.names);
-        let old = shares.keys().filter_map(|service| self.shares.get(service));
-        let old = old.flat_map(|old| &old.reverse);
-        old.for_each(|(address, _)| all.reverse.remove(address));
-        for (service, new) in shares {
-            for address in &new.members {
-                self.is_disputed |= segment.members.get(address).is_some();
-                segment.members.insert(*address, ());
-            }
-            for (mac, remote) in &new.remote {
-                segment.remote.insert(*mac, remote.clone());
-            }
-            for (address, members) in &new.services {
-                self.is_disputed |= segment.services.get(address).is_some();
-                segment.services.insert(*address, members.clone());
-            }
-            for (address, name) in &new.reverse {
-                all.reverse.insert(*address, name.clone());
-            }
-            match new == none {
-                true => self.shares.remove(&service),
-                false => self.shares.insert(service, new),
-            };
-        }
-        for name in names {
-            self.name(all, name);
+        for task in self.tasks.values().flatten() {
+            self.add_member(task, shares);
         }
     }
 
-    /// Gives a name what all services have under it.
-    fn name(&mut self, all: &mut Names, name: String) {
-        let owners = self.owners.get(&name).into_iter().flatten();
-        let owners: Vec<&Share> = owners.filter_map(|owner| self.shares.get(owner)).collect();
-        let mut addresses = None;
-        let mut listeners = None;
-        for owner in &owners {
-            if let Some(more) = owner.names.get(&name) {
-                merge(addresses.get_or_insert_default(), more);
+    /// Puts new shares in the place of old ones. First all that is old goes: what one had may be another's now.
+    fn replace(&self, news: &News, shares: &mut Shares<'_>) {
+        let unchanged = |task: &&MemberFact| !news.members.contains_key(&task.task);
+        for old in news.members.values().flatten() {
+            let service = match news.services.get(&old.service) {
+                Some(as_it_was) => as_it_was.as_ref(),
+                None => self.service(&old.service),
+            };
+            if let Some(service) = service {
+                shares.backend(Change::Remove, service, old);
             }
-            if let Some(more) = owner.listeners.get(&name) {
-                merge(listeners.get_or_insert_default(), more);
+            shares.member(Change::Remove, old);
+        }
+        for old in news.services.values().flatten() {
+            for task in self.members_of(old.service.as_str()).filter(unchanged) {
+                shares.backend(Change::Remove, old, task);
+            }
+            shares.service(Change::Remove, old);
+        }
+        for new in news.services.keys().filter_map(|id| self.service(id)) {
+            shares.service(Change::Add, new);
+            for task in self.members_of(new.service.as_str()).filter(unchanged) {
+                shares.backend(Change::Add, new, task);
             }
         }
-        if owners.is_empty() {
-            self.owners.remove(&name);
+        for task in news.members.keys() {
+            self.add_member(task, shares);
         }
-        match addresses {
-            Some(addresses) => all.addresses.insert(name.clone(), addresses),
-            None => all.addresses.remove(&name),
+    }
+
+    fn add_member(&self, task: &TaskId, shares: &mut Shares<'_>) {
+        let Some(member) = self.member(task) else {
+            return;
+        };
+        shares.member(Change::Add, member);
+        if let Some(service) = self.service(&member.service) {
+            shares.backend(Change::Add, service, member);
         }
-        match listeners {
-            Some(listeners) => all.listeners.insert(name, listeners),
-            None => all.listeners.remove(&name),
+    }
+
+    fn service(&self, id: &ServiceId) -> Option<&ServiceFact> {
+        as_service(
+            self.facts
+                .get(&FactKey::Service(self.id.clone(), id.clone()))?,
+        )
+    }
+
+    fn member(&self, id: &TaskId) -> Option<&MemberFact> {
+        match self
+            .facts
+            .get(&FactKey::Member(self.id.clone(), id.clone()))?
+        {
+            Fact::Member(member) => Some(member),
+            _ => None,
         }
+    }
+
+    fn members_of(&self, service: &str) -> impl Iterator<Item = &MemberFact> {
+        let tasks = self.tasks.get(service).into_iter().flatten();
+        tasks.filter_map(|task| self.member(task))
     }
 }
 
-/// Names under which a service has something else than before, and whether it still has them.
-fn differences(old: &Share, new: &Share) -> BTreeMap<String, bool> {
-    let names = |share: &Share| {
-        let names = share.names.keys().chain(share.listeners.keys());
-        names.cloned().collect::<BTreeSet<String>>()
-    };
-    let (before, after) = (names(old), names(new));
-    let changed = before.union(&after).filter(|name| {
-        let has = |share: &Share| {
-            (
-                share.names.get(*name).cloned(),
-                share.listeners.get(*name).cloned(),
-            )
-        };
-        has(old) != has(new)
-    });
-    changed
-        .map(|name| (name.clone(), after.contains(name)))
-        .collect()
+fn as_service(fact: &Fact) -> Option<&ServiceFact> {
+    match fact {
+        Fact::Service(service) => Some(service),
+        _ => None,
+    }
 }
 
 /// A network without anything on it.
@@ -324,44 +304,6 @@ fn empty(network: &Network) -> Segment {
         }),
         ..Segment::default()
     }
-}
-
-fn services<'a>(
-    facts: &'a BTreeMap<FactKey, Fact>,
-    network: &'a NetworkId,
-) -> impl Iterator<Item = &'a ServiceFact> {
-    let first = FactKey::Service(network.clone(), ServiceId::from(""));
-    facts.range(first..).map_while(move |(_, fact)| match fact {
-        Fact::Service(service) if service.network == *network => Some(service),
-        _ => None,
-    })
-}
-
-fn members<'a>(
-    facts: &'a BTreeMap<FactKey, Fact>,
-    network: &'a NetworkId,
-) -> impl Iterator<Item = &'a MemberFact> {
-    let first = FactKey::Member(network.clone(), TaskId::from(""));
-    facts.range(first..).map_while(move |(_, fact)| match fact {
-        Fact::Member(member) if member.network == *network => Some(member),
-        _ => None,
-    })
-}
-
-fn members_of<'a>(
-    facts: &'a BTreeMap<FactKey, Fact>,
-    network: &NetworkId,
-    tasks: Option<&'a BTreeSet<TaskId>>,
-) -> BTreeMap<&'a TaskId, &'a MemberFact> {
-    let tasks = tasks.into_iter().flatten();
-    let members = tasks.filter_map(|task| {
-        let key = FactKey::Member(network.clone(), task.clone());
-        match facts.get(&key)? {
-            Fact::Member(member) => Some((task, member)),
-            _ => None,
-        }
-    });
-    members.collect()
 }
 
 /// The same ones for as long as they are there: hosts that come later have later addresses.

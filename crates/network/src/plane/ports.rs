@@ -3,6 +3,8 @@
 use super::outside::{self, Outside};
 use super::plan::{self, Plan};
 use crate::nft::{HostRules, Leg, Published};
+use crate::{Bag, Shards};
+use ipnet::IpNet;
 use model::network::{MemberFact, Port, Protocol, ServiceFact};
 use model::{NetworkId, TaskId};
 use std::collections::BTreeMap;
@@ -15,8 +17,10 @@ pub(crate) struct Opening {
     protocol: Protocol,
     published: u16,
     target: u16,
-    /// The tasks that take connections, with their addresses on the network.
-    tasks: Vec<(TaskId, Vec<IpAddr>)>,
+    /// The tasks that take connections, with their addresses among `members`.
+    tasks: Shards<TaskId, Vec<IpAddr>>,
+    /// Where these listen, as far as this host has an address on the network for their answers.
+    members: Bag<SocketAddr>,
 }
 
 impl Opening {
@@ -24,20 +28,35 @@ impl Opening {
     pub(crate) fn port(&self) -> (Protocol, u16) {
         (self.protocol, self.published)
     }
+
+    /// A task takes connections. `own` are the addresses of this host on the network.
+    pub(super) fn add(&mut self, task: &MemberFact, own: &[IpNet]) {
+        let addresses = task.addresses.iter().copied();
+        let reached = addresses.filter(|address| own.iter().any(|own| own.contains(address)));
+        let reached: Vec<IpAddr> = reached.collect();
+        for address in &reached {
+            self.members.add(SocketAddr::new(*address, self.target));
+        }
+        self.tasks.insert(task.task.clone(), reached);
+    }
+
+    /// It takes none any more.
+    pub(super) fn remove(&mut self, task: &TaskId) {
+        for address in self.tasks.take(task).into_iter().flatten() {
+            self.members.remove(&SocketAddr::new(address, self.target));
+        }
+    }
 }
 
-/// The ports of a service, which lead to those of its tasks that serve.
-pub(crate) fn openings(service: &ServiceFact, tasks: &[&MemberFact]) -> Vec<Opening> {
+/// The ports of a service, which lead to no task yet.
+pub(crate) fn openings(service: &ServiceFact) -> Vec<Opening> {
     let opening = |port: &Port| Opening {
         network: service.network.clone(),
         protocol: port.protocol,
         published: port.published,
         target: port.target,
-        tasks: tasks
-            .iter()
-            .filter(|task| task.serves)
-            .map(|task| (task.task.clone(), task.addresses.clone()))
-            .collect(),
+        tasks: Shards::default(),
+        members: Bag::default(),
     };
     let ports = service.ports.iter();
     ports
@@ -58,24 +77,16 @@ pub(crate) fn host_rules(
 ) -> HostRules {
     let mut published = Vec::new();
     for opening in plan.openings() {
-        let (mut near, mut far) = (Vec::new(), Vec::new());
-        let leg = plan
-            .networks
-            .get(&opening.network)
-            .map(|segment| &segment.leg);
-        for (task, addresses) in &opening.tasks {
-            let own = here.get(task);
-            near.extend(own.map(|(address, _)| SocketAddr::new((*address).into(), opening.target)));
-            let legs = leg.into_iter().flatten();
-            let answers = |address: &&IpAddr| {
-                let mut legs = legs.clone();
-                legs.any(|leg| leg.contains(*address))
+        let (mut near, mut far) = (Bag::default(), opening.members.clone());
+        for (task, (own, _)) in here {
+            let Some(addresses) = opening.tasks.get(*task) else {
+                continue;
             };
+            near.add(SocketAddr::new((*own).into(), opening.target));
             // The bridge of the way outside has no IPv6.
-            let addresses = addresses.iter();
-            let addresses = addresses.filter(|address| own.is_none() || address.is_ipv6());
-            let reachable = addresses.filter(answers);
-            far.extend(reachable.map(|address| SocketAddr::new(*address, opening.target)));
+            for address in addresses.iter().filter(|address| address.is_ipv4()) {
+                far.remove(&SocketAddr::new(*address, opening.target));
+            }
         }
         let ways = [
             (near, outside::BRIDGE.to_owned()),
@@ -98,7 +109,7 @@ pub(crate) fn host_rules(
             protocol: port.protocol,
             port: port.published,
             address: port.address,
-            members: vec![SocketAddr::new((*address).into(), port.target)],
+            members: Bag::from_iter([SocketAddr::new((*address).into(), port.target)]),
             device: outside::BRIDGE.to_owned(),
         }));
     }

@@ -81,7 +81,8 @@ impl Relays {
             if published.address.is_none()
                 && self.busy.contains(&(published.protocol, published.port))
             {
-                published.members.retain(SocketAddr::is_ipv4);
+                let members = published.members.iter().copied();
+                published.members = members.filter(SocketAddr::is_ipv4).collect();
             }
             !published.members.is_empty()
         });

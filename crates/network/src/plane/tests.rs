@@ -31,14 +31,20 @@ fn the_plan_follows_from_the_facts() {
         .and_network("net2", "10.0.2.0/24")
         .member("b", "10.0.2.3", 2);
     let plan = facts.plan(1);
-    let text = |addresses: &[IpAddr]| {
+    let text = |addresses: &crate::Bag<IpAddr>| {
         let all: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         all.join(" ")
     };
     let net1 = &plan.networks["net1"];
     let remote = net1.remote.iter();
     let remote: Vec<String> = remote
-        .map(|(mac, r)| format!("{mac} {} {}", text(&r.addresses), r.host))
+        .map(|(mac, r)| {
+            format!(
+                "{mac} {} {}",
+                text(&r.addresses.iter().copied().collect()),
+                r.host
+            )
+        })
         .collect();
     assert_eq!(remote, ["02:42:0a:00:01:03 10.0.1.3 fd00::3 10.99.0.2"]);
     let services = net1.services.iter();

@@ -83,8 +83,9 @@ impl Views {
                 continue;
             }
             let services = made.view.services.clone();
-            let new = View::made_of(networks, &of, services, &made.of);
+            let mut new = View::made_of(networks, &of, services, &made.of);
             if *made.view != new {
+                new.services.prepare_update(&made.view.services);
                 made.view = Arc::new(new);
             }
             made.of = of;

@@ -70,6 +70,8 @@ pub(super) struct State {
     relays: Relays,
     /// A table of the packet filter may send somebody where the plan does not.
     pub(super) is_behind: bool,
+    /// All devices were in order at the last look, and the plan has needed no others since.
+    has_devices: bool,
     /// Where tasks of other hosts are, as it was written last; None when somebody else may have changed that.
     tables: Option<host::Tables>,
     /// What the host's table was told last.
@@ -83,10 +85,12 @@ impl State {
         let planner = self
             .planner
             .get_or_insert_with(|| Planner::new(here.clone()));
+        self.has_devices &= !news.iter().any(|facts| facts.complete);
         news.into_iter().for_each(|facts| planner.learn(facts));
         let plan = planner.plan().clone();
         self.views.renew(&plan);
         if let Some(old) = &self.plan {
+            self.has_devices &= old.has_devices_of(&plan);
             for (network, gone) in old.gone(&plan) {
                 self.gone.entry(network).or_default().extend(gone);
             }
@@ -206,10 +210,47 @@ impl Shared {
         Changes::of(&self.host, nft::TABLE).await
     }
 
+    /// Brings the kernel to what the state has learned. When only members and services have changed, that costs as much as the
+    /// change: what others may have done meanwhile is left to the guard.
+    pub(super) async fn update(&self, state: &mut State) -> Result<(), PlaneError> {
+        if state.has_devices && !state.is_behind && self.update_members(state).await {
+            return self.finish(state, false).await;
+        }
+        self.follow(state).await
+    }
+
+    /// False when it takes a look at everything.
+    async fn update_members(&self, state: &mut State) -> bool {
+        state.is_behind = true;
+        let (Some(plan), Some(tables)) = (&state.plan, state.tables.take()) else {
+            return false;
+        };
+        let attached = state
+            .containers
+            .values()
+            .flat_map(Container::macs)
+            .collect();
+        state.tables = tables.update(&self.links, plan, &attached).await.ok();
+        if state.tables.is_none() {
+            return false;
+        }
+        for container in state.containers.values_mut() {
+            let view = state
+                .views
+                .of(plan, container.networks().cloned().collect());
+            if !container.update(&view) {
+                return false;
+            }
+            // The kernel has worked on this thread.
+            tokio::task::yield_now().await;
+        }
+        true
+    }
+
     /// Brings the host's devices and all containers to what the state says. What fails holds up nothing else.
     pub(super) async fn follow(&self, state: &mut State) -> Result<(), PlaneError> {
         // Until all of it is done.
-        state.is_behind = true;
+        (state.is_behind, state.has_devices) = (true, false);
         // Others may have changed something since the last time.
         self.links.look().await?;
         // The filter first: nothing may come to encrypted networks by another way, not even for a moment.
@@ -234,6 +275,12 @@ impl Shared {
             tracing::warn!(%task, error = source, "the network of a container is not as it should be");
             result = result.and(Err(error));
         }
+        state.has_devices = result.is_ok();
+        result.and(self.finish(state, is_behind).await)
+    }
+
+    /// What follows devices and containers, of which some may be behind: plain containers, the host's table, connections.
+    async fn finish(&self, state: &mut State, is_behind: bool) -> Result<(), PlaneError> {
         for container in state.containers.values() {
             let gone = container.neighbours_among(&state.gone);
             self.forgetting.forget(container.namespace(), gone);
@@ -243,7 +290,6 @@ impl Shared {
         }
         let filtered = self.filter(state).await;
         state.is_behind = is_behind || filtered.is_err();
-        result = result.and(filtered);
         // The host leads to members of published ports.
         let gone = state.gone.values().flatten().copied().collect();
         self.forgetting.forget(self.host.clone(), gone);
@@ -251,7 +297,7 @@ impl Shared {
         if !state.is_behind {
             state.gone.clear();
         }
-        result
+        filtered
     }
 
     async fn follow_networks(&self, state: &mut State) -> Result<(), PlaneError> {

@@ -46,7 +46,12 @@ fn web(address: &str, members: &[&str]) -> (IpAddr, Vec<IpAddr>) {
 
 fn apply(space: &Space, filter: &mut Filter, services: &[(IpAddr, Vec<IpAddr>)]) {
     let rules = ContainerRules {
-        services: Services::new(&services.iter().cloned().collect()),
+        services: Services::new(
+            &services
+                .iter()
+                .map(|(address, members)| (*address, members.iter().copied().collect()))
+                .collect(),
+        ),
         ..ContainerRules::default()
     };
     space.run(|| filter.follow_container(&rules)).unwrap();

@@ -1,0 +1,77 @@
+//! A set to which several owners may add the same item.
+
+use crate::Shards;
+use std::fmt;
+use std::hash::Hash;
+
+/// A set that counts: an item stays until it was removed as often as it was added. Versions share what they have in common, as
+/// those of [`Shards`] do.
+#[derive(Clone)]
+pub struct Bag<T>(Shards<T, u32>);
+
+impl<T: Ord + Hash + Clone> Bag<T> {
+    /// Adds an item once more.
+    pub fn add(&mut self, item: T) {
+        let count = self.0.get(&item).map_or(1, |count| count + 1);
+        self.0.insert(item, count);
+    }
+
+    /// Undoes one [`Bag::add`].
+    pub fn remove(&mut self, item: &T) {
+        match self.0.get(item) {
+            Some(&count) if count > 1 => self.0.insert(item.clone(), count - 1),
+            _ => self.0.remove(item),
+        }
+    }
+
+    /// It has no items.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Each item once, in no order.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|(item, _)| item)
+    }
+
+    /// The items that only this version has, and those that only the old one has.
+    pub(crate) fn since<'a>(&'a self, old: &'a Bag<T>) -> (Vec<&'a T>, Vec<&'a T>) {
+        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        for change in self.0.since(&old.0) {
+            match (change.old, change.new) {
+                (None, _) => added.push(change.key),
+                (_, None) => removed.push(change.key),
+                _ => {}
+            }
+        }
+        (added, removed)
+    }
+}
+
+impl<T> Default for Bag<T> {
+    fn default() -> Bag<T> {
+        Bag(Shards::default())
+    }
+}
+
+impl<T: Ord + Hash + Clone> PartialEq for Bag<T> {
+    fn eq(&self, other: &Bag<T>) -> bool {
+        self.0 == other.0
+    }
+}
+
+impl<T: Ord + Hash + Clone> Eq for Bag<T> {}
+
+impl<T: Ord + Hash + Clone> FromIterator<T> for Bag<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Bag<T> {
+        let mut bag = Bag::default();
+        items.into_iter().for_each(|item| bag.add(item));
+        bag
+    }
+}
+
+impl<T: Ord + Hash + Clone + fmt::Debug> fmt::Debug for Bag<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}
