@@ -35,7 +35,7 @@ pub(crate) async fn serve(inner: Arc<Inner>, mut waiting: mpsc::UnboundedReceive
 
 /// Proves leadership now and waits until everything committed by then is applied.
 async fn confirm(inner: &Arc<Inner>) -> Result<u64, ProposeError> {
-    let deadline = Instant::now() + inner.config.election_max + inner.disk_time();
+    let deadline = Instant::now() + inner.election_max() + inner.disk_time();
     let read = loop {
         let leadership = inner.leadership.borrow().clone();
         if !leadership.i_lead {

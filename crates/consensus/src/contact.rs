@@ -15,6 +15,8 @@ pub(crate) struct Contact {
 struct State {
     /// The last message of a leader.
     heard: Instant,
+    /// Its term; 0 before the first.
+    term: u64,
     /// The last event after which a new election would be premature: somebody asked for a vote, got it, or stands himself.
     election: Instant,
     /// Whose election that is.
@@ -33,6 +35,7 @@ impl Contact {
         Self {
             state: Mutex::new(State {
                 heard: now,
+                term: 0,
                 election: now,
                 candidate: 0,
                 gone: None,
@@ -41,12 +44,17 @@ impl Contact {
         }
     }
 
-    /// A leader's message arrived. It is noted on arrival, so that a slow disk here is not taken for a dead leader.
-    pub(crate) fn note_leader(&self) {
+    /// A leader's message arrived. It is noted on arrival, so that a slow disk here is not taken for a dead leader. Returns
+    /// the time since the last one, if that was of the same term.
+    pub(crate) fn note_leader(&self, term: u64) -> Option<Duration> {
+        let mut gap = None;
         self.with(|state| {
+            gap = (state.term == term).then(|| state.heard.elapsed());
+            state.term = term;
             state.heard = Instant::now();
             state.gone = state.gone.filter(|(_, found)| found.elapsed() < BACK_AFTER);
         });
+        gap
     }
 
     /// This member is asked for its vote by `candidate`, has voted for it, or is it.

@@ -50,7 +50,7 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
         let due = if alone {
             Instant::now()
         } else {
-            deadline(&inner, &metrics, timeout)
+            deadline(&inner, &metrics, inner.stretched(timeout))
         };
         // Each candidacy gets its time, however slow the disk: no storms.
         let deadline = last.map_or(due, |last| due.max(last + timeout + inner.disk_time()));
@@ -135,7 +135,7 @@ async fn is_missed_by_quorum(inner: &Arc<Inner>, metrics: &Metrics) -> bool {
         }
         false
     };
-    tokio::time::timeout(inner.config.election_min, answers)
+    tokio::time::timeout(inner.stretched(inner.config.election_min), answers)
         .await
         .unwrap_or(false)
 }

@@ -17,6 +17,7 @@ use crate::contact::Contact;
 use crate::election::jitter;
 use crate::lock::DirLock;
 use crate::snapshot::SnapshotStore;
+use crate::stretch::Stretch;
 use crate::transport::peer::Peers;
 use crate::types::{Metrics, OpenRaft, members_of};
 use crate::wal::Wal;
@@ -46,6 +47,7 @@ pub(crate) struct Inner {
     /// How much of the log is kept; it may change at any time.
     pub(crate) compaction: watch::Sender<Compaction>,
     pub(crate) contact: Contact,
+    pub(crate) stretch: Stretch,
     pub(crate) applied_index: Arc<AtomicU64>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// The newest format that all members read, as this leader knows.
@@ -78,6 +80,16 @@ impl Inner {
         self.config.election_min
     }
 
+    /// A time-out as it is under the present load.
+    pub(crate) fn stretched(&self, timeout: Duration) -> Duration {
+        timeout * self.stretch.factor(Instant::now())
+    }
+
+    /// The longest election time-out under the present load.
+    pub(crate) fn election_max(&self) -> Duration {
+        self.stretched(self.config.election_max)
+    }
+
     pub(crate) fn draw_election_timeout(&self) -> Duration {
         self.config.election_min + jitter(self.config.election_max - self.config.election_min)
     }
@@ -93,7 +105,7 @@ impl Inner {
     pub(crate) fn is_stalled(&self) -> bool {
         let alive = *self.alive.lock().expect("no panic while it is locked");
         let alive = alive.max(self.wal.pace.last_sync());
-        let limit = self.config.election_max * STALL_LIMIT;
+        let limit = self.election_max() * STALL_LIMIT;
         alive.elapsed() > limit.max(self.wal.pace.usual() * SYNCS_OF_AN_ELECTION)
     }
 

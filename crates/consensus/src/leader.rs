@@ -27,8 +27,21 @@ const IDLE_BEATS: u32 = 10;
 pub(crate) async fn observe(inner: Arc<Inner>) {
     let mut metrics = inner.raft.metrics();
     let mut member_at: Option<LogId> = None;
+    let (mut term, mut quorum) = (metrics.borrow().current_term, None);
     loop {
         let now = metrics.borrow_and_update().clone();
+        if now.current_term != term {
+            inner
+                .stretch
+                .note_term(Instant::now(), inner.contact.is_gone(term));
+            (term, quorum) = (now.current_term, None);
+        }
+        if is_leader(&inner, &now) {
+            let last = std::mem::replace(&mut quorum, quorum_heard(&inner, &now));
+            if let Some((last, heard)) = last.zip(quorum) {
+                inner.stretch.note_gap(Instant::now(), heard - last);
+            }
+        }
         inner
             .peers
             .retain(&members_of(now.membership_config.membership()));
@@ -60,13 +73,15 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
         if gained && joint {
             tokio::spawn(crate::membership::finish_left_over(Arc::clone(&inner)));
         }
+        let due = Instant::now() + inner.config.heartbeat / 2;
         tokio::select! {
             changed = metrics.changed() => match changed {
                 Ok(()) => *inner.alive.lock().expect("no panic while it is locked") = Instant::now(),
                 Err(_) => return,
             },
-            () = tokio::time::sleep(inner.config.heartbeat / 2) => {}
+            () = tokio::time::sleep_until(due.into()) => {}
         }
+        inner.stretch.note_stall(Instant::now(), due.elapsed());
     }
 }
 
@@ -114,7 +129,7 @@ fn leadership(inner: &Inner, metrics: &Metrics) -> Leadership {
         if *leader == inner.me() {
             i_lead
         } else {
-            !inner.contact.is_gone(term) && inner.contact.silence() < inner.config.election_max
+            !inner.contact.is_gone(term) && inner.contact.silence() < inner.election_max()
         }
     });
     Leadership {
@@ -132,15 +147,19 @@ fn is_leader(inner: &Inner, metrics: &Metrics) -> bool {
 
 /// Whether a quorum acknowledged this leader within the longest election time-out.
 pub(crate) fn has_quorum(inner: &Inner, metrics: &Metrics) -> bool {
+    quorum_heard(inner, metrics).is_some_and(|heard| heard.elapsed() < inner.election_max())
+}
+
+/// When a quorum last acknowledged this leader.
+fn quorum_heard(inner: &Inner, metrics: &Metrics) -> Option<Instant> {
     let now = Instant::now();
-    let heard = quorum::heard_since(metrics.membership_config.membership(), |id| {
+    quorum::heard_since(metrics.membership_config.membership(), |id| {
         if id == inner.me() {
             Some(now)
         } else {
             inner.peers.acked(id, metrics.current_term)
         }
-    });
-    heard.is_some_and(|heard| now.duration_since(heard) < inner.config.election_max)
+    })
 }
 
 /// Whether everything in the log is applied, including an entry of the leader's own term. While this member does not
@@ -190,7 +209,7 @@ fn lags(metrics: &Metrics) -> bool {
 }
 
 fn beat_all(inner: &Arc<Inner>, metrics: &Metrics) {
-    let timeout = inner.config.election_max;
+    let timeout = inner.election_max();
     for member in members_of(metrics.membership_config.membership()) {
         if member.raft_id == inner.me() {
             continue;
@@ -290,7 +309,7 @@ pub(crate) async fn step_down(inner: &Arc<Inner>) {
         let mut metrics = inner.raft.metrics();
         let gone = metrics.wait_for(|now| now.current_term > term || now.running_state.is_err());
         // When nobody takes over, this member goes on.
-        let _ = tokio::time::timeout(inner.config.election_max * 2, gone).await;
+        let _ = tokio::time::timeout(inner.election_max() * 2, gone).await;
     }
     inner.stepping_down.store(false, Ordering::Release);
 }

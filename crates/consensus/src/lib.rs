@@ -30,6 +30,7 @@ mod seal;
 mod snapshot;
 mod start;
 mod state_machine;
+mod stretch;
 mod transport;
 mod types;
 mod wal;

@@ -201,7 +201,7 @@ async fn wait_for_quorum_without(
     members: &[Member],
     id: u64,
 ) -> Result<(), MembershipError> {
-    let deadline = Instant::now() + inner.config.election_max;
+    let deadline = Instant::now() + inner.election_max();
     loop {
         match check_quorum_without(inner, members, id) {
             Err(MembershipError::WouldLoseQuorum { .. }) if Instant::now() < deadline => {
@@ -245,7 +245,7 @@ pub(crate) fn reachability(inner: &Inner) -> Vec<(u64, bool)> {
     }
     let reached = |id| {
         let acked = inner.peers.acked(id, leadership.term);
-        id == inner.me() || acked.is_some_and(|at| at.elapsed() < inner.config.election_max)
+        id == inner.me() || acked.is_some_and(|at| at.elapsed() < inner.election_max())
     };
     inner
         .members()

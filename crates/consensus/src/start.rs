@@ -16,6 +16,7 @@ use crate::leader;
 use crate::log_store::LogStore;
 use crate::open::{self, Opened};
 use crate::state_machine::Machine;
+use crate::stretch::Stretch;
 use crate::transport::network::Network;
 use crate::transport::peer::Peers;
 use crate::types::OpenRaft;
@@ -75,6 +76,7 @@ pub(crate) async fn start(
     let (reads, waiting) = mpsc::unbounded_channel();
     let compaction = watch::Sender::new(config.compaction);
     let inner = Arc::new(Inner {
+        stretch: Stretch::new(config.election_min, Instant::now()),
         config,
         raft,
         wal,

@@ -63,6 +63,15 @@ impl Node {
         }
     }
 
+    /// Takes the processor from both threads of the member for a time.
+    pub(super) async fn starve(&self, time: Duration) {
+        let runtime = &self.running.as_ref().expect("the member runs").runtime;
+        let threads = [(); 2].map(|()| runtime.spawn(async move { std::thread::sleep(time) }));
+        for thread in threads {
+            thread.await.expect("no panic");
+        }
+    }
+
     pub(super) async fn shutdown(&mut self) {
         if let Some(running) = self.running.take() {
             running.raft.shutdown().await;

@@ -489,3 +489,24 @@ async fn a_broken_disk_stops_the_member_and_says_why() {
     }
     halted(&cluster.nodes[0], &Halt::Failed(text)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn elections_end_though_leaders_are_starved_again_and_again() {
+    let mut cluster = Cluster::new();
+    cluster.form(3).await;
+    // Longer than any election time-out of an idle group.
+    let pause = crate::ELECTION_MAX + Duration::from_millis(300);
+    let mut survived = 0;
+    for _ in 0..12 {
+        let leader = &cluster.nodes[cluster.leader().await];
+        let term = leader.leadership().term;
+        leader.starve(pause).await;
+        cluster.write(b"after a pause").await;
+        let lasts = cluster.running().all(|node| node.leadership().term == term);
+        survived = if lasts { survived + 1 } else { 0 };
+        if survived == 2 {
+            return;
+        }
+    }
+    panic!("no leader lasts: {}", cluster.describe());
+}

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
@@ -208,9 +209,11 @@ impl RaftService {
 
     /// Notes a sign of life of the leader, unless it comes from a former one.
     fn note_leader(&self, vote: &Vote) {
-        if vote.committed && vote.leader_id.term >= self.inner.raft.metrics().borrow().current_term
+        if vote.committed
+            && vote.leader_id.term >= self.inner.raft.metrics().borrow().current_term
+            && let Some(gap) = self.inner.contact.note_leader(vote.leader_id.term)
         {
-            self.inner.contact.note_leader();
+            self.inner.stretch.note_gap(Instant::now(), gap);
         }
     }
 
@@ -231,7 +234,11 @@ impl RaftService {
         if metrics.current_leader == Some(self.inner.me()) {
             return !leader::has_quorum(&self.inner, &metrics);
         }
-        self.inner.contact.silence() > self.inner.lease()
+        let lease = match self.inner.contact.is_gone(metrics.current_term) {
+            true => self.inner.lease(),
+            false => self.inner.stretched(self.inner.lease()),
+        };
+        self.inner.contact.silence() > lease
     }
 
     /// The committed configuration, when `candidate` is not in it and cannot know: its log ends before.
