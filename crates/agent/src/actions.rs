@@ -44,18 +44,13 @@ pub(crate) struct Actions {
 struct Busy {
     last: Option<JoinHandle<()>>,
     preparing: bool,
-    /// Ends the wait for a container that was started.
+    /// Ends the wait for its networks, and for a container that was started.
     impatient: CancellationToken,
     waiter: Option<JoinHandle<()>>,
     health: Option<JoinHandle<()>>,
 }
 
 impl Actions {
-    /// What the node has to know of networks.
-    pub(crate) fn inform(&self, facts: model::network::Facts) {
-        self.executor.inform(facts);
-    }
-
     pub(crate) fn new(
         executor: Arc<dyn Executor>,
         events: mpsc::Sender<Event>,
@@ -100,17 +95,21 @@ impl Actions {
                 // It was cancelled, or it ended: both are well.
                 let _ = before.await;
             }
+            if let Action::Start(_) = action {
+                let say = teller(&id, &events, Outcome::Waits);
+                // Without a slot, so that it holds up no task of other networks.
+                tokio::select! {
+                    biased;
+                    () = executor.networks_ready(&id, &say) => {}
+                    // The stop that follows answers for it.
+                    () = impatient.cancelled() => return,
+                }
+            }
             let slot = match slots {
                 Some(slots) => slots.acquire_owned().await.ok(),
                 None => None,
             };
-            let say = {
-                let (id, events) = (id.clone(), events.clone());
-                move |what: String| {
-                    // A full queue has more important news.
-                    let _ = events.try_send(Event::Did(id.clone(), Outcome::Says(what)));
-                }
-            };
+            let say = teller(&id, &events, Outcome::Says);
             let mut outcome = carry_out(&*executor, action, waiter, &say).await;
             // It is the program's turn now, which may take its time.
             drop(slot);
@@ -188,6 +187,19 @@ impl Actions {
         if let Some(health) = busy.and_then(|busy| busy.health) {
             health.abort();
         }
+    }
+}
+
+/// Passes on what the executor says of a task.
+fn teller(
+    id: &TaskId,
+    events: &mpsc::Sender<Event>,
+    outcome: fn(String) -> Outcome,
+) -> impl Fn(String) + use<> {
+    let (id, events) = (id.clone(), events.clone());
+    move |what| {
+        // A full queue has more important news.
+        let _ = events.try_send(Event::Did(id.clone(), outcome(what)));
     }
 }
 

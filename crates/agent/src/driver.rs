@@ -12,7 +12,6 @@ use crate::status::{AgentStatus, Leave};
 use crate::worker::{Action, Existing, Input, Outcome, Output, Worker};
 use blocked::Blocked;
 use model::assignment::Assignments;
-use model::network::Facts;
 use model::{NodeId, TaskId, TaskStatus};
 use plan::Plan;
 use std::io;
@@ -58,7 +57,6 @@ pub(crate) enum Event {
     },
     Down,
     Assignments(pb::Assignments),
-    Facts(pb::Facts),
     Reported(u64),
     Did(TaskId, Outcome),
 }
@@ -256,12 +254,6 @@ impl Driver {
                 Err(error) => {
                     // A newer manager asks for what this version cannot do. The next message's digest will differ.
                     tracing::error!(%error, "assignments that cannot be understood");
-                }
-            },
-            Event::Facts(facts) => match Facts::try_from(facts) {
-                Ok(facts) => self.actions.inform(facts),
-                Err(error) => {
-                    tracing::error!(%error, "facts about networks that cannot be understood");
                 }
             },
             Event::Reported(sequence) => self.step(Input::Reported { sequence }, plan),

@@ -33,6 +33,10 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// What this node has to know of networks, in the order in which it came, and before tasks that need it.
     fn inform(&self, _facts: Facts) {}
+    /// All that [`Executor::inform`] has told so far, if it is kept: a new leader then sends only what differs.
+    fn facts(&self) -> Option<Facts> {
+        None
+    }
     /// Log index of the newest facts that this node's networks follow; told anew each time that they do. None when it has no
     /// networks.
     fn follows(&self) -> Option<watch::Receiver<u64>> {
@@ -51,6 +55,9 @@ pub trait Executor: Send + Sync + 'static {
         payloads: &Payloads,
         say: &Say,
     ) -> Result<(), ExecError>;
+    /// Returns when this node's networks are ready for the start of a prepared task, however long that takes. A long wait is
+    /// told to `say`. May be dropped at any time.
+    async fn networks_ready(&self, _task: &TaskId, _say: &Say) {}
     /// Starts the prepared container; returns when its program has been executed.
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError>;
     /// Returns when a container that was started and has no health check can be used by others, as far as that can be seen:

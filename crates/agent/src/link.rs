@@ -10,11 +10,13 @@ use crate::uplink::Uplink;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use model::network::Facts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
+use wire::facts::Summary;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
@@ -49,6 +51,8 @@ struct Asked {
     leader: String,
     logs: Subscriptions,
     examining: Examining,
+    /// What it was told that this node knows of networks, until it has answered.
+    known: Option<Summary>,
 }
 
 /// A manager's word that it is not the leader, with the address of the one that is, maybe.
@@ -60,13 +64,20 @@ impl Link {
         let mut pause = BACKOFF_MIN;
         let mut hint: Hint = None;
         let mut refused_since = None;
+        // Facts change only in a session, so one summary serves all attempts to open the next.
+        let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
+        let mut known = summary();
         // Another session would say that this node is there again.
         while !self.events.is_closed() && !self.status.borrow().left {
-            match self.find_leader(hint.take(), &mut refused_since).await {
+            match self
+                .find_leader(hint.take(), known.as_ref(), &mut refused_since)
+                .await
+            {
                 Some(session) => {
                     refused_since = None;
                     pause = BACKOFF_MIN;
-                    hint = self.keep(session).await;
+                    hint = self.keep(session, known).await;
+                    known = summary();
                 }
                 None => {
                     tokio::time::sleep(pause).await;
@@ -80,13 +91,14 @@ impl Link {
     async fn find_leader(
         &self,
         hint: Hint,
+        facts: Option<&Summary>,
         refused_since: &mut Option<Instant>,
     ) -> Option<Session> {
         let mut asked = BTreeSet::new();
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
         for addr in hint.into_iter().chain(known) {
-            self.ask(&mut asked, &mut attempts, addr);
+            self.ask(&mut asked, &mut attempts, facts, addr);
         }
         let mut why = String::from("no manager is known");
         let mut refused = None;
@@ -100,7 +112,7 @@ impl Link {
                 SessionError::NotLeader { leader, .. } => {
                     refused = Some(false);
                     if !leader.is_empty() {
-                        self.ask(&mut asked, &mut attempts, leader.clone());
+                        self.ask(&mut asked, &mut attempts, facts, leader.clone());
                     }
                 }
                 SessionError::Refused { .. } => refused = refused.or(Some(true)),
@@ -127,18 +139,20 @@ impl Link {
         &'a self,
         asked: &mut BTreeSet<String>,
         attempts: &mut FuturesUnordered<BoxFuture<'a, Result<Session, SessionError>>>,
+        facts: Option<&Summary>,
         addr: String,
     ) {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
             return;
         }
         let index = self.last_index.load(Ordering::Relaxed);
-        let attempt = session::open(&*self.connector, &*self.executor, index, addr);
+        let facts = facts.map(Summary::message);
+        let attempt = session::open(&*self.connector, &*self.executor, index, facts, addr);
         attempts.push(Box::pin(attempt));
     }
 
     /// Runs a session to its end.
-    async fn keep(&self, session: Session) -> Hint {
+    async fn keep(&self, session: Session, known: Option<Summary>) -> Hint {
         let Session {
             addr,
             welcome,
@@ -163,9 +177,15 @@ impl Link {
             leader: addr,
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
+            known,
         };
         let goodbye = goodbye(self.leave.clone(), outbound.clone());
-        let follows = follows(self.executor.follows(), outbound.clone());
+        let mut followed = self.executor.follows();
+        // What was followed before this session is no answer to what is sent in it.
+        followed
+            .iter_mut()
+            .for_each(watch::Receiver::mark_unchanged);
+        let follows = follows(followed, outbound.clone());
         let beats = heartbeats(outbound, period(welcome.heartbeat_period));
         let listen = async {
             if self.events.send(up).await.is_err() {
@@ -228,7 +248,10 @@ impl Link {
                 return None;
             }
             ToAgent::Assignments(assignments) => Event::Assignments(assignments),
-            ToAgent::Facts(facts) => Event::Facts(facts),
+            ToAgent::Facts(facts) => {
+                self.inform(facts, asked.known.take());
+                return None;
+            }
             ToAgent::Reported(reported) => Event::Reported(reported.sequence),
             ToAgent::Left(_) => {
                 self.status.send_modify(|status| status.left = true);
@@ -239,6 +262,18 @@ impl Link {
         // Nobody listens only when the agent ends.
         let _ = self.events.send(event).await;
         None
+    }
+
+    /// Not by the driver's queue: facts must not wait for the journal, nor be missing in the next summary.
+    fn inform(&self, facts: pb::Facts, known: Option<Summary>) {
+        let facts = match known {
+            Some(known) => known.read(facts),
+            None => Facts::try_from(facts),
+        };
+        match facts {
+            Ok(facts) => self.executor.inform(facts),
+            Err(error) => tracing::error!(%error, "facts about networks that cannot be understood"),
+        }
     }
 
     /// A role that is not known is a newer manager's; this node stays what it is.
@@ -290,8 +325,6 @@ async fn follows(newest: Option<watch::Receiver<u64>>, outbound: mpsc::Sender<pb
     let Some(mut newest) = newest else {
         return std::future::pending().await;
     };
-    // What was followed before this session is no answer to what is sent in it.
-    newest.mark_unchanged();
     while newest.changed().await.is_ok() {
         let index = *newest.borrow_and_update();
         // When the queue is full or closed the session ends anyway.

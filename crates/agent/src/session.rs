@@ -98,9 +98,10 @@ pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
     last_index: u64,
+    facts: Option<pb::FactsSummary>,
     addr: String,
 ) -> Result<Session, SessionError> {
-    let attempt = handshake(connector, executor, last_index, &addr);
+    let attempt = handshake(connector, executor, last_index, facts, &addr);
     match tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
         Ok(result) => result,
         Err(_) => Err(SessionError::Timeout { addr }),
@@ -111,6 +112,7 @@ async fn handshake(
     connector: &dyn Connector,
     executor: &dyn Executor,
     last_index: u64,
+    facts: Option<pb::FactsSummary>,
     addr: &str,
 ) -> Result<Session, SessionError> {
     let broken = |status: Status| broken(addr, &status);
@@ -129,6 +131,7 @@ async fn handshake(
         presence_port: executor.presence_port().map_or(0, u32::from),
         examines: true,
         tunnels: true,
+        facts,
     }));
     outbound
         .try_send(hello)

@@ -40,10 +40,11 @@ const SESSION: KeepAlive = KeepAlive {
     timeout: Duration::from_millis(800),
     buffer: None,
 };
-/// Between managers heartbeats tell who is alive, within 0.3 to 0.6 s; pings only clear away what a cut left.
+/// Between managers heartbeats tell who is alive, within 0.3 to 0.6 s and under load up to 4.8 s; pings only clear away what a
+/// cut left.
 const RAFT: KeepAlive = KeepAlive {
     interval: Duration::from_secs(1),
-    timeout: Duration::from_secs(1),
+    timeout: Duration::from_secs(5),
     buffer: None,
 };
 /// Entries and snapshots may fill a slow line for as long as they like; what is dead is found by the heartbeats.

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event, MAX_STATE_BYTES};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use wire::log::formats;
 
 /// Commands that may wait for the driver; more make their senders wait.
@@ -37,6 +38,10 @@ const COMMANDS_AT_ONCE: usize = 256;
 const BELIEVE_AGAIN: Duration = Duration::from_millis(50);
 /// Pause before a loop hears that older managers would not understand what it wants: it wants the same again at once.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+/// After an entry, agents' reports wait so many times as long as the leader needed for it, up to a limit. The loops look at whole
+/// services, so the larger these are, and the busier the host is, the more reports share an entry.
+const REPORTS_PAUSE_FACTOR: u32 = 10;
+const LONGEST_REPORTS_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Driver {
     machine: Arc<Machine>,
@@ -51,6 +56,8 @@ pub(crate) struct Driver {
     next_request: u64,
     batch: Batch,
     in_flight: Option<InFlight>,
+    /// No entry of reports alone is proposed earlier.
+    next_reports: Instant,
     /// Bytes of the largest entry.
     max_entry: usize,
     wake: Option<Timestamp>,
@@ -87,6 +94,7 @@ impl Driver {
             next_request: 0,
             batch: Batch::default(),
             in_flight: None,
+            next_reports: Instant::now(),
             max_entry,
             wake: None,
             machine,
@@ -118,6 +126,9 @@ impl Driver {
         let mut commands = Vec::with_capacity(COMMANDS_AT_ONCE);
         self.follow_leadership(&mut leadership);
         loop {
+            let now = Instant::now();
+            let held = [self.flush(now), self.sessions.send_facts(now)];
+            let held = held.into_iter().flatten().min();
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
                 // What was applied comes first: decisions are made on it.
@@ -145,6 +156,7 @@ impl Driver {
                     self.wake = None;
                     self.step(Input::Tick);
                 }
+                () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
                 count = inbox.recv_many(&mut commands, COMMANDS_AT_ONCE) => {
                     if count == 0 {
                         return;
@@ -156,7 +168,6 @@ impl Driver {
             }
             self.follow_leadership(&mut leadership);
             self.tell_refused();
-            self.flush();
         }
     }
 
@@ -232,7 +243,7 @@ impl Driver {
                 assignments,
                 ..
             } => self.sessions.assign(session, &assignments),
-            Output::Inform { session, facts, .. } => self.sessions.inform(session, &facts),
+            Output::Inform { session, facts, .. } => self.sessions.inform(session, facts),
             Output::Reported {
                 session, sequence, ..
             } => self.sessions.reported(session, sequence),
@@ -351,15 +362,16 @@ impl Driver {
         self.batch.push(Origin::Manager(reply), proposal);
     }
 
-    /// Makes one entry of what has gathered, unless one is under way.
-    fn flush(&mut self) {
+    /// Makes one entry of what has gathered, unless one is under way. Returns when to call again, if it is too early.
+    fn flush(&mut self, now: Instant) -> Option<Instant> {
         if self.in_flight.is_some() || self.leading.is_none() {
-            return;
+            return None;
+        }
+        if now < self.next_reports && self.batch.has_only_statuses() {
+            return Some(self.next_reports);
         }
         let format = self.format();
-        let Some((in_flight, entry)) = self.batch.take(format, self.max_entry) else {
-            return;
-        };
+        let (in_flight, entry) = self.batch.take(format, self.max_entry)?;
         let batch = in_flight.batch;
         self.in_flight = Some(in_flight);
         let (raft, finished) = (self.raft.clone(), self.finished.clone());
@@ -369,6 +381,7 @@ impl Driver {
                 let _ = finished.send((batch, error)).await;
             }
         });
+        None
     }
 
     fn applied(&mut self, entry: AppliedEntry) {
@@ -387,11 +400,14 @@ impl Driver {
         let outcomes = outcomes.filter_map(|(origin, outcome)| origin.settle(outcome));
         let outcomes = outcomes.collect();
         self.tell_roles(&events.events);
+        let began = Instant::now();
         self.step(Input::Committed {
             index,
             outcomes,
             events: events.events.clone(),
         });
+        let pause = (began.elapsed() * REPORTS_PAUSE_FACTOR).min(LONGEST_REPORTS_PAUSE);
+        self.next_reports = Instant::now() + pause;
     }
 
     /// A node whose role changed has to renew its certificate.

@@ -5,6 +5,7 @@ mod auth;
 pub mod ca;
 mod clock;
 mod connector;
+mod consensus_runtime;
 mod control;
 mod credentials;
 mod dispatcher;

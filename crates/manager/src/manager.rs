@@ -97,7 +97,9 @@ impl Manager {
         let (machine, applied) = Machine::new();
         let gate = Gate::new(identity.cluster().clone(), Arc::clone(&machine));
         let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
-        let raft = Raft::start(raft_config, state_machine, Arc::new(connector.clone())).await?;
+        let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
+        let started = crate::consensus_runtime::handle().spawn(start).await;
+        let raft = started.map_err(|error| consensus::StartError::Engine(error.to_string()))??;
         gate.follow(raft.leadership());
         let sessions = Arc::new(Sessions::default());
         let (handle, driver) = Driver::start(

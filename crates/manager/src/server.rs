@@ -5,6 +5,7 @@
 use crate::auth::Caller;
 use crate::ca::NodeCertificate;
 use crate::connector::{CONNECTION_WINDOW, STREAM_WINDOW};
+use crate::consensus_runtime;
 use crate::credentials::Credentials;
 use std::io;
 use std::net::SocketAddr;
@@ -29,6 +30,8 @@ use tonic::transport::server::Connected;
 const MAX_HANDSHAKES: usize = 64;
 /// Time for a handshake, so that silent connections do not use those up.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Room for the first message of a TLS client, which has some hundred bytes.
+const GREETING_BYTES: usize = 2048;
 /// Pause after the kernel refused to give a connection (out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Calls at once on one connection: a manager sends all of its clients' requests over one.
@@ -69,27 +72,19 @@ impl NodeServer {
         routes: Routes,
     ) -> NodeServer {
         let stop = CancellationToken::new();
-        let (ready, incoming) = mpsc::channel(MAX_HANDSHAKES);
-        let accept = accept(listener, credentials, ready, stop.clone());
-        let stopped = stop.clone().cancelled_owned();
-        let serve = async move {
-            let served = Server::builder()
-                .http2_keepalive_interval(Some(KEEP_ALIVE))
-                .http2_keepalive_timeout(Some(KEEP_ALIVE))
-                .max_concurrent_streams(MAX_STREAMS)
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW)
-                .add_routes(routes)
-                .serve_with_incoming_shutdown(ReceiverStream::new(incoming), stopped)
-                .await;
-            if let Err(error) = served {
-                tracing::error!(%error, "the node server ended");
-            }
-        };
-        NodeServer {
-            stop,
-            tasks: vec![tokio::spawn(accept), tokio::spawn(serve)],
-        }
+        let (others, for_others) = mpsc::channel(MAX_HANDSHAKES);
+        let (raft, for_raft) = mpsc::channel(MAX_HANDSHAKES);
+        let tasks = vec![
+            tokio::spawn(accept(
+                listener,
+                credentials,
+                Ready { raft, others },
+                stop.clone(),
+            )),
+            tokio::spawn(serve(routes.clone(), for_others, stop.clone())),
+            consensus_runtime::handle().spawn(serve(routes, for_raft, stop.clone())),
+        ];
+        NodeServer { stop, tasks }
     }
 
     /// Closes the port and all connections.
@@ -103,10 +98,49 @@ impl NodeServer {
     }
 }
 
+async fn serve(
+    routes: Routes,
+    incoming: mpsc::Receiver<io::Result<NodeStream>>,
+    stop: CancellationToken,
+) {
+    let served = Server::builder()
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .add_routes(routes)
+        .serve_with_incoming_shutdown(ReceiverStream::new(incoming), stop.cancelled_owned())
+        .await;
+    if let Err(error) = served {
+        tracing::error!(%error, "the node server ended");
+    }
+}
+
+/// Where connections go after their handshake.
+#[derive(Clone)]
+struct Ready {
+    raft: mpsc::Sender<io::Result<NodeStream>>,
+    others: mpsc::Sender<io::Result<NodeStream>>,
+}
+
+/// Whether a connection is for Raft: only that asks for a manager by its node id. This decides who serves it, not what it may
+/// do, so a greeting that comes in pieces can be taken for another one.
+async fn is_for_raft(tcp: &TcpStream, credentials: &Credentials) -> io::Result<bool> {
+    let mut greeting = [0; GREETING_BYTES];
+    let length = tcp.peek(&mut greeting).await?;
+    let mut acceptor = rustls::server::Acceptor::default();
+    acceptor.read_tls(&mut &greeting[..length])?;
+    let Ok(Some(accepted)) = acceptor.accept() else {
+        return Ok(false);
+    };
+    Ok(accepted.client_hello().server_name() == Some(credentials.get().identity.node().as_str()))
+}
+
 async fn accept(
     listener: TcpListener,
     credentials: Arc<Credentials>,
-    ready: mpsc::Sender<io::Result<NodeStream>>,
+    ready: Ready,
     stop: CancellationToken,
 ) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
@@ -126,12 +160,22 @@ async fn accept(
         };
         let (credentials, ready, stop) = (Arc::clone(&credentials), ready.clone(), stop.clone());
         tokio::spawn(async move {
-            let handshake = NodeStream::handshake(tcp, addr, &credentials, stop.clone());
+            let handshake = async {
+                let (mut tcp, mut server) = (tcp, ready.others);
+                if is_for_raft(&tcp, &credentials).await? {
+                    let plain = tcp.into_std()?;
+                    let runtime = consensus_runtime::handle();
+                    let _entered = runtime.enter();
+                    (tcp, server) = (TcpStream::from_std(plain)?, ready.raft);
+                }
+                let stream = NodeStream::handshake(tcp, addr, &credentials, stop).await?;
+                Ok::<_, io::Error>((stream, server))
+            };
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-                Ok(Ok(stream)) => {
+                Ok(Ok((stream, server))) => {
                     drop(permit);
                     // Nobody takes it when the server stops just now.
-                    let _ = ready.send(Ok(stream)).await;
+                    let _ = server.send(Ok(stream)).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%addr, %error, "refused a connection"),
                 Err(_) => tracing::debug!(%addr, "a connection said nothing"),

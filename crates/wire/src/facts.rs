@@ -1,5 +1,9 @@
 //! What hosts are told of networks.
 
+mod summary;
+
+pub use summary::{Summary, resume};
+
 use crate::DecodeError;
 use crate::convert::each;
 use crate::convert::enums::Enumeration;
@@ -20,23 +24,35 @@ fn read_addresses(addresses: &[String]) -> Result<Vec<IpAddr>, DecodeError> {
     addresses.map(|a| parse("an address", a)).collect()
 }
 
-/// The format of facts on disk. They are lost when it changes, and come anew from the managers.
-const FORMAT: u8 = 1;
+/// The format of facts on disk: messages with their lengths, all facts first and then changes.
+const FORMAT: u8 = 2;
+/// That of version 0.2: one message.
+const ONE_MESSAGE: u8 = 1;
 
 /// All facts that a host knows, for its next daemon.
 pub fn write(facts: &Facts) -> Vec<u8> {
-    let mut bytes = vec![FORMAT];
-    bytes.extend(pb::Facts::from(facts).encode_to_vec());
-    bytes
+    [vec![FORMAT], write_more(facts)].concat()
 }
 
-/// Reads what [`write()`] wrote.
+/// What to append to that for later facts.
+pub fn write_more(facts: &Facts) -> Vec<u8> {
+    pb::Facts::from(facts).encode_length_delimited_to_vec()
+}
+
+/// Reads what [`write()`] and [`write_more`] wrote, but for a last change that is cut off.
 ///
 /// # Errors
-/// When another version wrote it, or it is damaged.
-pub fn read(bytes: &[u8]) -> Result<Facts, DecodeError> {
+/// When a later version wrote it, or it is damaged.
+pub fn read(bytes: &[u8]) -> Result<Vec<Facts>, DecodeError> {
     match bytes.split_first() {
-        Some((&FORMAT, facts)) => pb::Facts::decode(facts)?.try_into(),
+        Some((&ONE_MESSAGE, facts)) => Ok(vec![pb::Facts::decode(facts)?.try_into()?]),
+        Some((&FORMAT, mut rest)) => {
+            let mut all = vec![pb::Facts::decode_length_delimited(&mut rest)?.try_into()?];
+            while let Ok(more) = pb::Facts::decode_length_delimited(&mut rest) {
+                all.push(more.try_into()?);
+            }
+            Ok(all)
+        }
         other => Err(DecodeError::Format {
             what: "facts about networks",
             found: other.map_or(0, |(found, _)| u32::from(*found)),
@@ -52,6 +68,7 @@ impl From<&Facts> for pb::Facts {
             complete: facts.complete,
             put: facts.put.iter().map(Into::into).collect(),
             removed: facts.removed.iter().map(Into::into).collect(),
+            replaced: None,
         }
     }
 }
@@ -199,11 +216,15 @@ mod tests {
             removed: vec![FactKey::Network("m".into())],
         };
         let mut bytes = write(&facts);
-        assert_eq!(read(&bytes), Ok(facts));
         assert!(read(&bytes[..bytes.len() - 1]).is_err());
+        bytes.extend(write_more(&facts));
+        assert_eq!(read(&bytes), Ok(vec![facts.clone(); 2]));
+        assert_eq!(read(&bytes[..bytes.len() - 1]), Ok(vec![facts.clone()]));
+        let released = [vec![ONE_MESSAGE], pb::Facts::from(&facts).encode_to_vec()].concat();
+        assert_eq!(read(&released), Ok(vec![facts]));
         bytes[0] += 1;
         let later = read(&bytes).unwrap_err().to_string();
-        assert!(later.starts_with("format 2 of the facts"), "{later}");
+        assert!(later.starts_with("format 3 of the facts"), "{later}");
         assert!(read(&[]).is_err());
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Host {
     pub(super) calls: Mutex<Vec<String>>,
     /// Preparations of these tasks do not end.
     pub(super) stuck: Mutex<BTreeSet<TaskId>>,
+    /// The networks of these tasks are not ready.
+    pub(super) without_networks: watch::Sender<BTreeSet<TaskId>>,
     /// The image of these tasks is not to be had.
     pub(super) imageless: Mutex<BTreeSet<TaskId>>,
     /// What the health checks of these tasks say.
@@ -124,6 +126,14 @@ impl Executor for Host {
             return Err(ExecError::permanent("No such image: web:9"));
         }
         Ok(())
+    }
+
+    async fn networks_ready(&self, task: &TaskId, say: &Say) {
+        let mut lacking = self.without_networks.subscribe();
+        if lacking.borrow().contains(task) {
+            say("waiting for its networks".into());
+            lacking.wait_for(|all| !all.contains(task)).await.unwrap();
+        }
     }
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {

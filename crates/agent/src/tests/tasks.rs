@@ -289,3 +289,32 @@ async fn a_long_preparation_says_what_it_waits_for() {
     assert_eq!(status.state, TaskState::Preparing);
     assert_eq!(status.message, "pulling image web:9");
 }
+
+#[tokio::test]
+async fn tasks_wait_for_their_networks_with_a_reason_and_hold_up_nobody() {
+    let manager = Manager::start(Answer::Lead).await;
+    let node = Node::default();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let waiting = (0..=cores * STARTS_PER_CORE).map(|n| task(&format!("w{n}"), Running));
+    let mut all: Vec<_> = waiting.collect();
+    let ids = all.iter().map(|task| task.id.clone());
+    node.host.without_networks.send_replace(ids.collect());
+    let _agent = node.start(&[&manager.addr]).await;
+    let mut session = begin(&manager).await;
+    session.assign(1, true, &all).await;
+    let status = session.report(|_, status| !status.error.is_empty()).await;
+    assert_eq!(status.state, TaskState::Starting);
+    assert_eq!(status.error, "waiting for its networks");
+
+    all.push(task("other", Running));
+    session.assign(2, true, &all).await;
+    session.reaches("other", TaskState::Running).await;
+    all[0].desired = Shutdown;
+    session.assign(3, true, &all).await;
+    session.reaches("w0", TaskState::Shutdown).await;
+    assert_eq!(node.host.running(), ["other"]);
+
+    node.host.without_networks.send_replace(Default::default());
+    assert_eq!(session.reaches("w1", TaskState::Running).await.error, "");
+    assert!(!node.host.called("start w0"));
+}

@@ -290,6 +290,7 @@ impl Entry {
                 self.action_failed(TaskState::Rejected, failure, now);
             }
             Outcome::Says(what) if self.busy == Some(Busy::Prepare) => self.say(what),
+            Outcome::Waits(why) if self.busy == Some(Busy::Start) => self.passing_reason(why),
             Outcome::Started(container) => self.started(container, now),
             Outcome::Checked(container) => self.checked(container),
             Outcome::Health(health) => self.health(health, now),

@@ -106,6 +106,8 @@ pub type Payloads = BTreeMap<PayloadId, Arc<Payload>>;
 pub enum Outcome {
     /// The preparation waits for this, in words for the user.
     Says(String),
+    /// The start waits for this. That is no failure, however long it takes.
+    Waits(String),
     /// The container is made.
     Prepared,
     /// It is not.

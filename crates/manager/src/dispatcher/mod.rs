@@ -5,6 +5,7 @@ mod claims;
 mod images;
 mod service;
 mod sessions;
+mod unsent;
 
 pub(crate) use ask::ask_host;
 pub(crate) use service::DispatcherService;

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
-use wire::pb::dispatcher::{ImageNames, VolumeNames, WhichImages, WhichVolumes};
+use wire::pb::dispatcher::{FactsSummary, ImageNames, VolumeNames, WhichImages, WhichVolumes};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// Time for an agent to say Hello: it has nothing to wait for.
@@ -69,6 +69,7 @@ impl Dispatcher for DispatcherService {
             presence_port,
             examines,
             tunnels,
+            facts,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
             .map_err(|_| Status::deadline_exceeded("a session begins with Hello"))??;
@@ -81,7 +82,7 @@ impl Dispatcher for DispatcherService {
             tunnels,
             presence_port,
         };
-        let opened = self.sessions.open(&node, ability, |managers| {
+        let opened = self.sessions.open(&node, ability, facts, |managers| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
                 managers: managers.to_vec(),
@@ -162,6 +163,7 @@ struct Hello {
     presence_port: Option<u16>,
     examines: bool,
     tunnels: bool,
+    facts: Option<FactsSummary>,
 }
 
 async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
@@ -179,6 +181,7 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
         examines: hello.examines,
         tunnels: hello.tunnels,
+        facts: hello.facts,
     })
 }
 

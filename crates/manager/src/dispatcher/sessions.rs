@@ -1,20 +1,27 @@
 //! The sessions that are open on this manager.
 
+use super::unsent::Unsent;
 use crate::leader::SessionId;
 use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{Left, Managers, Reported, RoleChanged, ToAgent};
+use wire::pb::dispatcher::{FactsSummary, Left, Managers, Reported, RoleChanged, ToAgent};
 
 /// Messages to an agent that may wait. An agent that is further behind is cut off: when it comes back it gets the
 /// complete set, which is shorter than what it has missed.
 const OUTBOUND_QUEUE: usize = 256;
+/// From one round of facts to the next, for each open session and at most: a change concerns all hosts, and the leader sends no
+/// more than 500 messages a second for it. What comes meanwhile is folded; what comes alone waits for nothing.
+const FACTS_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_FACTS_PAUSE: Duration = Duration::from_millis(250);
 
 /// What an agent is sent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -30,6 +37,10 @@ struct Inner {
     last: u64,
     open: BTreeMap<SessionId, Open>,
     managers: Vec<String>,
+    /// Some session may have facts that wait.
+    has_unsent: bool,
+    /// No round of facts begins earlier.
+    next_round: Option<Instant>,
 }
 
 /// What else an agent has said of its node when the session began.
@@ -48,6 +59,9 @@ struct Open {
     ability: Ability,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
+    unsent: Option<Unsent>,
+    /// What the agent knew of networks, until it is sent the first facts.
+    known: Option<FactsSummary>,
 }
 
 /// A session that was just opened.
@@ -73,6 +87,7 @@ impl Sessions {
         &self,
         node: &NodeId,
         ability: Ability,
+        known: Option<FactsSummary>,
         welcome: impl FnOnce(&[String]) -> Message,
     ) -> Opened {
         let mut inner = self.lock();
@@ -91,6 +106,8 @@ impl Sessions {
                 ability,
                 outbound,
                 closed: closed.clone(),
+                unsent: None,
+                known,
             },
         );
         Opened {
@@ -115,11 +132,34 @@ impl Sessions {
     }
 
     pub(crate) fn assign(&self, session: SessionId, assignments: &Assignments) {
+        // A task needs its networks.
+        self.lock().send_unsent(session);
         self.send(session, Message::Assignments(assignments.into()));
     }
 
-    pub(crate) fn inform(&self, session: SessionId, facts: &Facts) {
-        self.send(session, Message::Facts(facts.into()));
+    pub(crate) fn inform(&self, session: SessionId, facts: Facts) {
+        let mut inner = self.lock();
+        if let Some(open) = inner.open.get_mut(&session) {
+            open.unsent.get_or_insert_default().add(facts);
+            inner.has_unsent = true;
+        }
+    }
+
+    /// Sends the facts that wait, if it is time for that. Returns when to call again, if some still wait.
+    pub(crate) fn send_facts(&self, now: Instant) -> Option<Instant> {
+        let mut inner = self.lock();
+        if inner.has_unsent && inner.next_round.is_none_or(|at| at <= now) {
+            // An agent that is behind gets one message when it has caught up, not one for each round.
+            let reads = |open: &Open| open.outbound.capacity() == OUTBOUND_QUEUE;
+            let ready = inner.open.iter().filter(|(_, open)| reads(open));
+            for session in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
+                inner.send_unsent(session);
+            }
+            inner.has_unsent = inner.open.values().any(|open| open.unsent.is_some());
+            let pause = FACTS_PAUSE * u32::try_from(inner.open.len()).unwrap_or(u32::MAX);
+            inner.next_round = Some(now + pause.min(LONGEST_FACTS_PAUSE));
+        }
+        inner.next_round.filter(|_| inner.has_unsent)
     }
 
     pub(crate) fn reported(&self, session: SessionId, sequence: u64) {
@@ -128,6 +168,7 @@ impl Sessions {
 
     /// The last message of a session.
     pub(crate) fn left(&self, session: SessionId) {
+        self.lock().send_unsent(session);
         self.send(session, Message::Left(Left {}));
         self.close(session);
     }
@@ -139,16 +180,7 @@ impl Sessions {
 
     /// Sends a message; false when the session is not open (any more).
     pub(crate) fn send(&self, session: SessionId, content: Message) -> bool {
-        let mut inner = self.lock();
-        let Some(open) = inner.open.get(&session) else {
-            return false;
-        };
-        if open.outbound.try_send(Ok(message(content))).is_ok() {
-            return true;
-        }
-        tracing::warn!(node = %open.node, "an agent does not read what it is sent: closing its session");
-        inner.close(session);
-        false
+        self.lock().send(session, content)
     }
 
     /// The newest session of a node.
@@ -191,9 +223,79 @@ impl Sessions {
 }
 
 impl Inner {
+    fn send(&mut self, session: SessionId, content: Message) -> bool {
+        let Some(open) = self.open.get(&session) else {
+            return false;
+        };
+        if open.outbound.try_send(Ok(message(content))).is_ok() {
+            return true;
+        }
+        tracing::warn!(node = %open.node, "an agent does not read what it is sent: closing its session");
+        self.close(session);
+        false
+    }
+
+    fn send_unsent(&mut self, session: SessionId) {
+        let Some(open) = self.open.get_mut(&session) else {
+            return;
+        };
+        let Some(facts) = open.unsent.take().map(Unsent::into_facts) else {
+            return;
+        };
+        let facts = match open.known.take() {
+            Some(known) => wire::facts::resume(&facts, &known),
+            None => (&facts).into(),
+        };
+        self.send(session, Message::Facts(facts));
+    }
+
     fn close(&mut self, session: SessionId) {
         if let Some(open) = self.open.remove(&session) {
             open.closed.cancel();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn facts_wait_folded_for_a_slow_agent_and_go_before_its_assignments() {
+        let sessions = Sessions::default();
+        let welcome = |_: &[String]| Message::Welcome(Default::default());
+        let mut agent = sessions.open(&"a".into(), Ability::default(), None, welcome);
+        let facts = |index| Facts {
+            index,
+            ..Facts::default()
+        };
+        let mut now = Instant::now();
+        let last = 10 * OUTBOUND_QUEUE as u64;
+        for index in 1..=last {
+            sessions.inform(agent.id, facts(index));
+            now = sessions.send_facts(now).expect("they wait");
+        }
+        let assignments = Assignments {
+            index: last,
+            complete: false,
+            changes: Vec::new(),
+            digest: 0,
+        };
+        sessions.assign(agent.id, &assignments);
+        let sent = std::iter::from_fn(|| agent.outbound.try_recv().ok()?.ok()?.message);
+        let sent: Vec<Message> = sent.collect();
+        let [
+            Message::Welcome(_),
+            Message::Facts(folded),
+            Message::Assignments(_),
+        ] = &sent[..]
+        else {
+            panic!("{sent:?}");
+        };
+        assert_eq!(folded.index, last);
+
+        sessions.inform(agent.id, facts(last + 1));
+        assert_eq!(sessions.send_facts(now), None, "alone they do not wait");
+        assert!(agent.outbound.try_recv().is_ok());
     }
 }

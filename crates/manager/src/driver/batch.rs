@@ -3,7 +3,7 @@
 use super::ProposalError;
 use crate::leader::ProposalToken;
 use crate::random;
-use model::{Proposal, Refusal};
+use model::{Change, Proposal, Refusal};
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
@@ -66,6 +66,15 @@ impl Batch {
         self.waiting.push_back((origin, proposal, bytes));
     }
 
+    /// Something waits, and it is nothing but statuses of tasks.
+    pub(super) fn has_only_statuses(&self) -> bool {
+        let mut changes = self
+            .waiting
+            .iter()
+            .flat_map(|(_, proposal, _)| &proposal.changes);
+        !self.waiting.is_empty() && changes.all(|c| matches!(c, Change::SetTaskStatus { .. }))
+    }
+
     /// An entry in this format of what waits, as much as fits into `max_bytes` and at least one.
     pub(super) fn take(&mut self, format: u32, max_bytes: usize) -> Option<(InFlight, Vec<u8>)> {
         /// Bytes of an entry beside its proposals.
@@ -99,7 +108,7 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::{Change, ServiceId, Timestamp};
+    use model::{ServiceId, Timestamp};
 
     fn push(batch: &mut Batch, token: u64, letters: usize) {
         let id = ServiceId::from("x".repeat(letters));

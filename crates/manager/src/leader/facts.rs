@@ -50,6 +50,11 @@ impl Leader {
         let mut has_new_network = false;
         for event in events {
             match event {
+                Event::Task(Changed {
+                    old: Some(old),
+                    new: Some(new),
+                    ..
+                }) if place(old) == place(new) => {}
                 Event::Task(Changed { old, new, .. }) => {
                     let tasks = [old, new].into_iter().flatten();
                     let tasks = tasks.filter(|task| !task.attachments.is_empty());
@@ -229,6 +234,11 @@ fn itself(network: &Arc<Network>) -> Fact {
         guests: Default::default(),
         ..Network::clone(network)
     }))
+}
+
+/// What of a task decides which networks its node has to know.
+fn place(task: &Task) -> impl PartialEq + '_ {
+    (&task.node, &task.attachments, task.may_run())
 }
 
 /// What hosts see of a task. All else of it may change as often as it likes.

@@ -11,12 +11,14 @@ use model::node::Away;
 use model::{
     Change, Node, NodeDescription, NodeId, NodeState, NodeStatus, Proposal, Task, Timestamp,
 };
+use slow::Verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 use store::{Changed, Event, Store};
 
 mod hosts;
+mod slow;
 
 /// The period of signs of life that Docker's command line sends when nobody says one: it stands for our own default.
 const UNSAID_PERIOD: Duration = Duration::from_secs(5);
@@ -59,6 +61,7 @@ pub(super) struct Liveness {
     presences: BTreeMap<NodeId, Presence>,
     /// Nodes of which nothing was heard for [`QUIET`].
     quiet: BTreeSet<NodeId>,
+    verdicts: Verdicts,
 }
 
 struct Deadline {
@@ -66,6 +69,12 @@ struct Deadline {
     /// When the node counts as quiet; none when that changes nothing.
     quiet_at: Option<Timestamp>,
     cause: Cause,
+    /// When the wait began.
+    since: Timestamp,
+    /// From then on an answer of its host says that the node is slow, not gone; none when the host cannot say that.
+    asked_from: Option<Timestamp>,
+    /// It was moved once because this leader was late itself.
+    is_postponed: bool,
 }
 
 /// What a node is down for when its time is up.
@@ -171,8 +180,14 @@ impl Liveness {
                 at,
                 quiet_at: (cause == Cause::NewLeader).then(|| now + quiet(silence)),
                 cause,
+                since: now,
+                asked_from: None,
+                is_postponed: false,
             };
             self.deadlines.insert(node.id.clone(), deadline);
+            if cause == Cause::NewLeader {
+                self.ask_when_overdue(node, silence);
+            }
         }
     }
 
@@ -249,8 +264,8 @@ impl Leader {
     /// A node opened a session: it is ready, and it says what it is.
     pub(super) fn node_is_here(&mut self, step: &mut Step<'_>, id: &NodeId, here: Here) {
         self.liveness.leaving.remove(id);
-        self.expect_signs(step, id);
         self.liveness.hosts.rest(id);
+        self.expect_signs(step, id);
         self.liveness.presences.remove(id);
         let Some(node) = step.view.node(id) else {
             return;
@@ -423,8 +438,17 @@ impl Leader {
     }
 
     fn expect_signs(&mut self, step: &mut Step<'_>, node: &NodeId) {
-        let within = silence(step.view, &self.limits);
+        let silence = silence(step.view, &self.limits);
+        let last = self
+            .liveness
+            .deadlines
+            .get(node)
+            .map(|deadline| deadline.since);
+        let within = self.liveness.verdicts.heard(node, last, step.now, silence);
         self.expect(step, node, within, Cause::Silence);
+        if let Some(known) = step.view.node(node) {
+            self.liveness.ask_when_overdue(known, silence);
+        }
         if self.liveness.quiet.remove(node) {
             self.tell_of_node(step, node);
         }
@@ -435,6 +459,9 @@ impl Leader {
             at: step.now + within,
             quiet_at: (cause == Cause::Silence).then(|| step.now + quiet(within)),
             cause,
+            since: step.now,
+            asked_from: None,
+            is_postponed: false,
         };
         self.liveness.deadlines.insert(node.clone(), deadline);
     }
@@ -491,10 +518,12 @@ impl Leader {
         if self.liveness.due().is_none_or(|at| at > step.now) {
             return;
         }
+        self.liveness.postpone_if_late(step.now);
         for id in self.liveness.hosts.whose_turn(step.now) {
             self.ask_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);
+        self.liveness.spare_slow(step.now, silence);
         let mass_loss = self.liveness.is_mass_loss(step.now, silence, &self.limits);
         for id in self.liveness.fallen_quiet(step.now, &self.limits) {
             self.tell_of_node(step, &id);
@@ -535,6 +564,9 @@ impl Leader {
                     ..down(node, step.now, MASS_LOSS)
                 }
             } else {
+                if cause == Cause::Silence {
+                    self.liveness.verdicts.note(&id, step.now);
+                }
                 down(node, step.now, cause.message())
             };
             changes.push(Change::SetNodeStatus { id, status });

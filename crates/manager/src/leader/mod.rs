@@ -240,7 +240,12 @@ impl Leader {
         let loops = [self.due.values().min().copied(), self.rebalance.due()];
         let loops = loops.into_iter().flatten().min();
         let loops = loops.filter(|_| self.deciding.is_empty());
-        let due = [loops, self.liveness.due(), self.leaving.due()];
+        let due = [
+            loops,
+            self.liveness.due(),
+            self.leaving.due(),
+            self.reports.due(),
+        ];
         let due = due.into_iter().flatten().min();
         if let Some(at) = due {
             step.out.push(Output::WakeAt(at));

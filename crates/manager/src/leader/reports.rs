@@ -2,11 +2,16 @@
 
 use super::io::{Output, ProposalToken, SessionId};
 use super::{Leader, Step};
-use model::{Change, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus};
+use model::{
+    Change, DesiredState, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus, Timestamp,
+};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Most statuses in one proposal: an entry stays well below the largest message between managers.
 const MAX_BATCH: usize = 4_000;
+/// So long the steps of a task on its way to running wait for the next one. Nothing is decided on them, and most tasks run by then.
+const PROGRESS_DELAY: Duration = Duration::from_millis(200);
 
 /// Reports that wait, and those under way.
 #[derive(Default)]
@@ -14,6 +19,8 @@ pub(super) struct Reports {
     waiting: BTreeMap<TaskId, TaskStatus>,
     /// Last report of each session that waits.
     waiting_acks: BTreeMap<NodeId, (SessionId, u64)>,
+    /// All that waits is mere progress, and may wait until then.
+    not_before: Option<Timestamp>,
     under_way: Option<Batch>,
 }
 
@@ -25,6 +32,11 @@ struct Batch {
 }
 
 impl Reports {
+    /// When what waits has to be proposed though nothing else happens.
+    pub(super) fn due(&self) -> Option<Timestamp> {
+        self.not_before.filter(|_| self.under_way.is_none())
+    }
+
     pub(super) fn is_under_way(&self, token: ProposalToken) -> bool {
         self.under_way.as_ref().is_some_and(|b| b.token == token)
     }
@@ -45,6 +57,7 @@ impl Reports {
             }
             return;
         }
+        self.not_before = None;
         for change in batch.changes {
             if let Change::SetTaskStatus { id, status } = change {
                 self.waiting.entry(id).or_insert(status);
@@ -79,15 +92,22 @@ impl Leader {
                 continue;
             }
             status.applied_at = step.now;
+            if !is_progress(task, &status) {
+                self.reports.not_before = None;
+            } else if self.reports.waiting.is_empty() {
+                self.reports.not_before = Some(step.now + PROGRESS_DELAY);
+            }
             self.reports.waiting.insert(id, status);
         }
         self.reports.waiting_acks.insert(node, (session, sequence));
     }
 
     pub(super) fn propose_reports(&mut self, step: &mut Step<'_>) {
-        if self.reports.under_way.is_some() {
+        let is_early = self.reports.not_before.is_some_and(|at| at > step.now);
+        if self.reports.under_way.is_some() || is_early {
             return;
         }
+        self.reports.not_before = None;
         let mut changes = Vec::new();
         while changes.len() < MAX_BATCH {
             let Some((id, mut status)) = self.reports.waiting.pop_first() else {
@@ -137,6 +157,14 @@ fn keep_reason(task: &Task, known: &TaskStatus, status: &mut TaskStatus) {
     let is_stopped = !task.is_wanted() && status.state != TaskState::Complete;
     if is_stopped && status.error.is_empty() {
         status.error.clone_from(&known.error);
+    }
+}
+
+/// The task goes on by itself from there.
+fn is_progress(task: &Task, status: &TaskStatus) -> bool {
+    match status.state {
+        TaskState::Ready => task.desired > DesiredState::Ready,
+        state => state < TaskState::Running,
     }
 }
 

@@ -70,6 +70,10 @@ impl Executor for EngineExecutor {
         self.networks.inform(facts);
     }
 
+    fn facts(&self) -> Option<Facts> {
+        self.networks.facts()
+    }
+
     fn follows(&self) -> Option<watch::Receiver<u64>> {
         Some(self.networks.follows())
     }
@@ -95,6 +99,10 @@ impl Executor for EngineExecutor {
         };
         self.networks.note(task, &config.defaults.dns.nameservers);
         self.tasks.prepare(task, &context, payloads, say).await
+    }
+
+    async fn networks_ready(&self, task: &TaskId, say: &Say) {
+        self.networks.ready(task, say).await;
     }
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {

@@ -4,16 +4,21 @@
 use model::network::{Fact, FactKey, Facts, Protocol};
 use model::{Network, NetworkId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 /// Name of the file, beside what is known of the containers.
 const FILE: &str = "facts";
+/// Bytes of changes that are appended to a small file before it is written whole again. A large one takes as many as it has.
+const LEAST_ROOM: usize = 64 << 10;
 
 /// What managers have said.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) facts: BTreeMap<FactKey, Fact>,
+    /// Those of them that are about containers that are no tasks.
+    pub(super) guests: BTreeSet<FactKey>,
     /// Messages that came.
     pub(super) came: u64,
     /// Log index of the last one.
@@ -27,7 +32,12 @@ impl Known {
             self.index = 0;
         }
         self.index = self.index.max(facts.index);
-        facts.update(&mut self.facts);
+        for key in facts.update(&mut self.facts).into_keys() {
+            match self.facts.get(&key) {
+                Some(Fact::Member(member)) if member.is_guest() => self.guests.insert(key),
+                _ => self.guests.remove(&key),
+            };
+        }
     }
 
     /// All of it, as one message.
@@ -60,8 +70,13 @@ impl Known {
 
     /// Where the containers of a service listen for connections to its published ports.
     pub(super) fn published(&self, service: &ServiceId) -> BTreeSet<u16> {
-        let services = self.facts.values().filter_map(|fact| match fact {
-            Fact::Service(fact) if fact.service == *service => Some(fact),
+        // Keys of networks come first.
+        let keys = self.facts.keys().map_while(|key| match key {
+            FactKey::Network(network) => Some(FactKey::Service(network.clone(), service.clone())),
+            _ => None,
+        });
+        let services = keys.filter_map(|key| match self.facts.get(&key)? {
+            Fact::Service(fact) => Some(fact),
             _ => None,
         });
         let ports = services.flat_map(|service| &service.ports);
@@ -84,15 +99,44 @@ pub(super) fn last(dir: &Path) -> Option<Facts> {
     };
     let facts = wire::facts::read(&bytes);
     let unused = |error: &_| tracing::info!(%error, "the last known networks are not used");
-    facts.inspect_err(unused).ok()
+    let mut known = Known::default();
+    for facts in facts.inspect_err(unused).ok()? {
+        known.take(facts);
+    }
+    Some(known.all())
 }
 
-/// Writes what is known, for the next daemon. Whole, or not at all.
-pub(super) fn save(dir: &Path, facts: &Facts) -> io::Result<()> {
-    let path: PathBuf = dir.join(FILE);
-    let new = path.with_extension("new");
-    std::fs::write(&new, wire::facts::write(facts))?;
-    std::fs::rename(&new, &path)
+/// The file for the next daemon. Changes are appended, so that each costs as much as itself.
+#[derive(Default)]
+pub(super) struct Saved {
+    /// With the bytes that may still be appended. None when the file may lack something.
+    open: Option<(File, usize)>,
+}
+
+impl Saved {
+    /// Appends `news`, or replaces the file by `all`: whole, or not at all.
+    pub(super) fn save(
+        &mut self,
+        dir: &Path,
+        news: &[Facts],
+        all: impl FnOnce() -> Facts,
+    ) -> io::Result<()> {
+        if let Some((mut file, room)) = self.open.take() {
+            let bytes: Vec<u8> = news.iter().flat_map(wire::facts::write_more).collect();
+            if let Some(room) = room.checked_sub(bytes.len()) {
+                file.write_all(&bytes)?;
+                self.open = Some((file, room));
+                return Ok(());
+            }
+        }
+        let path: PathBuf = dir.join(FILE);
+        let new = path.with_extension("new");
+        let (mut file, bytes) = (File::create(&new)?, wire::facts::write(&all()));
+        file.write_all(&bytes)?;
+        std::fs::rename(&new, &path)?;
+        self.open = Some((file, bytes.len().max(LEAST_ROOM)));
+        Ok(())
+    }
 }
 
 /// They are of a cluster that this host has left.
@@ -100,5 +144,43 @@ pub(super) fn forget(dir: &Path) -> io::Result<()> {
     match std::fs::remove_file(dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::network::ServiceFact;
+
+    #[test]
+    fn the_next_daemon_knows_all_changes_and_the_file_stays_small() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut known, mut saved, mut rewrites) = (Known::default(), Saved::default(), 0);
+        let service = |number: u64| {
+            Fact::Service(ServiceFact {
+                service: format!("service{}", number % 50).into(),
+                network: "net".into(),
+                names: vec![format!("{number:0>1000}")],
+                mode: Default::default(),
+                addresses: Vec::new(),
+                ports: Vec::new(),
+            })
+        };
+        for index in 1..=200 {
+            let news = Facts {
+                index,
+                complete: false,
+                put: vec![service(index)],
+                removed: vec![service(index + 30).key()],
+            };
+            known.take(news.clone());
+            let all = || {
+                rewrites += 1;
+                known.all()
+            };
+            saved.save(dir.path(), &[news], all).unwrap();
+            assert_eq!(last(dir.path()), Some(known.all()));
+        }
+        assert_eq!(rewrites, 4);
     }
 }

@@ -6,11 +6,11 @@ mod roster;
 pub(crate) use roster::Roster;
 
 use super::events;
-use super::facts::{self, Known};
+use super::facts::{self, Known, Saved};
 use super::host::Host;
 use super::sockets::SocketHolder;
 use crate::causes::told;
-use agent::ExecError;
+use agent::{ExecError, Say};
 use anyhow::Context;
 use api::events::EventHub;
 use engine::Engine;
@@ -28,9 +28,8 @@ use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::sync::watch;
 use tokio::time::{Instant, error::Elapsed, timeout};
 
-/// A task that starts waits so long for what was said of its networks before. Bringing it to the kernel takes
-/// milliseconds; much longer means that it cannot be done, and the start is tried again.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A task that has waited so long for its networks says so. It takes milliseconds on a host that is not busy.
+const SAY_AFTER: Duration = Duration::from_secs(2);
 /// A task that publishes ports counts as running once it listens on them, but not later than this after its start: it may
 /// open them only when somebody asks it to. A health check can wait longer.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,6 +44,10 @@ const RETRY: Duration = Duration::from_secs(1);
 /// From one time that news are brought to the kernel to the next: when a hundred tasks start, each is news for all of them. What
 /// comes alone waits for nothing.
 const GATHERING: Duration = Duration::from_millis(20);
+/// After a round that took long the pause is so many times as long, up to a limit: the busier the host, the more changes share a
+/// round. The limit is well below the time for which the leader waits for hosts before it stops a task.
+const GATHERING_FACTOR: u32 = 4;
+const LONGEST_GATHERING: Duration = Duration::from_secs(1);
 /// Others change the host's packet filter seldom, and to look at it takes the kernel some time.
 const WARNINGS_PERIOD: Duration = Duration::from_secs(1);
 
@@ -170,6 +173,12 @@ impl Networks {
         });
     }
 
+    /// All that managers have said, if they have said anything.
+    pub(crate) fn facts(&self) -> Option<Facts> {
+        let known = lock(&self.known);
+        (known.came > 0).then(|| known.all())
+    }
+
     /// Log index of the newest facts that the kernel follows.
     pub(crate) fn follows(&self) -> watch::Receiver<u64> {
         self.follows.clone()
@@ -200,18 +209,37 @@ impl Networks {
         place.filter(|place| !place.uses_host)
     }
 
+    /// Returns when the networks of a task are known, and the kernel has been given all that was said until then.
+    pub(crate) async fn ready(&self, task: &TaskId, say: &Say) {
+        let Some(place) = self.place(task) else {
+            return;
+        };
+        let unknown = || {
+            let known = lock(&self.known);
+            let mut networks = place.attachments.iter().map(|a| &a.network);
+            networks.find(|network| known.name(network).is_none())
+        };
+        let mut done = self.done.clone();
+        let mut ready = std::pin::pin!(async {
+            while unknown().is_some() && done.changed().await.is_ok() {}
+            let came = lock(&self.known).came;
+            // Without a follower this daemon ends.
+            let _ = done.wait_for(|done| *done >= came).await;
+        });
+        if timeout(SAY_AFTER, &mut ready).await.is_err() {
+            say(match unknown() {
+                Some(network) => format!("waiting for the managers to describe network {network}"),
+                None => "waiting for its networks: this host is still applying changes".into(),
+            });
+            ready.await;
+        }
+    }
+
     /// Makes the network namespace of a task that is about to start. Nothing for one with the host's own.
     pub(crate) async fn attach(&self, task: &TaskId) -> Result<(), ExecError> {
         let Some(place) = self.place(task) else {
             return Ok(());
         };
-        let came = lock(&self.known).came;
-        let mut done = self.done.clone();
-        let settled = done.wait_for(|done| *done >= came);
-        if timeout(SETTLE_TIMEOUT, settled).await.is_err() {
-            let text = "this host's networks are not ready: see the daemon's log";
-            return Err(ExecError::passing(text));
-        }
         let outside = {
             let known = lock(&self.known);
             let attachments = &place.attachments;
@@ -322,6 +350,7 @@ impl Follower {
         let (mut came, mut index) = (0, 0);
         let mut next = Instant::now();
         let mut warned: Option<Instant> = None;
+        let mut saved = Saved::default();
         loop {
             let mut news = Vec::new();
             let first = match last {
@@ -335,7 +364,7 @@ impl Follower {
                 None => {}
             }
             tokio::time::sleep_until(next).await;
-            next = Instant::now() + GATHERING;
+            let began = Instant::now();
             loop {
                 match incoming.try_recv() {
                     Ok(next) => news.push(next),
@@ -346,10 +375,13 @@ impl Follower {
             if let Some(newest) = news.last() {
                 (came, index) = (newest.came, newest.index);
             }
-            let applied = self
-                .plane
-                .apply(news.into_iter().map(|news| news.facts))
-                .await;
+            let news: Vec<Facts> = news.into_iter().map(|news| news.facts).collect();
+            if let Err(error) = saved.save(&self.dir, &news, || lock(&self.known).all()) {
+                tracing::warn!(%error, "a new daemon will know this host's networks only from the managers");
+            }
+            let applied = self.plane.apply(news).await;
+            let pause = (began.elapsed() * GATHERING_FACTOR).min(LONGEST_GATHERING);
+            next = (began + GATHERING).max(Instant::now() + pause);
             // What fails concerns one network or container: no other one waits for it.
             self.done.send_replace(came);
             if self.plane.follows().await {
@@ -364,10 +396,6 @@ impl Follower {
                 tracing::error!(%error, "this host's networks are not all as managers say; it is tried again");
             }
             last = failure;
-            let known = lock(&self.known).all();
-            if let Err(error) = facts::save(&self.dir, &known) {
-                tracing::warn!(%error, "a new daemon will know this host's networks only from the managers");
-            }
         }
     }
 }

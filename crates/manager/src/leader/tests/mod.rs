@@ -8,6 +8,7 @@ mod plan;
 mod rebalance;
 mod refusals;
 mod requests;
+mod slow;
 mod successors;
 
 use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, Witness};

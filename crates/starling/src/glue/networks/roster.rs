@@ -26,12 +26,13 @@ impl Roster {
     /// Containers of `node`, each with a network on which it has addresses.
     pub(crate) fn guests_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
         let known = lock(&self.known);
-        let guests = known.facts.values().filter_map(|fact| match fact {
-            Fact::Member(m) if m.node == *node && m.is_guest() => {
-                Some((m.task.to_string(), m.network.clone()))
-            }
-            _ => None,
-        });
+        let guests = known
+            .guests
+            .iter()
+            .filter_map(|key| match known.facts.get(key)? {
+                Fact::Member(m) if m.node == *node => Some((m.task.to_string(), m.network.clone())),
+                _ => None,
+            });
         guests.collect()
     }
 

@@ -1,0 +1,96 @@
+//! Facts for one agent that wait to be sent, folded into one message.
+
+use model::network::{Fact, FactKey, Facts};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Has the effect of all that was added, and no more than one fact for each key.
+#[derive(Default)]
+pub(super) struct Unsent {
+    index: u64,
+    complete: bool,
+    /// An agent removes first, so a network may be in both.
+    removed: BTreeSet<FactKey>,
+    put: BTreeMap<FactKey, Fact>,
+}
+
+impl Unsent {
+    pub(super) fn add(&mut self, facts: Facts) {
+        if facts.complete {
+            *self = Unsent::default();
+        }
+        self.complete |= facts.complete;
+        self.index = self.index.max(facts.index);
+        for key in facts.removed {
+            match &key {
+                FactKey::Network(network) => self.put.retain(|key, _| key.network() != network),
+                _ => _ = self.put.remove(&key),
+            }
+            self.removed.insert(key);
+        }
+        for fact in facts.put {
+            let key = fact.key();
+            if !matches!(key, FactKey::Network(_)) {
+                self.removed.remove(&key);
+            }
+            self.put.insert(key, fact);
+        }
+    }
+
+    pub(super) fn into_facts(self) -> Facts {
+        Facts {
+            index: self.index,
+            complete: self.complete,
+            put: self.put.into_values().collect(),
+            removed: self.removed.into_iter().collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::network::ServiceFact;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    fn fact() -> impl Strategy<Value = Fact> {
+        (0..2, 0..3, 0..3).prop_map(|(network, service, name)| {
+            Fact::Service(ServiceFact {
+                service: format!("service{service}").into(),
+                network: format!("net{network}").into(),
+                names: vec![format!("name{name}")],
+                mode: Default::default(),
+                addresses: Vec::new(),
+                ports: Vec::new(),
+            })
+        })
+    }
+
+    fn facts() -> impl Strategy<Value = Facts> {
+        let key = (fact(), 0..4).prop_map(|(fact, kind)| match kind {
+            0 => FactKey::Network(fact.key().network().clone()),
+            _ => fact.key(),
+        });
+        (0..8, vec(fact(), 0..4), vec(key, 0..3)).prop_map(|(kind, put, removed)| Facts {
+            index: 1,
+            complete: kind == 0,
+            put,
+            removed,
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn one_message_has_the_effect_of_all(first in facts(), more in vec(facts(), 0..6)) {
+            let mut one_by_one = BTreeMap::new();
+            first.update(&mut one_by_one);
+            let (mut at_once, mut unsent) = (one_by_one.clone(), Unsent::default());
+            for facts in more {
+                unsent.add(facts.clone());
+                facts.update(&mut one_by_one);
+            }
+            unsent.into_facts().update(&mut at_once);
+            prop_assert_eq!(at_once, one_by_one);
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! A new session begins with the facts that differ, not with all of them.
+//!
+//! The agent sorts what it knows into buckets and sends a digest of each; the leader sends the buckets whose digests are not its
+//! own. That needs no history, so any leader can do it. Versions that encode a fact differently only send more.
+
+use crate::DecodeError;
+use crate::pb::dispatcher as pb;
+use model::network::{Fact, FactKey, Facts};
+use prost::Message as _;
+use std::collections::BTreeSet;
+
+/// So many facts are sent again for one that has changed, on average; the summary has a byte for each fact.
+const FACTS_PER_BUCKET: usize = 8;
+
+/// What an agent knows when it looks for a leader.
+#[derive(Debug)]
+pub struct Summary {
+    message: pb::FactsSummary,
+    /// By bucket.
+    keys: Vec<Vec<FactKey>>,
+}
+
+impl Summary {
+    /// Of all facts that a host knows.
+    pub fn of(known: &Facts) -> Summary {
+        let buckets = known.put.len() / FACTS_PER_BUCKET + 1;
+        let (mut digests, mut keys) = (vec![0_u64; buckets], vec![Vec::new(); buckets]);
+        for fact in &known.put {
+            let key = fact.key();
+            let bucket = bucket(&key, buckets);
+            digests[bucket] ^= digest(&fact.into());
+            keys[bucket].push(key);
+        }
+        let index = known.index;
+        let message = pb::FactsSummary { index, digests };
+        Summary { message, keys }
+    }
+
+    /// For the agent's first message.
+    pub fn message(&self) -> pb::FactsSummary {
+        self.message.clone()
+    }
+
+    /// Reads the first facts of a session. An answer to this summary becomes a change of what was known.
+    ///
+    /// # Errors
+    /// When they say something that this version does not understand.
+    pub fn read(&self, mut facts: pb::Facts) -> Result<Facts, DecodeError> {
+        let replaced = facts.replaced.take().unwrap_or_default().numbers;
+        let mut facts = Facts::try_from(facts)?;
+        let put: BTreeSet<FactKey> = facts.put.iter().map(Fact::key).collect();
+        let old = replaced.iter().filter_map(|n| self.keys.get(*n as usize));
+        let gone = old.flatten().filter(|key| !put.contains(key));
+        facts.removed.extend(gone.cloned());
+        Ok(facts)
+    }
+}
+
+/// What an agent that has sent `known` lacks of the complete `facts`.
+pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
+    let buckets = known.digests.len();
+    // Only complete facts take an agent's index back, as after a recovery from an older state.
+    if !facts.complete || buckets == 0 || known.index > facts.index {
+        return facts.into();
+    }
+    let all = facts.put.iter();
+    let all: Vec<(usize, pb::Fact)> = all.map(|f| (bucket(&f.key(), buckets), f.into())).collect();
+    let mut differences = known.digests.clone();
+    for (bucket, fact) in &all {
+        differences[*bucket] ^= digest(fact);
+    }
+    let put = all
+        .into_iter()
+        .filter(|(bucket, _)| differences[*bucket] != 0);
+    let numbers = (0..)
+        .zip(&differences)
+        .filter(|(_, differs)| **differs != 0);
+    pb::Facts {
+        index: facts.index,
+        complete: false,
+        put: put.map(|(_, fact)| fact).collect(),
+        removed: Vec::new(),
+        replaced: Some(pb::Buckets {
+            numbers: numbers.map(|(number, _)| number).collect(),
+        }),
+    }
+}
+
+/// Part of the protocol: all versions have to agree on it.
+fn bucket(key: &FactKey, buckets: usize) -> usize {
+    let id = match key {
+        FactKey::Network(_) => "",
+        FactKey::Service(_, service) => service.as_str(),
+        FactKey::Member(_, task) => task.as_str(),
+    };
+    (hash(key.network().as_str().bytes().chain(id.bytes())) % buckets as u64) as usize
+}
+
+fn digest(fact: &pb::Fact) -> u64 {
+    hash(fact.encode_to_vec())
+}
+
+/// FNV-1a, and then the finaliser of SplitMix64: changes in the last bytes of two facts must not cancel each other.
+fn hash(bytes: impl IntoIterator<Item = u8>) -> u64 {
+    let eat = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.into_iter().fold(0xcbf2_9ce4_8422_2325, eat);
+    let hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = (hash ^ hash >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ hash >> 31
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::network::MemberFact;
+    use std::collections::BTreeMap;
+
+    fn facts(index: u64, tasks: std::ops::Range<u16>, idle: u16) -> Facts {
+        let member = |task: u16| {
+            Fact::Member(MemberFact {
+                task: format!("task{task}").into(),
+                network: "net".into(),
+                service: "web".into(),
+                names: vec![format!("web.{task}")],
+                addresses: vec![[10, 0, (task >> 8) as u8, task as u8].into()],
+                node: "node".into(),
+                host: [192, 0, 2, 1].into(),
+                tunnel_key: None,
+                serves: task != idle,
+            })
+        };
+        Facts {
+            index,
+            complete: true,
+            put: tasks.map(member).collect(),
+            removed: Vec::new(),
+        }
+    }
+
+    /// Checks that an agent that knew `old` comes to know `new`. Returns what it is sent.
+    fn sent(
+        old: Facts,
+        new: Facts,
+        leader: fn(&Facts, &pb::FactsSummary) -> pb::Facts,
+    ) -> pb::Facts {
+        let summary = Summary::of(&old);
+        let message = leader(&new, &summary.message());
+        let (mut known, mut wanted) = (BTreeMap::new(), BTreeMap::new());
+        old.update(&mut known);
+        summary.read(message.clone()).unwrap().update(&mut known);
+        new.update(&mut wanted);
+        assert_eq!(known, wanted);
+        message
+    }
+
+    #[test]
+    fn a_new_leader_sends_about_as_much_as_has_changed() {
+        let old = || facts(5, 0..2000, 7);
+        assert!(sent(old(), facts(9, 0..2000, 7), resume).put.is_empty());
+        // One is gone, one is new, and two have changed.
+        let message = sent(old(), facts(9, 1..2001, 8), resume);
+        assert!(message.put.len() <= 8 * FACTS_PER_BUCKET, "{message:?}");
+        sent(old(), facts(9, 0..0, 0), resume);
+        sent(facts(5, 0..0, 0), old(), resume);
+    }
+
+    #[test]
+    fn an_older_state_and_an_older_manager_send_everything() {
+        assert!(sent(facts(9, 0..50, 7), facts(5, 1..50, 7), resume).complete);
+        assert!(sent(facts(5, 0..50, 7), facts(9, 1..50, 7), |all, _| all.into()).complete);
+    }
+
+    #[test]
+    fn buckets_are_the_same_in_every_version() {
+        let key = FactKey::Member("net".into(), "task1".into());
+        assert_eq!(bucket(&key, 1000), 37);
+    }
+}
