@@ -169,7 +169,10 @@ impl World {
     fn do_for_worker(&mut self, host: Id, output: Output) {
         match output {
             Output::Journal(writes) => self.write_journal(host, writes),
-            Output::Do(action) => self.execute(host, action),
+            Output::Do(action) => {
+                self.add_load(host);
+                self.execute(host, action);
+            }
             Output::Report { sequence, statuses } => self.report(host, sequence, statuses),
             Output::NeedComplete => {
                 if let Some(session) = self.open_session_of(host) {

@@ -1,7 +1,7 @@
 //! What is going to happen, in the order of time.
 
 use agent::worker;
-use manager::leader::SessionId;
+use manager::leader::{Input, SessionId};
 use model::assignment::Assignments;
 use model::control::{ControlError, Written};
 use model::network::Facts;
@@ -90,6 +90,10 @@ pub(super) enum Event {
     Resign,
     /// From now on the leadership changes after each entry, for this long.
     Hops { time: Duration },
+    /// From now on each action of a host keeps its daemon busy for this long.
+    Slow { host: Id, cost: Duration },
+    /// A host's answer arrives at the manager that asked.
+    HostAnswers { manager: Id, input: Box<Input> },
     /// A daemon is started, if its host is up.
     StartDaemon { host: Id },
     /// A host gets its power back.

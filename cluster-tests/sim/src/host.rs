@@ -2,6 +2,7 @@
 
 use super::daemon::Daemon;
 use super::events::{Event, Id};
+use super::slow::Load;
 use super::world::World;
 use agent::worker::{Existing, Exit, Health, TaskRecord};
 use model::assignment::AssignedTask;
@@ -43,6 +44,7 @@ pub(super) struct Host {
     pub(super) payloads: BTreeSet<PayloadId>,
     /// What it knows of networks.
     pub(super) facts: BTreeMap<FactKey, Fact>,
+    pub(super) load: Load,
     pub(super) next_pid: i64,
     /// Its clock is off by this many nanoseconds.
     pub(super) skew: i64,
@@ -129,6 +131,7 @@ impl Host {
             given_up: BTreeSet::new(),
             payloads: BTreeSet::new(),
             facts: BTreeMap::new(),
+            load: Load::default(),
             next_pid: 100,
             skew,
         }

@@ -24,6 +24,7 @@ mod plans;
 mod rng;
 mod script;
 mod session;
+mod slow;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -110,6 +111,8 @@ pub struct Summary {
     pub adopted: u64,
     /// Those that were released.
     pub released: u64,
+    /// Slow hosts that were declared down.
+    pub mistaken: u64,
 }
 
 impl std::ops::AddAssign<&Summary> for Summary {
@@ -143,6 +146,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.claimed += other.claimed;
         self.adopted += other.adopted;
         self.released += other.released;
+        self.mistaken += other.mistaken;
     }
 }
 

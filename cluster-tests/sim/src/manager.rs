@@ -109,8 +109,7 @@ impl World {
                 session,
                 facts,
             } => self.send_down(manager, &node, session, DownMessage::Facts(facts)),
-            // Only of nodes that stop their tasks by themselves, which these are not.
-            Output::AskHost { .. } => {}
+            Output::AskHost { node, witness, .. } => self.ask_host(manager, node, witness),
             Output::WakeAt(at) => {
                 let state = &mut self.managers[manager];
                 state.alarms += 1;

@@ -106,6 +106,8 @@ impl World {
                 let time = seconds(time)?;
                 self.begin_hops(time);
             }
+            ["slow", host, cost] => self.set_slow(number(host)?, seconds(cost)?),
+            ["supervised", host] => self.supervise(number(host)?),
             ["kill", host] => self.crash_daemon(number(host)?),
             ["start", host] => self.start_daemon(number(host)?),
             ["cut", host] => self.lose_power(number(host)?),

@@ -145,13 +145,15 @@ impl World {
                 self.sessions[session].leader = LeaderSide::Open;
                 self.send_down(manager, &node, id, DownMessage::Welcome);
                 let addr = format!("10.0.0.{}", self.sessions[session].host + 1);
+                let host = &self.hosts[self.sessions[session].host];
+                let (absence_limit, presence_port) = host.load.supervisor();
                 Input::SessionOpened {
                     node,
                     session: id,
                     description,
                     addr,
-                    absence_limit: None,
-                    presence_port: None,
+                    absence_limit,
+                    presence_port,
                 }
             }
             UpMessage::Heartbeat => Input::Heartbeat { node, session: id },

@@ -47,6 +47,7 @@ fn is_varied(total: &Summary) {
         total.claimed,
         total.adopted,
         total.released,
+        total.mistaken,
         total.snapshots,
         total.unknown_committed,
         total.unknown_lost,

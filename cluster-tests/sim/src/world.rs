@@ -174,6 +174,7 @@ impl World {
             self.after(delay, Event::Join { host });
         }
         self.plan_hops(self.seed);
+        self.plan_slow_hosts(self.seed);
         self.after(Duration::from_secs(2), Event::NextRequest);
         self.after(Duration::from_secs(5), Event::Fault);
         self.at(START + CALM, Event::Calm);
@@ -256,6 +257,9 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
+        if let Some(at) = self.held_until(&event) {
+            return self.at(at, event);
+        }
         match event {
             Event::NextRequest => self.next_request(),
             Event::Try { request, attempt } => self.try_request(request, attempt),
@@ -318,6 +322,8 @@ impl World {
             Event::Wander { host, number } => self.wander(host, number),
             Event::Resign => self.resign(),
             Event::Hops { time } => self.begin_hops(time),
+            Event::Slow { host, cost } => self.set_slow(host, cost),
+            Event::HostAnswers { manager, input } => self.step_leader(manager, *input),
             Event::StartDaemon { host } => self.start_daemon(host),
             Event::Boot { host } => self.boot(host),
             Event::Rejoin { host } => self.rejoin(host),

@@ -165,6 +165,14 @@ impl World {
         }
         for event in &applied.events {
             self.count(event);
+            if let Event::Node(Changed {
+                old: Some(old),
+                new: Some(new),
+                ..
+            }) = event
+            {
+                self.check_slow_host(old, new);
+            }
             match event {
                 Event::Node(Changed { id, new: None, .. }) => self.node_was_removed(id),
                 Event::Node(Changed {

@@ -1,0 +1,122 @@
+//! Slow hosts, and the rule that overload does not feed itself.
+//!
+//! Whatever a slow host prepares, starts or stops keeps its daemon from its session for a while. A leader that takes that for a
+//! loss moves the tasks, which is work for the next host, and for this one when it is back.
+
+use super::events::{Event, Id};
+use super::world::World;
+use super::{CALM, HOSTS};
+use manager::leader::{Input, Witness};
+use model::{Node, NodeId, NodeState, Timestamp};
+use std::time::Duration;
+
+/// A host is no further behind; a daemon that is silent for 30 s counts as hung.
+const LONGEST_STALL: Duration = Duration::from_secs(20);
+/// One seed in so many has slow hosts beside its other faults.
+const SLOW_SEEDS: u64 = 4;
+/// A leader may mistake a slow host for a dead one so often within this time, if it cannot ask the host.
+const MOST_MISTAKES: usize = 3;
+const MISTAKES_WITHIN: Duration = Duration::from_secs(300);
+/// What a supervised host says of itself.
+const ABSENCE_LIMIT: Duration = Duration::from_secs(60);
+const PRESENCE_PORT: u16 = 7946;
+
+/// How slow a host is.
+#[derive(Default)]
+pub(super) struct Load {
+    /// Of each action of the executor.
+    cost: Duration,
+    /// Its daemon neither speaks nor hears before.
+    stalled_until: Timestamp,
+    /// Leaders reach the port of its supervisor.
+    is_supervised: bool,
+    /// When it was declared down though it was only slow, and in which term.
+    mistakes: Vec<(Timestamp, u64)>,
+}
+
+impl Load {
+    /// The absence limit and the presence port that a session begins with.
+    pub(super) fn supervisor(&self) -> (Option<Duration>, Option<u16>) {
+        let supervisor = self.is_supervised.then_some((ABSENCE_LIMIT, PRESENCE_PORT));
+        supervisor.unzip()
+    }
+}
+
+impl World {
+    /// In some seeds two hosts get slow, until the calm.
+    pub(super) fn plan_slow_hosts(&mut self, seed: u64) {
+        if seed % SLOW_SEEDS != 1 {
+            return;
+        }
+        for _ in 0..2 {
+            let (host, cost) = (self.rng.below(HOSTS), self.rng.millis(100, 1500));
+            let begin = self.rng.millis(10_000, CALM.as_millis() as u64 / 2);
+            self.after(begin, Event::Slow { host, cost });
+        }
+    }
+
+    pub(super) fn set_slow(&mut self, host: Id, cost: Duration) {
+        self.trace(|| format!("each action takes daemon {host} {cost:?}"));
+        self.hosts[host].load.cost = cost;
+    }
+
+    /// From its next session on.
+    pub(super) fn supervise(&mut self, host: Id) {
+        self.hosts[host].load.is_supervised = true;
+    }
+
+    /// A host begins an action.
+    pub(super) fn add_load(&mut self, host: Id) {
+        let load = &mut self.hosts[host].load;
+        if !self.calm {
+            let until = load.stalled_until.max(self.now) + load.cost;
+            load.stalled_until = until.min(self.now + LONGEST_STALL);
+        }
+    }
+
+    /// Until when an event has to wait for a daemon that is busy.
+    pub(super) fn held_until(&self, event: &Event) -> Option<Timestamp> {
+        let (Event::Heartbeat { session } | Event::Up { session } | Event::Down { session }) =
+            event
+        else {
+            return None;
+        };
+        let load = &self.hosts[self.sessions[*session].host].load;
+        Some(load.stalled_until).filter(|until| *until > self.now)
+    }
+
+    /// A host's kernel answers however busy its daemon is.
+    pub(super) fn ask_host(&mut self, manager: Id, node: NodeId, witness: Witness) {
+        let host = self.hosts.iter().position(|host| host.node == node);
+        if host.is_some_and(|h| self.hosts[h].load.is_supervised && self.net.reaches(manager, h)) {
+            let delay = self.net.latency(&mut self.rng) * 2;
+            let input = Box::new(Input::HostAnswers { node, witness });
+            self.after(delay, Event::HostAnswers { manager, input });
+        }
+    }
+
+    /// The rule: a slow host that can be asked is never declared down, and another one not again and again.
+    pub(super) fn check_slow_host(&mut self, old: &Node, new: &Node) {
+        let is_lost = old.status.state != NodeState::Down
+            && new.status.state == NodeState::Down
+            && new.status.message == "heartbeat failure";
+        let host = self.hosts.iter().position(|host| host.node == new.id);
+        let (true, Some(host), Some(leader)) = (is_lost, host, self.log.leader) else {
+            return;
+        };
+        let (now, term) = (self.now, self.log.term);
+        let is_there = self.hosts[host].daemon.is_some() && self.net.reaches(leader, host);
+        let load = &mut self.hosts[host].load;
+        if !is_there || load.stalled_until <= now {
+            return;
+        }
+        self.summary.mistaken += 1;
+        let counts = |(at, of): &(Timestamp, u64)| *of == term && now.since(*at) < MISTAKES_WITHIN;
+        load.mistakes.retain(counts);
+        load.mistakes.push((now, term));
+        let count = load.mistakes.len();
+        if load.is_supervised || count > MOST_MISTAKES {
+            self.fail(|| format!("overload feeds itself: host {host} is only slow, and was declared down {count} times"));
+        }
+    }
+}
