@@ -525,7 +525,8 @@ impl Host {
         format!("{}/{OWN_GROUP}", self.cgroup())
     }
 
-    fn log_file(&self) -> PathBuf {
+    /// The file with all that its daemons have logged.
+    pub fn log_file(&self) -> PathBuf {
         self.dir.join("daemon.log")
     }
 

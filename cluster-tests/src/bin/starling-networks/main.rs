@@ -1,4 +1,5 @@
-//! Proves networks over hosts for long, and measures them. `scripts/soak-networks` and `scripts/measure-networks` run it.
+//! Proves networks over hosts for long, and measures them. `scripts/soak-networks`, `scripts/measure-networks` and
+//! `scripts/measure-scale` run it.
 #![forbid(unsafe_code)]
 
 mod databases;
@@ -6,6 +7,7 @@ mod figures;
 mod measure;
 mod pairs;
 mod remains;
+mod scale;
 mod soak;
 
 use std::path::PathBuf;
@@ -34,6 +36,12 @@ enum Command {
         #[arg(long)]
         only: Option<String>,
     },
+    /// Start one large service on clusters of several sizes, and print what it took
+    Scale {
+        /// Numbers of workers; each gets 30 replicas
+        #[arg(default_values_t = [4, 10, 20, 40])]
+        workers: Vec<u8>,
+    },
     /// Print a table of figures
     Measure {
         /// Only this part: wire, names, tasks or ports
@@ -53,6 +61,7 @@ fn main() {
             &databases,
             only.as_deref(),
         ),
+        Command::Scale { workers } => scale::measure(&workers),
         Command::Measure { only } => measure::measure(only.as_deref()),
     };
     if let Err(error) = done {
