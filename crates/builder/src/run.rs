@@ -54,7 +54,7 @@ impl Runner {
     pub(crate) fn open(engine: Engine, directory: &Path) -> Result<Self> {
         let (mounts, sockets) = (directory.join("mounts"), directory.join("sockets"));
         if sockets.exists() {
-            fs::remove_dir_all(&sockets)?;
+            rooted::remove_tree(&sockets)?;
         }
         // Steps make setuid programs in the one, and the other signs with clients' keys.
         for closed in [&mounts, &sockets] {

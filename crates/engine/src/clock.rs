@@ -1,5 +1,6 @@
 //! The host's clock, and times as text.
 
+use chrono::{DateTime, Local};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) use notation::time::parse_nanos as parse_utc;
@@ -12,7 +13,13 @@ pub(crate) fn now() -> u64 {
     })
 }
 
-/// `Jan  2 15:04:05` in UTC, as syslog has it.
+/// Seconds that the host's time zone is ahead of UTC at this time.
+pub(crate) fn zone_offset(seconds: i64) -> i64 {
+    let time = DateTime::from_timestamp(seconds, 0).unwrap_or_default();
+    time.with_timezone(&Local).offset().local_minus_utc().into()
+}
+
+/// `Jan  2 15:04:05`, as syslog has it; in UTC unless the caller adds an offset.
 pub(crate) fn stamp(seconds: i64) -> String {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",

@@ -100,7 +100,7 @@ impl Paths {
         self.empty.clone()
     }
 
-    /// Moves a volume out of the way. Nothing may be mounted in it: [`Paths::empty_trash`] would delete that.
+    /// Moves a volume out of the way. What is mounted in it moves along, and keeps it in the trash.
     pub(crate) fn discard_volume(&self, name: &str) -> io::Result<()> {
         std::fs::rename(self.volumes.join(name), self.trash_name("volume"))
     }
@@ -197,7 +197,7 @@ impl Paths {
         };
         for entry in entries.flatten() {
             let path = entry.path();
-            match images::remove_tree(&path) {
+            match rooted::remove_tree(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!(path = %path.display(), %error, "cannot delete");
                 }

@@ -23,7 +23,6 @@ mod chain;
 mod commit;
 mod compression;
 mod document;
-mod erase;
 mod error;
 #[cfg(test)]
 mod fuzz;
@@ -50,7 +49,6 @@ pub use catalog::{Images, Pruned, Removal, Usage};
 pub use chain::{Chain, ChainError, Lower};
 pub use commit::Commit;
 pub use dockerfile::{ImageConfig, StringSet};
-pub use erase::remove_tree;
 pub use error::{
     ErrorKind, FormatError, ImportError, LayerError, LoadError, LookupError, OpenError, PullError,
     RemoveError, SaveError, StoreError, TagError,

@@ -206,7 +206,7 @@ impl Drop for Temporary {
         if self.path.as_os_str().is_empty() {
             return;
         }
-        if let Err(error) = crate::remove_tree(&self.path)
+        if let Err(error) = rooted::remove_tree(&self.path)
             && error.kind() != io::ErrorKind::NotFound
         {
             // It lies in `tmp`, which the next open empties.
@@ -287,7 +287,7 @@ fn sync_parent(path: &Path) -> Result<(), StoreError> {
 }
 
 fn remove_dir_if_there(path: &Path) -> Result<(), StoreError> {
-    match crate::remove_tree(path) {
+    match rooted::remove_tree(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StoreError::at("empty", path)),
     }

@@ -280,7 +280,7 @@ impl Unpacker {
         let was_whiteout = whiteout::is_whiteout(parent, name);
         self.parent = None;
         let removed = if file_type.is_dir() {
-            crate::remove_tree(&rooted::proc_path(parent, name))
+            rooted::remove_tree(&rooted::proc_path(parent, name))
         } else {
             rustix::fs::unlinkat(parent, name, AtFlags::empty()).map_err(io::Error::from)
         };

@@ -42,7 +42,7 @@ pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 
 /// Removes a directory with all that is in it; nothing happens when there is none.
 pub(crate) fn remove_dir(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
+    match rooted::remove_tree(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     }

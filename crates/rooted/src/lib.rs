@@ -3,6 +3,10 @@
 //! else a moment later.
 #![forbid(unsafe_code)]
 
+mod erase;
+
+pub use erase::{is_mount_point, remove_tree};
+
 use std::ffi::OsStr;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;

@@ -26,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "scheduler",
             "wire",
             "consensus",
+            "rooted",
         ],
     ),
     ("agent", &["model", "wire"]),
@@ -282,6 +283,25 @@ fn the_engine_knows_containers_and_no_tasks() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn no_recursive_deletion_can_cross_a_mount() {
+    let crates = root().join("crates");
+    let mut wrong = Vec::new();
+    for (path, content) in sources() {
+        let Ok(inner) = path.strip_prefix(&crates) else {
+            continue;
+        };
+        if inner.iter().any(|it| it == "tests" || it == "tests.rs") {
+            continue;
+        }
+        let calls = code_lines(&content)
+            .into_iter()
+            .filter(|(_, line)| line.contains("remove_dir_all("));
+        wrong.extend(calls.map(|(number, _)| format!("{}:{number}", inner.display())));
+    }
+    assert!(wrong.is_empty(), "use rooted::remove_tree: {wrong:#?}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl Scratch {
     /// Removes what an earlier daemon left.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         if path.exists()
-            && let Err(error) = images::remove_tree(path)
+            && let Err(error) = rooted::remove_tree(path)
         {
             tracing::warn!(%error, "cannot remove the build contexts of an earlier run");
         }
@@ -63,7 +63,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
         // What stays goes at the next start.
-        let remove = move || drop(images::remove_tree(&path));
+        let remove = move || drop(rooted::remove_tree(&path));
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn_blocking(remove)),
             Err(_) => remove(),

@@ -117,7 +117,7 @@ impl Caches {
                 foreign.insert(name);
             } else if let Ok(description) = serde_json::from_value(json) {
                 all.insert(name, Cache::new(description));
-            } else if let Err(error) = images::remove_tree(&entry.path()) {
+            } else if let Err(error) = rooted::remove_tree(&entry.path()) {
                 tracing::warn!(name, %error, "what is left of a cache mount stays");
                 foreign.insert(name);
             }
@@ -268,7 +268,7 @@ impl Caches {
         };
         let directory = self.directory.join(name);
         unless_missing(fs::remove_file(directory.join(DESCRIPTION)))?;
-        unless_missing(images::remove_tree(&directory))
+        unless_missing(rooted::remove_tree(&directory))
     }
 }
 

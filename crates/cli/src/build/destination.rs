@@ -79,7 +79,7 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         // Mostly it is not there.
-        let _ = fs::remove_file(&self.temporary).or_else(|_| fs::remove_dir_all(&self.temporary));
+        let _ = rooted::remove_tree(&self.temporary);
     }
 }
 

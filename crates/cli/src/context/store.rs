@@ -215,7 +215,7 @@ impl Store<'_> {
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
-        let remove = |kind| if_there(fs::remove_dir_all(self.directory(kind, name)));
+        let remove = |kind| if_there(rooted::remove_tree(&self.directory(kind, name)));
         remove("meta")
             .and_then(|()| remove("tls"))
             .map_err(|source| self.unwritable(source))

@@ -69,7 +69,7 @@ impl Draft {
 
     pub(super) fn remove(&self) -> Result<()> {
         self.require()?;
-        fs::remove_dir_all(&self.directory).map_err(failed("remove", &self.directory))
+        rooted::remove_tree(&self.directory).map_err(failed("remove", &self.directory))
     }
 
     fn require(&self) -> Result<()> {

@@ -76,7 +76,7 @@ impl Engine {
             spec.volatile = true;
             let Rootfs::Overlay { work, .. } = &mut spec.rootfs;
             *work = paths.rootfs(&record.id).join(WORK);
-            match std::fs::remove_dir_all(&work) {
+            match rooted::remove_tree(work) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
                 _ => files::make_directory(work, files::PRIVATE)?,
             }

@@ -73,7 +73,8 @@ impl Sender {
 
     fn head(&self, format: SyslogFormat, time: i64) -> String {
         let (host, tag, pid) = (&self.host, self.tag(), std::process::id());
-        let stamp = || clock::stamp(time / NANOS);
+        // These formats name no zone, and receivers take them for local time (RFC 3164, 4.1.2).
+        let stamp = || clock::stamp(time / NANOS + clock::zone_offset(time / NANOS));
         let modern = |length| format!("1 {}Z {host} {tag} {pid} {tag} - ", &fixed(time)[..length]);
         match format {
             SyslogFormat::Local => format!("{} {tag}[{pid}]: ", stamp()),
@@ -157,17 +158,30 @@ mod tests {
             .map(|bytes| String::from_utf8(bytes).unwrap())
     }
 
+    /// Five hours behind UTC in January.
+    const ZONE: &str = "EST5EDT,M3.2.0,M11.1.0";
+
+    /// The zone belongs to the process, so the test runs itself again in one that it knows.
     #[test]
-    fn syslog_has_four_formats() {
+    fn syslog_has_four_formats_and_the_old_ones_local_time() {
+        if std::env::var("TZ").as_deref() != Ok(ZONE) {
+            let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+            again.arg("syslog_has_four_formats").env("TZ", ZONE);
+            let done = again.output().unwrap();
+            let said = String::from_utf8_lossy(&done.stdout);
+            return assert!(said.contains("ok. 1 passed"), "{said}");
+        }
+        // In July 2026.
+        assert_eq!(clock::zone_offset(1_783_000_000), -4 * 3600);
         let (tag, pid) = ("0123456789ab", std::process::id());
         for (format, head) in [
             (
                 SyslogFormat::Local,
-                format!("Jan  1 00:01:01 {tag}[{pid}]:"),
+                format!("Dec 31 19:01:01 {tag}[{pid}]:"),
             ),
             (
                 SyslogFormat::Rfc3164,
-                format!("Jan  1 00:01:01 h {tag}[{pid}]:"),
+                format!("Dec 31 19:01:01 h {tag}[{pid}]:"),
             ),
             (
                 SyslogFormat::Rfc5424,

@@ -2,14 +2,13 @@
 
 use super::Volume;
 use crate::error::VolumeError;
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags};
+use rooted::is_mount_point;
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, UnmountFlags};
+use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
 use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::io;
-use std::net::ToSocketAddrs;
-use std::path::Path;
+use std::net::{IpAddr, ToSocketAddrs};
 
 /// Options that Docker's driver knows, and which other ones each needs.
 const OPTIONS: [(&str, &[&str]); 3] = [
@@ -17,10 +16,6 @@ const OPTIONS: [(&str, &[&str]); 3] = [
     ("o", &["device", "type"]),
     ("device", &["type"]),
 ];
-/// Tries to unmount what is busy: whoever looks at it (a backup, a shell) may be done in a moment.
-const UNMOUNT_TRIES: u32 = 5;
-/// Pause between two of them.
-const UNMOUNT_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// Says what is wrong with the options, in Docker's words.
 pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), VolumeError> {
@@ -43,18 +38,17 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), VolumeErro
 
 /// Mounts the volume's device. A volume without options has none; one that is mounted already stays so.
 pub(super) fn mount(volume: &Volume) -> Result<(), VolumeError> {
-    let option = |name: &str| volume.options.get(name).map_or("", String::as_str);
-    let (kind, device) = (option("type"), option("device"));
-    if device.is_empty() || is_mounted(&volume.mountpoint) {
-        return Ok(());
-    }
+    let (kind, device) = (option(volume, "type"), option(volume, "device"));
     let failed = |source: io::Error| VolumeError::Mount {
         name: volume.name.clone(),
         device: device.into(),
         source,
     };
-    let (flags, data) = flags(option("o"));
-    let data = resolved(kind, data).map_err(failed)?;
+    if device.is_empty() || is_mount_point(&volume.mountpoint).map_err(failed)? {
+        return Ok(());
+    }
+    let (flags, data) = flags(option(volume, "o"));
+    let data = with_address(kind, device, data).map_err(failed)?;
     let data = CString::new(data.join(",")).map_err(|e| failed(e.into()))?;
     let data = (!data.is_empty()).then_some(data);
     let target = &volume.mountpoint;
@@ -66,35 +60,42 @@ pub(super) fn mount(volume: &Volume) -> Result<(), VolumeError> {
         let again = rustix::mount::mount_remount(target, MountFlags::BIND | rest, c"");
         if let Err(errno) = again {
             // The first error is the one to tell.
-            let _ = unmount(target);
+            let _ = unmount(volume);
             return Err(failed(errno.into()));
         }
     }
     Ok(())
 }
 
-/// What is not mounted is no error.
-pub(super) fn unmount(target: &Path) -> io::Result<()> {
-    for _ in 0..UNMOUNT_TRIES {
-        if !is_mounted(target) {
-            return Ok(());
-        }
-        match rustix::mount::unmount(target, UnmountFlags::NOFOLLOW) {
-            Ok(()) | Err(Errno::INVAL) => {}
-            Err(Errno::BUSY) => std::thread::sleep(UNMOUNT_PAUSE),
-            Err(errno) => return Err(errno.into()),
-        }
-    }
-    if is_mounted(target) {
-        return Err(Errno::BUSY.into());
-    }
-    Ok(())
+fn option<'a>(volume: &'a Volume, name: &str) -> &'a str {
+    volume.options.get(name).map_or("", String::as_str)
 }
 
-fn is_mounted(path: &Path) -> bool {
-    let flags = AtFlags::SYMLINK_NOFOLLOW;
-    let looked = rustix::fs::statx(CWD, path, flags, StatxFlags::BASIC_STATS);
-    looked.is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+/// Succeeds only when nothing is mounted on the volume any more. What is busy is detached, as in Docker.
+pub(super) fn unmount(volume: &Volume) -> io::Result<()> {
+    let target = &volume.mountpoint;
+    let may_be_bind =
+        volume.options.is_empty() || flags(option(volume, "o")).0.contains(MountFlags::BIND);
+    loop {
+        match is_mount_point(target) {
+            Ok(true) => {}
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return Ok(()),
+        }
+        match rustix::mount::unmount(target, UnmountFlags::NOFOLLOW) {
+            Err(Errno::BUSY) => {}
+            other => {
+                other?;
+                continue;
+            }
+        }
+        if may_be_bind {
+            // Otherwise the unmount of what is below it propagates to the host's originals.
+            let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
+            rustix::mount::mount_change(target, private)?;
+        }
+        rustix::mount::unmount(target, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH)?;
+    }
 }
 
 /// Flags of mount(2), and what is for the file system itself.
@@ -134,24 +135,42 @@ fn flags(options: &str) -> (MountFlags, Vec<String>) {
     (flags, data)
 }
 
-/// The kernel wants the address of a server of files, not its name.
-fn resolved(kind: &str, data: Vec<String>) -> io::Result<Vec<String>> {
-    if !kind.starts_with("nfs") && kind != "cifs" {
-        return Ok(data);
-    }
-    let resolve = |option: String| match option.strip_prefix("addr=") {
-        None => Ok(option),
-        Some(name) => {
-            let mut found = (name, 0).to_socket_addrs()?;
-            let found = found.next().ok_or_else(|| {
-                io::Error::other(format!(
-                    "error resolving passed in network volume address: {name}"
-                ))
-            })?;
-            Ok(format!("addr={}", found.ip()))
-        }
+/// The kernel resolves no names: it needs the server's address in `addr=`. Without that option the device names the server.
+fn with_address(kind: &str, device: &str, mut data: Vec<String>) -> io::Result<Vec<String>> {
+    let server = match kind {
+        "nfs" | "nfs4" => device.split_once(":/").map(|(server, _)| server),
+        "cifs" | "smb3" => device
+            .strip_prefix("//")
+            .or(device.strip_prefix(r"\\"))
+            .and_then(|rest| rest.split(['/', '\\']).next()),
+        _ => return Ok(data),
     };
-    data.into_iter().map(resolve).collect()
+    let is_address = |option: &String| option.starts_with("addr=") || option.starts_with("ip=");
+    if !data.iter().any(is_address) {
+        let server = server.filter(|server| !server.is_empty());
+        data.extend(server.map(|server| format!("addr={server}")));
+    }
+    for option in data.iter_mut().filter(|option| is_address(option)) {
+        if let Some((key, server)) = option.split_once('=') {
+            *option = format!("{key}={}", resolve(server)?);
+        }
+    }
+    Ok(data)
+}
+
+/// IPv4 is preferred, as in Docker.
+fn resolve(server: &str) -> io::Result<IpAddr> {
+    let failed = |why: String| {
+        io::Error::other(format!(
+            "error resolving passed in network volume address: {server}: {why}"
+        ))
+    };
+    let found = (server.trim_matches(['[', ']']), 0).to_socket_addrs();
+    let found = found.map_err(|error| failed(error.to_string()))?;
+    let first = found
+        .map(|address| address.ip())
+        .min_by_key(IpAddr::is_ipv6);
+    first.ok_or_else(|| failed("it has no address".into()))
 }
 
 #[cfg(test)]
@@ -182,7 +201,33 @@ mod tests {
         let (set, data) = flags("ro,size=1m,nosuid,suid,uid=7");
         assert_eq!(set, MountFlags::RDONLY);
         assert_eq!(data, ["size=1m", "uid=7"]);
-        let data = resolved("nfs", vec!["addr=127.0.0.1".into(), "nolock".into()]).unwrap();
-        assert_eq!(data, ["addr=127.0.0.1", "nolock"]);
+    }
+
+    #[test]
+    fn the_server_of_a_share_is_resolved() {
+        for (kind, device, given, expected) in [
+            (
+                "cifs",
+                "//localhost/share",
+                "vers=3",
+                "vers=3,addr=127.0.0.1",
+            ),
+            ("smb3", r"\\localhost\share", "", "addr=127.0.0.1"),
+            ("cifs", "//other/share", "addr=localhost", "addr=127.0.0.1"),
+            ("cifs", "//other/share", "ip=127.0.0.2", "ip=127.0.0.2"),
+            (
+                "nfs",
+                ":/export",
+                "addr=localhost,soft",
+                "addr=127.0.0.1,soft",
+            ),
+            ("nfs4", "localhost:/export", "", "addr=127.0.0.1"),
+            ("nfs", "[::1]:/export", "", "addr=::1"),
+            ("nfs", ":/export", "soft", "soft"),
+            ("none", "//srv/share", "", ""),
+        ] {
+            let data = with_address(kind, device, flags(given).1).unwrap();
+            assert_eq!(data.join(","), expected, "{device}");
+        }
     }
 }

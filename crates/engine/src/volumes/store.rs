@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use tokio::sync::broadcast;
 
 /// Version of `volume.json`. Another one is not read, and its volume is left alone.
@@ -29,6 +29,10 @@ const COPY: &str = "volume.json.copy";
 const UNFINISHED: &str = "volume.json.new";
 /// Mark of a volume that an image's content is being copied to.
 const FILLING: &str = "filling";
+/// Where Docker keeps the options of a volume.
+const DOCKER_OPTIONS: &str = "opts.json";
+/// Docker's database of volumes, beside their directories.
+const DOCKER_DATABASE: &str = "metadata.db";
 /// Mode of a volume's directory: programs of any user may go through it, only root sees what is in it.
 pub(super) const MODE: u32 = 0o701;
 /// Events that a listener may be behind.
@@ -46,14 +50,11 @@ struct Row {
 /// A volume with what is done with it.
 pub(crate) struct Entry {
     volume: Volume,
-    /// Held while its device is mounted or unmounted, or its content copied from an image.
-    busy: Mutex<Uses>,
-}
-
-#[derive(Default)]
-struct Uses {
-    /// Containers that run with it: its device stays mounted.
-    mounted_for: BTreeSet<String>,
+    /// Held while its device is mounted or unmounted, or its content copied from an image. A silent server can make that last
+    /// for ever, so whoever stops or removes something does not wait for it.
+    busy: Mutex<()>,
+    /// Containers that run with it: its device stays mounted. They are added under `busy`.
+    mounted_for: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -97,6 +98,8 @@ impl Store {
             users,
             ..Index::default()
         };
+        // Version 0.2.0 may have been run on Docker's data root. A volume without a record is Docker's then.
+        let shared_with_docker = paths.volumes().join(DOCKER_DATABASE).is_file();
         for entry in std::fs::read_dir(paths.volumes())? {
             let directory = entry?.path();
             let volume = match read(&directory) {
@@ -106,7 +109,9 @@ impl Store {
                     let name = directory.file_name().unwrap_or_default().to_string_lossy();
                     // Without any record, whoever wants the volume next says what it is.
                     if !directory.join(META).exists() && !directory.join(COPY).exists() {
-                        if index.users.contains_key(&*name) || !remove_unfinished(&directory) {
+                        if !shared_with_docker
+                            && (index.users.contains_key(&*name) || !remove_unfinished(&directory))
+                        {
                             tracing::warn!(%path, "this volume has no record: it gets one when it is used");
                         }
                         continue;
@@ -116,11 +121,12 @@ impl Store {
                     continue;
                 }
             };
+            let entry = Entry::new(volume);
+            let volume = &entry.volume;
             if let Some(owner) = &volume.owner {
                 let stays = containers.leave_volumes.contains(owner)
                     || index.users.contains_key(&volume.name);
-                if containers.gone.contains(owner) && !stays {
-                    store.discard(&volume);
+                if containers.gone.contains(owner) && !stays && store.discard_own(&entry) {
                     continue;
                 }
                 if containers.unreadable.contains(owner) {
@@ -129,7 +135,7 @@ impl Store {
                 }
             }
             let name = volume.name.clone();
-            index.entries.insert(name, Arc::new(Entry::new(volume)));
+            index.entries.insert(name, Arc::new(entry));
         }
         *lock(&store.index) = index;
         Ok(store)
@@ -218,6 +224,10 @@ impl Store {
         // One that was put there by hand since the start keeps what it is.
         let volume = match read(&directory) {
             Ok(found) => found,
+            Err(_) if directory.join(DOCKER_OPTIONS).exists() => {
+                let text = "it is a volume of Docker with options, which would be lost: choose another name";
+                return Err(io_error(&directory)(io::Error::other(text)));
+            }
             Err(_) => Self::write_new(&directory, volume)?,
         };
         self.emit(event(&volume.name, "create", None));
@@ -252,31 +262,29 @@ impl Store {
                     index.users.remove(&name);
                 }
             }
-            let owned = index.entries.get(&name);
-            let owned = owned.is_some_and(|e| e.volume.owner.as_deref() == Some(container));
-            if with_own && owned && !index.users.contains_key(&name) {
-                let entry = index.entries.remove(&name);
-                if let Some(entry) = entry {
-                    self.discard(&entry.volume);
-                }
+            let entry = index.entries.get(&name);
+            if let Some(entry) = entry {
+                lock(&entry.mounted_for).remove(container);
+            }
+            let owned = entry.filter(|e| e.volume.owner.as_deref() == Some(container));
+            let goes = with_own && !index.users.contains_key(&name);
+            if goes && owned.is_some_and(|entry| self.discard_own(entry)) {
+                index.entries.remove(&name);
             }
         }
     }
 
     pub(crate) fn remove(&self, name: &str) -> Result<(), VolumeError> {
+        let entry = lock(&self.index).unused(name)?;
+        // Without the lock of the index: a share may take long, and all other volumes would wait.
+        entry
+            .unmount_idle()
+            .map_err(io_error(&entry.volume.mountpoint))?;
         let mut index = lock(&self.index);
-        let entry = index.entries.get(name);
-        let entry = entry.ok_or_else(|| VolumeError::NotFound(name.into()))?;
-        if let Some(users) = index.users.get(name).filter(|users| !users.is_empty()) {
-            let users: Vec<&str> = users.iter().map(String::as_str).collect();
-            return Err(VolumeError::InUse {
-                name: name.into(),
-                users: users.join(", "),
-            });
-        }
-        let volume = entry.volume.clone();
+        let entry = index.unused(name)?;
+        self.discard(&entry)
+            .map_err(io_error(&entry.volume.mountpoint))?;
         index.entries.remove(name);
-        self.discard(&volume);
         Ok(())
     }
 
@@ -300,13 +308,25 @@ impl Store {
         pruned
     }
 
-    fn discard(&self, volume: &Volume) {
-        let gone = device::unmount(&volume.mountpoint)
-            .and_then(|()| self.paths.discard_volume(&volume.name));
-        if let Err(error) = gone {
-            tracing::warn!(volume = volume.name, %error, "the files of a removed volume stay");
+    /// Moves a volume into the trash, unless its device stays mounted.
+    fn discard(&self, entry: &Entry) -> io::Result<()> {
+        let name = &entry.volume.name;
+        entry.unmount_idle()?;
+        match self.paths.discard_volume(name) {
+            // Somebody has deleted its directory.
+            Err(_) if matches!(self.paths.volumes().join(name).try_exists(), Ok(false)) => {}
+            other => other?,
         }
-        self.emit(event(&volume.name, "destroy", None));
+        self.emit(event(name, "destroy", None));
+        Ok(())
+    }
+
+    /// Discards the volume of a removed container, and says whether it is gone.
+    fn discard_own(&self, entry: &Entry) -> bool {
+        let gone = self.discard(entry).inspect_err(|error| {
+            tracing::warn!(volume = entry.volume.name, %error, "the volume of a removed container stays");
+        });
+        gone.is_ok()
     }
 
     /// Fills an empty volume with what an image has at the mount's target.
@@ -317,12 +337,11 @@ impl Store {
         target: &Path,
     ) -> Result<(), VolumeError> {
         let volume = &claim.0.volume;
-        let uses = lock(&claim.0.busy);
+        let _busy = lock(&claim.0.busy);
         device::mount(volume)?;
-        let in_use = !uses.mounted_for.is_empty();
-        let filled = self.fill_once(volume, in_use, lower, target);
-        if uses.mounted_for.is_empty() && !volume.options.is_empty() {
-            device::unmount(&volume.mountpoint).map_err(io_error(&volume.mountpoint))?;
+        let filled = self.fill_once(volume, claim.0.is_in_use(), lower, target);
+        if !claim.0.is_in_use() && !volume.options.is_empty() {
+            device::unmount(volume).map_err(io_error(&volume.mountpoint))?;
         }
         filled.map_err(|source| VolumeError::Copy {
             name: volume.name.clone(),
@@ -349,7 +368,7 @@ impl Store {
                 begin,
             )
         };
-        if in_use || !volume.options.is_empty() {
+        if in_use || !volume.options.is_empty() || rooted::is_mount_point(&volume.mountpoint)? {
             return copy(&|| Ok(()));
         }
         let directory = self.paths.volumes().join(&volume.name);
@@ -390,13 +409,14 @@ impl Store {
             }
             None => return Err(VolumeError::NotFound(mount.name.clone())),
         };
-        let mut uses = lock(&entry.busy);
+        let busy = lock(&entry.busy);
         // Also when others run with it: a container that was adopted has its own mount, but the host may not.
         device::mount(&entry.volume)?;
         // From now on its content is the container's.
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
-        uses.mounted_for.insert(container.into());
+        lock(&entry.mounted_for).insert(container.into());
+        drop(busy);
         self.emit(VolumeEvent {
             place: Some(place),
             ..event(&mount.name, "mount", Some(container))
@@ -427,7 +447,7 @@ impl Store {
         for name in names {
             let entry = lock(&self.index).entries.get(&name).cloned();
             if let Some(entry) = entry {
-                lock(&entry.busy).mounted_for.insert(container.into());
+                lock(&entry.mounted_for).insert(container.into());
             }
         }
     }
@@ -439,14 +459,11 @@ impl Store {
             let Some(entry) = entry else {
                 continue;
             };
-            let mut uses = lock(&entry.busy);
-            if !uses.mounted_for.remove(container) {
+            if !lock(&entry.mounted_for).remove(container) {
                 continue;
             }
             self.emit(event(&name, "unmount", Some(container)));
-            if uses.mounted_for.is_empty() {
-                unmount(&entry.volume);
-            }
+            entry.tidy();
         }
     }
 
@@ -454,19 +471,8 @@ impl Store {
     pub(crate) fn tidy(&self) {
         let entries: Vec<_> = lock(&self.index).entries.values().cloned().collect();
         for entry in entries {
-            if lock(&entry.busy).mounted_for.is_empty() {
-                unmount(&entry.volume);
-            }
+            entry.tidy();
         }
-    }
-}
-
-fn unmount(volume: &Volume) {
-    if volume.options.is_empty() {
-        return;
-    }
-    if let Err(error) = device::unmount(&volume.mountpoint) {
-        tracing::warn!(volume = volume.name, %error, "its device stays mounted");
     }
 }
 
@@ -475,11 +481,55 @@ impl Entry {
         Entry {
             volume,
             busy: Mutex::default(),
+            mounted_for: Mutex::default(),
+        }
+    }
+
+    fn is_in_use(&self) -> bool {
+        !lock(&self.mounted_for).is_empty()
+    }
+
+    /// Fails, and does not wait, while somebody uses or mounts it.
+    fn unmount_idle(&self) -> io::Result<()> {
+        let busy = self.busy.try_lock();
+        if matches!(busy, Err(TryLockError::WouldBlock)) || self.is_in_use() {
+            let text = "it is being mounted or unmounted: try again when its server answers";
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
+        }
+        device::unmount(&self.volume)
+    }
+
+    /// Unmounts its device if nobody needs it.
+    fn tidy(&self) {
+        let volume = &self.volume;
+        if volume.options.is_empty()
+            || matches!(rooted::is_mount_point(&volume.mountpoint), Ok(false))
+        {
+            return;
+        }
+        if let Err(error) = self.unmount_idle()
+            && error.kind() != io::ErrorKind::WouldBlock
+        {
+            tracing::warn!(volume = volume.name, %error, "its device stays mounted");
         }
     }
 }
 
 impl Index {
+    /// The volume of this name, unless a container has it.
+    fn unused(&self, name: &str) -> Result<Arc<Entry>, VolumeError> {
+        let entry = self.entries.get(name);
+        let entry = entry.ok_or_else(|| VolumeError::NotFound(name.into()))?;
+        if let Some(users) = self.users.get(name).filter(|users| !users.is_empty()) {
+            let users: Vec<&str> = users.iter().map(String::as_str).collect();
+            return Err(VolumeError::InUse {
+                name: name.into(),
+                users: users.join(", "),
+            });
+        }
+        Ok(Arc::clone(entry))
+    }
+
     fn view(&self, entry: &Entry) -> VolumeView {
         let users = self.users.get(&entry.volume.name);
         VolumeView {
@@ -607,7 +657,7 @@ fn end_filling(directory: &Path) -> io::Result<()> {
 /// Deletes what is in a directory.
 fn clear(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
-        images::remove_tree(&entry?.path())?;
+        rooted::remove_tree(&entry?.path())?;
     }
     Ok(())
 }

@@ -10,6 +10,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "state.json";
+/// dockerd has it beside its own `state.json`.
+const DOCKER_FILE: &str = "docker-state.json";
 /// Raised when an older daemon would misread the file.
 const FORMAT: u32 = 1;
 const CERTIFICATES: &str = "certificates";
@@ -162,6 +164,12 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> io::Error {
 
 /// Removes all that belongs to a swarm: the file first.
 pub(super) fn wipe(paths: &Paths) -> io::Result<()> {
+    if paths.dir.join(DOCKER_FILE).try_exists()? {
+        return Err(io::Error::other(format!(
+            "{} holds a swarm of Docker, and is left alone: give this daemon a data-root of its own",
+            paths.dir.display()
+        )));
+    }
     match std::fs::remove_file(paths.file()) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}

@@ -218,7 +218,7 @@ pub(super) fn overlay(
     }
     if volatile {
         // An earlier run's mark, with which the kernel refuses the mount; if it stays, that refusal is told.
-        let _ = std::fs::remove_dir_all(work.join("work/incompat"));
+        let _ = rooted::remove_tree(&work.join("work/incompat"));
     }
     let detached = match kernel::takes_single_layers() {
         true => overlay_by_context(lower, upper, work, volatile),

@@ -65,7 +65,12 @@ impl Disk {
 
     /// An empty one in the place of whatever is there.
     pub(super) fn anew(directory: &Path) -> anyhow::Result<Disk> {
-        match std::fs::remove_dir_all(directory) {
+        ensure!(
+            !directory.is_file(),
+            "{} is not a directory",
+            directory.display()
+        );
+        match rooted::remove_tree(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(error)
                     .with_context(|| format!("cannot remove {}", directory.display()));
