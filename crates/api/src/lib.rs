@@ -17,6 +17,7 @@ mod filter;
 mod frame;
 mod hijack;
 mod names;
+mod origin;
 mod pattern;
 mod peer;
 mod query;
@@ -31,5 +32,5 @@ pub use error::ApiError;
 pub use peer::Peer;
 pub use server::{Api, serve, serve_connections};
 
-/// The version that `/version` and the `Server` header tell.
+/// Starling's own version: that of the engine component in `/version`, and of the `Server` header.
 pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -12,7 +12,7 @@ use crate::routes::{
     volumes,
 };
 use crate::version::{self, Version};
-use crate::{Api, ApiError, build, query};
+use crate::{Api, ApiError, build, origin, query};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -45,6 +45,7 @@ pub(crate) async fn route(
     peer: Peer,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, ApiError> {
+    origin::check(&request)?;
     if let Some(target) = node_engine::Target::of(request.uri()).filter(|_| peer == Peer::Client) {
         return node_engine::pass_on(&api, target, request).await;
     }

@@ -56,6 +56,12 @@ fn daemons_are_reached_from_elsewhere() -> Result<()> {
         }
         says(plain, "cat daemon.log", "asks for no certificate")
     })?;
+    story.step("a foreign Origin", || {
+        let post = "busybox wget -O- --header 'Origin: http://other.example' --post-data '{\"Name\":\"made\"}'";
+        let refused = format!("! {post} http://127.0.0.1:2375/volumes/create");
+        says(plain, &refused, "403 Forbidden")?;
+        says(plain, "echo \"[$(starling volume ls -q)]\"", "[]")
+    })?;
     story.step("ssh", || ssh(secure))?;
     story.step("contexts", || {
         contexts(secure, "starling", "docker")?;

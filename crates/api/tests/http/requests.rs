@@ -132,3 +132,44 @@ async fn there_is_no_lock() {
         .await;
     assert_eq!(refused.expect(409).message(), "swarm is not locked");
 }
+
+#[tokio::test]
+async fn a_foreign_origin_is_refused() {
+    let (server, _) = start();
+    let upgrade = [
+        ("Connection", "Upgrade"),
+        ("Upgrade", "websocket"),
+        ("Sec-WebSocket-Key", "AAAAAAAAAAAAAAAAAAAAAA=="),
+    ];
+    let spec = crate::spec("web", json!({})).to_string();
+    for origin in [
+        "http://other.example",
+        "http://api:8080",
+        "http://api.example",
+        "null",
+        "",
+    ] {
+        let headers = [("Origin", origin)];
+        let made = server.send("POST", "/services/create", &headers, Some(spec.clone()));
+        let refused = made.await.expect(403).message();
+        assert!(refused.contains("Origin"), "{refused}");
+        for (method, path) in [
+            ("GET", "/containers/c/attach/ws"),
+            ("POST", "/session"),
+            ("POST", "/grpc"),
+            ("GET", "/nodes/n/engine/_ping"),
+            ("OPTIONS", "/volumes/create"),
+        ] {
+            let headers = [&headers[..], &upgrade].concat();
+            server.send(method, path, &headers, None).await.expect(403);
+        }
+    }
+    assert_eq!(server.get("/services").await.json(), json!([]));
+    for origin in ["http://api", "http://API:80", "https://api"] {
+        let headers = [("Origin", origin)];
+        server
+            .send("GET", "/_ping", &headers, None)
+            .await
+            .expect(200);
+    }
+}
