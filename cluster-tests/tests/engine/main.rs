@@ -9,5 +9,6 @@ mod life;
 mod nets;
 mod options;
 mod reach;
+mod real_hosts;
 mod remap;
 mod streams;

@@ -166,7 +166,7 @@ pub struct ContainerConfig {
     pub seccomp: SeccompConfig,
     /// AppArmor profile; the engine's when absent.
     pub apparmor: Option<String>,
-    /// SELinux label; the engine's when absent.
+    /// SELinux label that was asked for. It is ignored, as by a Docker without `selinux-enabled`.
     pub selinux: Option<String>,
     /// What happens when it ends.
     pub restart: RestartPolicy,

@@ -23,6 +23,8 @@ pub(crate) struct Container {
     file: RecordFile,
     /// Held by whoever changes where it is in its life, and never while its end is waited for.
     pub(crate) busy: tokio::sync::Mutex<()>,
+    /// Makes a start fail that holds `busy`; it listens during the steps that can hang.
+    pub(crate) interrupt: watch::Sender<()>,
     /// Held during a commit: the end of one must not end the pause of another.
     pub(crate) committing: tokio::sync::Mutex<()>,
     /// Keeps the layers of its root.
@@ -69,6 +71,7 @@ impl Container {
             changing: Arc::default(),
             state: watch::Sender::new(state),
             busy: tokio::sync::Mutex::new(()),
+            interrupt: watch::Sender::default(),
             committing: tokio::sync::Mutex::new(()),
             layers,
             mounted_layers: Vec::new(),

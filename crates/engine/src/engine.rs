@@ -18,6 +18,7 @@ use sandbox::{Supervisor, SupervisorConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::TcpListener;
+use std::os::fd::OwnedFd;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::{Notify, broadcast, watch};
@@ -39,6 +40,8 @@ pub(crate) struct Inner {
     pub(crate) supervisor: RwLock<Supervisor>,
     /// Where each supervisor of this engine answers.
     pub(crate) presence: Mutex<Option<Arc<TcpListener>>>,
+    /// What each supervisor of this engine keeps for the next daemon.
+    pub(crate) listeners: tokio::sync::Mutex<BTreeMap<String, OwnedFd>>,
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
     /// Has listened from the beginning, for whoever asks first.
@@ -236,6 +239,7 @@ impl Engine {
             unreadable: loaded.unreadable,
             supervisor: RwLock::new(supervisor),
             presence: Mutex::default(),
+            listeners: tokio::sync::Mutex::default(),
             index: Mutex::new(index),
             events,
             first_listener: Mutex::new(Some(first_listener)),

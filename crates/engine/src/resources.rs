@@ -1,6 +1,6 @@
 //! Whether limits of control groups make sense, and on this host. The texts are Docker's.
 
-use crate::config::ResourceConfig;
+use crate::config::{ContainerConfig, ResourceConfig};
 use sandbox::spec::Resources;
 use std::ops::RangeInclusive;
 
@@ -13,7 +13,31 @@ const MIN_NANO_CPUS: u64 = 10_000_000;
 const ONLINE_CPUS: &str = "/sys/devices/system/cpu/online";
 const ONLINE_NODES: &str = "/sys/devices/system/node/online";
 
+impl ContainerConfig {
+    /// Takes out what this host cannot give, as Docker does, and returns warnings.
+    pub fn discard_unsupported(&mut self) -> Vec<String> {
+        let mut warnings = self.resources.discard_unsupported();
+        warnings.extend(self.selinux.take().map(|label| {
+            format!(
+                "The SELinux label {label} is ignored: Starling labels neither processes nor files."
+            )
+        }));
+        warnings
+    }
+}
+
 impl ResourceConfig {
+    /// Takes out the limits that this host's control groups do not have, and returns warnings.
+    pub(crate) fn discard_unsupported(&mut self) -> Vec<String> {
+        let mut limits = self.limits();
+        let warnings = sandbox::Support::of_host().discard(&mut limits);
+        self.nano_cpus = limits.nano_cpus.unwrap_or(0);
+        self.memory_bytes = limits.memory_bytes.unwrap_or(0);
+        self.pids = limits.pids_limit.unwrap_or(0);
+        self.tuning = limits.tuning;
+        warnings
+    }
+
     /// In the sandbox's terms.
     pub(crate) fn limits(&self) -> Resources {
         let some = |limit: u64| (limit > 0).then_some(limit);

@@ -98,7 +98,6 @@ fn give_rights(config: &crate::ContainerConfig, spec: &mut ContainerSpec) {
         SeccompConfig::Custom(profile) => Seccomp::Custom(profile.clone()),
     };
     spec.apparmor_profile.clone_from(&config.apparmor);
-    spec.selinux_label.clone_from(&config.selinux);
     spec.readonly_root = config.read_only;
     spec.no_new_privileges = config.no_new_privileges;
     spec.cap_add.clone_from(&config.cap_add);

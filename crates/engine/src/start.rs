@@ -73,7 +73,7 @@ impl Engine {
 
     /// Gets what a container has only while it runs. [`Engine::release`] follows, also when this fails.
     async fn acquire(&self, container: &Arc<Container>) -> Result<spec::Sources, StartError> {
-        self.mount_volumes(container).await
+        self.mount_unless_interrupted(container).await
     }
 
     /// Gives back what [`Engine::acquire`] got, here or in an earlier daemon, before anybody hears of the end.
@@ -96,7 +96,7 @@ impl Engine {
         spec: sandbox::ContainerSpec,
     ) -> Result<(), StartError> {
         let run = spec.run;
-        match self.0.supervisor().start(spec).await {
+        match self.start_unless_interrupted(container, spec).await {
             Ok(started) => {
                 self.now_running(container, run, started);
                 Ok(())
@@ -142,6 +142,13 @@ impl Engine {
             message: error.to_string(),
             exit_code: crate::record::EXIT_NOT_STARTED,
         })?;
+        // Nobody has done this for a task or a step of a build, and the host may have been booted without a controller since.
+        let mut config = record.config.clone();
+        let warnings = config.discard_unsupported();
+        if config != record.config {
+            tracing::warn!(container = record.id, "{}", warnings.join(" "));
+            spec.resources = config.resources.limits();
+        }
         spec.run = container.state.borrow().run + 1;
         spec.cgroup_parent = self.cgroup_parent(&record.config).into();
         self.locate_shared(&mut spec.namespaces)?;
@@ -179,7 +186,8 @@ impl Engine {
         };
         let mounted = tokio::task::spawn_blocking(work).await;
         let mounted = mounted.unwrap_or_else(|e| Err(crate::VolumeError::Invalid(e.to_string())));
-        if mounted.is_err() {
+        // A later start may have succeeded while an interrupted one waited here.
+        if mounted.is_err() && container.phase() != Phase::Running {
             self.volumes_started(container, true).await;
         }
         Ok(mounted?)

@@ -5,6 +5,7 @@ use crate::end::WaitCondition;
 use crate::engine::Engine;
 use crate::error::{PauseError, StopError};
 use crate::events::ContainerAction;
+use crate::interrupt::START_PATIENCE;
 use crate::record::Phase;
 use crate::signal;
 use sandbox::ClientError;
@@ -69,7 +70,9 @@ impl Engine {
         container: &Arc<Container>,
         options: StopOptions,
     ) -> Result<(), StopError> {
-        let busy = container.busy.lock().await;
+        let grace = options.timeout.or(container.record().config.stop_timeout);
+        let grace = grace.unwrap_or(crate::DEFAULT_STOP_TIMEOUT);
+        let (busy, _) = container.lock_to_end(grace.max(START_PATIENCE)).await?;
         let (record, state) = (container.record(), container.view().state);
         if !state.is_up() {
             return Ok(());
@@ -83,8 +86,6 @@ impl Engine {
         }
         container.pending().stop = true;
         drop(busy);
-        let grace = options.timeout.or(record.config.stop_timeout);
-        let grace = grace.unwrap_or(crate::DEFAULT_STOP_TIMEOUT);
         if tokio::time::timeout(grace, &mut ended).await.is_ok() {
             settled(container).await;
             return Ok(());
@@ -100,7 +101,10 @@ impl Engine {
 
     /// Kills all processes and waits until they are gone.
     pub(crate) async fn kill_hard(&self, container: &Arc<Container>) -> Result<(), StopError> {
-        let busy = container.busy.lock().await;
+        let (busy, interrupted) = container.lock_to_end(START_PATIENCE).await?;
+        if interrupted && !container.state.borrow().is_up() {
+            return Ok(());
+        }
         let ended = container.wait(WaitCondition::NextExit);
         self.ask_to_end(container, signal::KILL).await?;
         drop(busy);

@@ -134,7 +134,7 @@ async fn adopt_late(engine: Weak<Inner>, container: Arc<Container>) -> Option<()
         let supervisor = engine.upgrade()?.supervisor();
         let list = settled_list(&supervisor).await.ok()?;
         let held = list.into_iter().find(|held| held.id == container.id)?;
-        if held.status == Status::Starting {
+        if held.status == Status::Starting && container.phase() != Phase::Removed {
             continue;
         }
         let _busy = container.busy.lock().await;
@@ -208,6 +208,9 @@ impl Engine {
                     // Before it runs anything.
                     if let Err(error) = self.answer(&supervisor).await {
                         tracing::error!(%error, "the new supervisor does not show that it is there");
+                    }
+                    if let Err(error) = self.hand_over_listeners(&supervisor).await {
+                        tracing::error!(%error, "the new supervisor does not keep the API's sockets");
                     }
                     *self
                         .0

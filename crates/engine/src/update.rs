@@ -46,7 +46,7 @@ impl Engine {
             let (mut resources, restart) = (old.resources.clone(), restart.unwrap_or(old.restart));
             edit(&mut resources).map_err(UpdateError::Invalid)?;
             check(old, &resources, restart)?;
-            let warnings = sandbox::Support::of_host().discard(&mut resources.tuning);
+            let warnings = resources.discard_unsupported();
             let changed = engine.replace_limits(&container, resources, restart).await;
             changed.map_err(UpdateError::Failed)?;
             engine.0.emit(&container, ContainerAction::Update);

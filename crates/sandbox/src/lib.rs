@@ -26,6 +26,7 @@ mod storage;
 pub mod streams;
 mod supervisor;
 mod sys;
+pub mod systemd;
 pub mod tuning;
 
 pub use cgroup::support::Support;

@@ -10,6 +10,7 @@
 //! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: containers end without a daemon |
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
 //! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
+//! | 5 | 0.3.0 | `KeepListener`; `KillAll` also ends a start that waits for its turn |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -23,7 +24,7 @@ use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 /// The oldest protocol that both sides still speak.
 pub(crate) const OLDEST_PROTOCOL: u32 = 1;
 /// The newest one.
-pub(crate) const NEWEST_PROTOCOL: u32 = 4;
+pub(crate) const NEWEST_PROTOCOL: u32 = 5;
 /// What the supervisor can do for programs that join a container; 0 when it does not say. A container is only
 /// started under a supervisor of the daemon's own program, so its spec needs no level.
 pub(crate) const FEATURE_LEVEL: u32 = 1;
@@ -118,6 +119,11 @@ pub(crate) enum Request {
         /// lives.
         #[serde(default)]
         answered: bool,
+    },
+    /// The same for a socket on which daemons accept. While none is connected, connections to it are taken and closed at once.
+    KeepListener {
+        name: String,
+        descriptor: i32,
     },
     /// What is held, by name, with the descriptors in the supervisor's process.
     Kept,

@@ -105,9 +105,6 @@ pub struct ContainerSpec {
     /// Its users are others on the host.
     #[serde(default)]
     pub remap: Option<crate::Remap>,
-    /// SELinux label of the program; refused where SELinux is not active.
-    #[serde(default)]
-    pub selinux_label: Option<String>,
     /// AppArmor profile of the program; refused where AppArmor is not active, except
     /// `unconfined`.
     #[serde(default)]
@@ -532,7 +529,6 @@ impl ContainerSpec {
             devices: Vec::new(),
             privileged: false,
             remap: None,
-            selinux_label: None,
             apparmor_profile: None,
             files: Vec::new(),
             no_new_privileges: false,

@@ -5,6 +5,7 @@
 
 use crate::causes::told;
 use crate::config::{self, Command, Config};
+use crate::dockerd;
 use crate::ending::{self, Signals};
 use crate::glue::events;
 use crate::glue::garbage::Collector;
@@ -12,6 +13,7 @@ use crate::glue::host::{self, Host};
 use crate::glue::membership::{self, Parts};
 use crate::glue::swarm::SwarmBackend;
 use crate::glue::volumes::EngineVolumes;
+use crate::kept_sockets::ApiSockets;
 use crate::lock::{DataLock, PidFile};
 use crate::log::{self, Log};
 use crate::notify::{self, Standing};
@@ -104,15 +106,16 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let stop = CancellationToken::new();
     let mut ends = Signals::listen()?;
     let reloads = reload::Signals::listen()?;
+    dockerd::refuse_its_directories(&config.data_root, &config.exec_root)?;
+    if let Some(warning) = dockerd::warning(&config.data_root) {
+        tracing::warn!("{warning}");
+    }
     private_dir(&config.data_root)?;
     private_dir(&config.exec_root)?;
     let _lock = DataLock::take(&config.data_root)?;
     // Before anything is opened, so that a socket in use stops the daemon while nothing has changed.
-    let mut listeners = config
-        .sockets
-        .iter()
-        .map(|path| socket::listen(path, config.group.as_deref()))
-        .collect::<Result<Vec<_>, _>>()?;
+    let mut own_sockets = ApiSockets::claim(&config)?;
+    let mut listeners = Vec::new();
     if config.systemd_sockets {
         listeners.extend(socket::of_systemd()?);
     }
@@ -136,6 +139,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let engine = Engine::open(engine_config(&config)?, images.clone())
         .await
         .context("cannot open the engine")?;
+    listeners.extend(own_sockets.open(&engine).await?);
     let builder = Builder::open(
         config.data_root.join("builder"),
         engine.clone(),
@@ -230,10 +234,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if let Some(builder) = builder {
         builder.close().await;
     }
-    for path in &config.sockets {
-        // It may have been replaced or removed by others; then it is not ours to complain about.
-        let _ = std::fs::remove_file(path);
-    }
+    own_sockets.close(&engine).await;
     Ok(())
 }
 

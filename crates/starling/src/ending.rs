@@ -2,8 +2,6 @@
 
 use anyhow::Context;
 use std::path::Path;
-use std::time::Duration;
-use tokio::process::Command;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Signals that would end a process that does not expect them, and mean nothing to a daemon: 16 is SIGSTKFLT, 14, 26 and
@@ -11,12 +9,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 const STRAY: [i32; 6] = [14, 16, 26, 27, 29, 30];
 /// A write beyond the limit for a file's size shall fail and not kill.
 const FILE_SIZE: i32 = 25;
-/// Where systemd runs.
-const SYSTEMD: &str = "/run/systemd/system";
-/// What systemd calls itself once a shutdown has begun.
-const STOPPING: &str = "stopping";
-/// Time for systemd to answer; it takes milliseconds.
-const SYSTEMD_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The signals that end the daemon.
 pub(crate) struct Signals {
@@ -51,20 +43,10 @@ pub(crate) async fn host_shuts_down(exec_root: &Path) -> bool {
     if exec_root.join(sandbox::SHUTDOWN_MARK).exists() {
         return true;
     }
-    if !Path::new(SYSTEMD).exists() {
-        return false;
-    }
-    let mut ask = Command::new("systemctl");
-    ask.arg("is-system-running").kill_on_drop(true);
-    match tokio::time::timeout(SYSTEMD_PATIENCE, ask.output()).await {
-        Ok(Ok(answer)) => answer.stdout.trim_ascii() == STOPPING.as_bytes(),
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "systemctl does not say whether the host shuts down");
-            false
-        }
-        Err(_) => {
-            tracing::warn!("systemd does not say whether the host shuts down");
-            false
-        }
-    }
+    let answer = tokio::task::spawn_blocking(sandbox::systemd::is_stopping).await;
+    let answer = answer.unwrap_or_else(|error| Err(error.into()));
+    answer.unwrap_or_else(|error| {
+        tracing::warn!(%error, "systemd does not say whether the host shuts down");
+        false
+    })
 }

@@ -5,8 +5,10 @@
 mod causes;
 mod config;
 mod daemon;
+mod dockerd;
 mod ending;
 mod glue;
+mod kept_sockets;
 mod lock;
 mod log;
 mod notify;

@@ -5,6 +5,7 @@ use listenfd::ListenFd;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::{Gid, Group};
 use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -46,13 +47,30 @@ pub(crate) fn listen(path: &Path, group: Option<&str>) -> anyhow::Result<UnixLis
     let listener = UnixListener::bind(path);
     nix::sys::stat::umask(mask);
     let listener = listener.with_context(|| format!("cannot listen on {}", path.display()))?;
+    set_access(path, group)?;
+    Ok(listener)
+}
+
+/// Goes on with the socket that an earlier daemon made at `path`, for `group` or one that is there.
+pub(crate) fn resume(
+    socket: OwnedFd,
+    path: &Path,
+    group: Option<&str>,
+) -> anyhow::Result<UnixListener> {
+    let group = group_of(path, group)?.unwrap_or_else(nix::unistd::getegid);
+    set_access(path, Some(group))?;
+    let listener = std::os::unix::net::UnixListener::from(socket);
+    listener.set_nonblocking(true)?;
+    Ok(UnixListener::from_std(listener)?)
+}
+
+fn set_access(path: &Path, group: Option<Gid>) -> anyhow::Result<()> {
     if let Some(group) = group {
         nix::unistd::chown(path, None, Some(group))
             .with_context(|| format!("cannot give {} to the group {group}", path.display()))?;
     }
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(MODE))
-        .with_context(|| format!("cannot set the mode of {}", path.display()))?;
-    Ok(listener)
+        .with_context(|| format!("cannot set the mode of {}", path.display()))
 }
 
 /// The sockets that systemd has made for this service. They stay systemd's: their files are not ours to remove.

@@ -39,7 +39,7 @@ pub(crate) fn inspected(engine: &Engine, view: &ContainerView) -> json::Containe
         graph_driver: layers(&places),
         mounts: mounts::points(engine, &config.mounts),
         app_armor_profile: config.apparmor.clone().unwrap_or_default(),
-        process_label: config.selinux.clone().unwrap_or_default(),
+        process_label: String::new(),
         config: Some(process::show(record)),
         ..Default::default()
     };

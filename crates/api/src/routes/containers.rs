@@ -10,7 +10,7 @@ use crate::error::image_error;
 use crate::router::Call;
 use crate::{ApiError, names};
 use api_types::container::{CreateRequest, CreateResponse, UpdateConfig, UpdateResponse};
-use engine::{CreateError, ResourceConfig, Support, UpdateError};
+use engine::{CreateError, ResourceConfig, UpdateError};
 use http::{Response, StatusCode};
 use images::{ImageRecord, WantedPlatform};
 
@@ -34,7 +34,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .images()
         .inspect(&config.image)
         .map_err(CreateError::from)?;
-    let mut warnings = Support::of_host().discard(&mut config.resources.tuning);
+    let mut warnings = config.discard_unsupported();
     warnings.extend(check_platform(
         &config.image,
         &image,

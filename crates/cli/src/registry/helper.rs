@@ -172,7 +172,7 @@ esac
         assert_eq!(helper.list().unwrap(), ["a:5000"]);
         helper.erase("a:5000").unwrap();
         assert!(helper.run("dance", b"").unwrap().is_err());
-        std::fs::remove_dir_all(&directory).unwrap();
+        rooted::remove_tree(&directory).unwrap();
         let why = helper.get("a").unwrap_err().to_string();
         assert!(why.contains("is not installed"), "{why}");
     }

@@ -18,6 +18,7 @@ pub struct VersionArgs {
 /// Shows the versions of this program and of the daemon. Ours are shown also when there is no daemon.
 pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
     let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
+    let server = server.map(with_own_version);
     let api = session
         .client
         .version()
@@ -44,6 +45,15 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         }
     }
     server.map(|_| ())
+}
+
+/// Starling's daemon puts a version of Docker at the top, for clients that compare it; its own is that of the engine component.
+fn with_own_version(mut server: VersionInfo) -> VersionInfo {
+    let engine = server.components.iter().find(|it| it.name == "Engine");
+    if let Some(engine) = engine.filter(|_| server.platform.name == crate::plan::OUR_PLATFORM) {
+        server.version.clone_from(&engine.version);
+    }
+    server
 }
 
 /// The processor in Go's spelling, as Docker prints it.

@@ -1,7 +1,9 @@
 //! One container's group in all hierarchies: reading, killing, removing.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -55,6 +57,22 @@ impl Group {
 
     pub(crate) fn v2_path(&self, layout: &Layout) -> Option<PathBuf> {
         layout.v2_root().map(|root| self.path(root))
+    }
+
+    /// The v2 group, at or below this one, that its process `pid` is in. An init that enables controllers for groups of its
+    /// own (systemd, Docker in Docker) moves down, and the group above then takes no process.
+    pub(crate) fn v2_path_of(&self, layout: &Layout, pid: i32) -> io::Result<Option<PathBuf>> {
+        let Some(own) = self.v2_path(layout) else {
+            return Ok(None);
+        };
+        let groups = std::fs::read(format!("/proc/{pid}/cgroup"))?;
+        let mut lines = groups.split(|byte| *byte == b'\n');
+        let group = lines.find_map(|line| line.strip_prefix(b"0::"));
+        let group = Path::new(OsStr::from_bytes(group.unwrap_or_default()));
+        let name = Path::new(self.name.trim_start_matches('/'));
+        let top = group.ancestors().filter(|it| it.ends_with(name)).last();
+        let below = top.and_then(|top| group.strip_prefix(top).ok());
+        Ok(Some(own.join(below.unwrap_or(Path::new("")))))
     }
 
     /// Its directories, in each hierarchy that is used.

@@ -3,11 +3,23 @@
 use std::sync::LazyLock;
 
 use super::{Layout, V1Controller};
-use crate::tuning::Tuning;
+use crate::spec::Resources;
+
+/// Raspberry Pi OS boots without the controller.
+const NO_MEMORY: &str =
+    "No memory limit support: add cgroup_enable=memory to the kernel's command line, and reboot";
 
 /// What this host's control groups can do.
 #[derive(Clone, Copy, Debug)]
 pub struct Support {
+    /// Memory can be limited.
+    pub memory: bool,
+    /// CPU time can be limited and weighted.
+    pub cpu: bool,
+    /// The number of processes can be limited.
+    pub pids: bool,
+    /// Disks can be limited and weighted.
+    pub disks: bool,
     /// Swap is accounted for.
     pub swap: bool,
     /// Swappiness and the OOM killer are set by group: in v1 only.
@@ -17,10 +29,20 @@ pub struct Support {
 }
 
 impl Support {
-    /// Found out once.
+    const ALL: Support = Support {
+        memory: true,
+        cpu: true,
+        pids: true,
+        disks: true,
+        swap: true,
+        memory_switches: true,
+        cpuset: true,
+    };
+
+    /// Found out once. When the host cannot be read, no limit is discarded: a start then says what it cannot set.
     pub fn of_host() -> Support {
         static FOUND: LazyLock<Support> =
-            LazyLock::new(|| Support::of(&Layout::detect().unwrap_or_default()));
+            LazyLock::new(|| Layout::detect().map_or(Support::ALL, |it| Support::of(&it)));
         *FOUND
     }
 
@@ -29,34 +51,90 @@ impl Support {
         // The root of v2 has no limits: a group below it tells, if there is one.
         let groups = layout.v2_root().and_then(|root| root.read_dir().ok());
         let mut groups = groups.into_iter().flatten().flatten().map(|it| it.path());
+        let has = |it: V1Controller| layout.v1_root(it).is_some() || layout.v2_has(it.v2_name());
         Support {
+            memory: has(V1Controller::Memory),
+            cpu: has(V1Controller::Cpu),
+            pids: has(V1Controller::Pids),
+            disks: has(V1Controller::Blkio),
             swap: match memory {
+                None if !has(V1Controller::Memory) => false,
                 Some(root) => root.join("memory.memsw.limit_in_bytes").exists(),
                 None => groups
                     .find(|it| it.join("memory.max").exists())
                     .is_none_or(|it| it.join("memory.swap.max").exists()),
             },
             memory_switches: memory.is_some(),
-            cpuset: layout.v1_root(V1Controller::Cpuset).is_some() || layout.v2_has("cpuset"),
+            cpuset: has(V1Controller::Cpuset),
         }
     }
 
+    /// In words, the controllers that this host lacks.
+    pub fn warnings(self) -> Vec<String> {
+        let controllers = [
+            (self.memory, NO_MEMORY),
+            (
+                self.cpu,
+                "No CPU limit support: the cgroup controller cpu is missing",
+            ),
+            (
+                self.cpuset,
+                "No cpuset support: the cgroup controller cpuset is missing",
+            ),
+            (
+                self.pids,
+                "No pids limit support: the cgroup controller pids is missing",
+            ),
+            (
+                self.disks,
+                "No disk limit support: the cgroup controller io is missing",
+            ),
+        ];
+        let missing = controllers.into_iter().filter(|(has, _)| !has);
+        missing.map(|(_, text)| text.to_owned()).collect()
+    }
+
     /// Takes out what cannot be had, with a warning for each. Docker does not refuse these, and files are written for it.
-    pub fn discard(self, tuning: &mut Tuning) -> Vec<String> {
-        let mut lacks = Vec::new();
+    pub fn discard(self, resources: &mut Resources) -> Vec<String> {
+        let (mut lacks, tuning) = (Vec::new(), &mut resources.tuning);
+        if !self.memory {
+            lacks.extend(clear(&mut resources.memory_bytes, "--memory"));
+            lacks.extend(clear(
+                &mut tuning.memory_reservation,
+                "--memory-reservation",
+            ));
+            tuning.memory_swap = 0;
+        }
+        let lacks_memory = !lacks.is_empty();
+        if !self.cpu {
+            lacks.extend(clear(&mut resources.nano_cpus, "--cpus"));
+            lacks.extend(clear(&mut tuning.cpu_shares, "--cpu-shares"));
+            lacks.extend(clear(&mut tuning.cpu_period, "--cpu-period"));
+            lacks.extend(clear(&mut tuning.cpu_quota, "--cpu-quota"));
+        }
+        if !self.cpuset {
+            lacks.extend(clear(&mut tuning.cpuset_cpus, "--cpuset-cpus"));
+            lacks.extend(clear(&mut tuning.cpuset_mems, "--cpuset-mems"));
+        }
+        if !self.pids {
+            lacks.extend(clear(&mut resources.pids_limit, "--pids-limit"));
+        }
+        if !self.disks {
+            lacks.extend(clear(&mut tuning.disk_weight, "--blkio-weight"));
+            lacks.extend(clear(&mut tuning.disks, "a limit on a disk"));
+        }
         if !self.swap && tuning.memory_swap > 0 {
             tuning.memory_swap = -1;
             lacks.push("--memory-swap");
         }
         if !self.memory_switches {
-            lacks.extend(tuning.swappiness.take().map(|_| "--memory-swappiness"));
-            lacks.extend(
-                std::mem::take(&mut tuning.oom_kill_disable).then_some("--oom-kill-disable"),
-            );
+            lacks.extend(clear(&mut tuning.swappiness, "--memory-swappiness"));
+            lacks.extend(clear(&mut tuning.oom_kill_disable, "--oom-kill-disable"));
         }
         let warning =
             |flag| format!("Your kernel's control groups do not support {flag}: it is discarded.");
         let mut warnings: Vec<String> = lacks.into_iter().map(warning).collect();
+        warnings.extend(lacks_memory.then(|| NO_MEMORY.to_owned()));
         // They still have the file, and take any value.
         if self.memory_switches && tuning.memory_reservation > 0 {
             warnings.push(
@@ -67,27 +145,59 @@ impl Support {
     }
 }
 
+/// Resets a limit; gives its flag if it was set.
+fn clear<T: Default + PartialEq>(limit: &mut T, flag: &'static str) -> Option<&'static str> {
+    (std::mem::take(limit) != T::default()).then_some(flag)
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::layout::tests::layout;
+    use super::super::values::limits;
     use super::*;
+    use crate::tuning::Tuning;
+
+    const V2: &str = "30 23 0:26 / /no/such/cgroup rw - cgroup2 cgroup2 rw\n";
+
+    fn asked() -> Resources {
+        Resources {
+            nano_cpus: Some(1_000_000_000),
+            memory_bytes: Some(64 << 20),
+            pids_limit: Some(10),
+            tuning: Tuning {
+                memory_swap: 1 << 30,
+                memory_reservation: 32 << 20,
+                cpu_shares: 512,
+                cpuset_cpus: "0".into(),
+                disk_weight: 100,
+                ..Tuning::default()
+            },
+        }
+    }
 
     #[test]
     fn what_version_2_lacks_is_discarded_with_a_warning() {
-        let kept = Tuning {
-            memory_swap: 1 << 30,
-            ..Tuning::default()
-        };
-        let mut tuning = Tuning {
-            swappiness: Some(0),
-            oom_kill_disable: true,
-            ..kept.clone()
-        };
-        let v2 = Support {
-            swap: true,
-            memory_switches: false,
-            cpuset: true,
-        };
-        assert_eq!(v2.discard(&mut tuning).len(), 2);
-        assert_eq!(tuning, kept);
+        let mut resources = asked();
+        resources.tuning.swappiness = Some(0);
+        resources.tuning.oom_kill_disable = true;
+        let v2 = Support::of(&layout(V2, "cpuset cpu io memory pids"));
+        assert_eq!(v2.discard(&mut resources).len(), 2);
+        assert_eq!(resources, asked());
+        assert!(v2.warnings().is_empty());
+    }
+
+    #[test]
+    fn limits_of_a_missing_controller_are_discarded_with_a_warning() {
+        let all = ["cpuset", "cpu", "io", "memory", "pids"];
+        for missing in all {
+            let others: Vec<&str> = all.into_iter().filter(|it| *it != missing).collect();
+            let layout = layout(V2, &others.join(" "));
+            let (support, mut resources) = (Support::of(&layout), asked());
+            assert!(limits(&layout, &resources).is_err(), "{missing}");
+            assert!(!support.discard(&mut resources).is_empty(), "{missing}");
+            assert!(limits(&layout, &resources).is_ok(), "{missing}");
+            assert_eq!(resources.memory_bytes.is_none(), missing == "memory");
+            assert_eq!(support.warnings().len(), 1, "{missing}");
+        }
     }
 }

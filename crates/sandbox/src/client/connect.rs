@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, BufReader};
@@ -21,6 +21,7 @@ use crate::protocol::{NEWEST_PROTOCOL, OLDEST_PROTOCOL, Request, SOCKET_NAME, Se
 use crate::state::ContainerState;
 use crate::stopping::ABSENCE_LIMIT;
 use crate::supervisor::EXIT_RUNNING;
+use crate::systemd;
 
 /// How long a new supervisor may take until it listens. It takes milliseconds; when it has to kill
 /// the containers of a dead predecessor, it waits for these up to 10 s.
@@ -221,7 +222,17 @@ impl Attempt {
 
 /// Starts a supervisor in a place where none runs, and connects to it.
 async fn start(config: &SupervisorConfig, place: &Path) -> Result<Connected, Attempt> {
-    spawn(config, place).await?;
+    let directly = || spawn(Command::new(&config.binary), config, place);
+    match systemd::in_own_scope(&config.binary) {
+        None => directly().await?,
+        Some(scoped) => match spawn(scoped, config, place).await {
+            Err(Attempt::Failed(error)) => {
+                tracing::warn!(%error, "systemd-run gives the supervisor no scope: it stays in the daemon's unit");
+                directly().await?;
+            }
+            other => other?,
+        },
+    }
     match connect(place).await.map_err(Attempt::Failed)? {
         Some(connected) => Ok(connected),
         None => Err(Attempt::Again(ConnectError::Start(
@@ -232,7 +243,7 @@ async fn start(config: &SupervisorConfig, place: &Path) -> Result<Connected, Att
 
 /// Starts a supervisor and waits until it listens. It says `ready`, or why not, on its standard
 /// output.
-async fn spawn(config: &SupervisorConfig, place: &Path) -> Result<(), Attempt> {
+async fn spawn(program: Command, config: &SupervisorConfig, place: &Path) -> Result<(), Attempt> {
     let spawn_error = |source| {
         Attempt::Failed(ConnectError::Spawn {
             binary: config.binary.clone(),
@@ -241,7 +252,7 @@ async fn spawn(config: &SupervisorConfig, place: &Path) -> Result<(), Attempt> {
     };
     // Nothing here may need a fork (no pre_exec, no working directory): std then uses posix_spawn,
     // which does not copy the daemon's page tables. tokio reaps the child whenever it ends.
-    let mut child = tokio::process::Command::new(&config.binary)
+    let mut child = tokio::process::Command::from(program)
         .args(&config.args)
         .arg("--exec-root")
         .arg(place)
@@ -356,7 +367,7 @@ mod tests {
         let too_late = r#"{"Hello":{"protocol":8,"newest":9,"pid":7}}"#;
         let refused = check(too_late).await.unwrap_err();
         assert!(
-            refused.contains("it speaks versions 8 to 9, this daemon 1 to 4"),
+            refused.contains("it speaks versions 8 to 9, this daemon 1 to 5"),
             "{refused}"
         );
     }

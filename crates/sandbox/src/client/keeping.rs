@@ -26,6 +26,20 @@ impl Supervisor {
         self.hold(name, socket, true).await
     }
 
+    /// The same for a socket on which daemons accept. While none is there, the supervisor closes every connection to it, so
+    /// that clients fail and do not hang.
+    pub async fn keep_listener(
+        &self,
+        name: &str,
+        socket: BorrowedFd<'_>,
+    ) -> Result<(), ClientError> {
+        let request = Request::KeepListener {
+            name: name.to_owned(),
+            descriptor: socket.as_raw_fd(),
+        };
+        self.0.current.done(request).await
+    }
+
     async fn hold(
         &self,
         name: &str,
@@ -42,6 +56,11 @@ impl Supervisor {
 
     /// Copies of what earlier daemons left, by name.
     pub async fn kept(&self) -> Result<Vec<(String, OwnedFd)>, ClientError> {
+        self.kept_under("").await
+    }
+
+    /// Those whose names begin with `prefix`.
+    pub async fn kept_under(&self, prefix: &str) -> Result<Vec<(String, OwnedFd)>, ClientError> {
         let mut kept = Vec::new();
         for link in self.holding() {
             let list = match link.request(Request::Kept).await? {
@@ -49,7 +68,7 @@ impl Supervisor {
                 other => return Err(unexpected(other)),
             };
             let older = !std::ptr::eq(link, &self.0.current);
-            for (name, descriptor) in list {
+            for (name, descriptor) in list.into_iter().filter(|it| it.0.starts_with(prefix)) {
                 match copy(link.hello.pid, descriptor) {
                     Ok(socket) => {
                         if older {

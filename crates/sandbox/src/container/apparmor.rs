@@ -175,11 +175,12 @@ impl AppArmor {
         for peer in BTreeSet::from(["unconfined", own]) {
             let _ = writeln!(text, "  signal (receive) peer=\"{peer}\",");
         }
-        let _ = writeln!(text, "  signal (send, receive) peer=\"{DEFAULT_PROFILE}\",");
-        let _ = writeln!(
-            text,
-            "  ptrace (trace, tracedby, read, readby) peer=\"{DEFAULT_PROFILE}\","
-        );
+        // With `apparmor_restrict_unprivileged_unconfined`, kernels that look for CAP_MAC_OVERRIDE at the exec stack the profile.
+        for stacked in ["", "//&unconfined"] {
+            let peer = format!("peer=\"{DEFAULT_PROFILE}{stacked}\"");
+            let _ = writeln!(text, "  signal (send, receive) {peer},");
+            let _ = writeln!(text, "  ptrace (trace, tracedby, read, readby) {peer},");
+        }
         // Of the kernel's own files a container writes those of its processes, its shared memory and its cgroups.
         text += "  deny @{PROC}/[^1-9s]** w,\n";
         for rule in all_but("@{PROC}/", "sys/", 1).chain(all_but("@{PROC}/sys/", "kernel/shm", 0)) {
@@ -307,6 +308,9 @@ pub(super) mod tests {
             "  deny mount,",
             "  signal (receive) peer=\"starling\",",
             "  signal (receive) peer=\"unconfined\",",
+            "  signal (send, receive) peer=\"docker-default\",",
+            "  signal (send, receive) peer=\"docker-default//&unconfined\",",
+            "  ptrace (trace, tracedby, read, readby) peer=\"docker-default//&unconfined\",",
             "  deny @{PROC}/sys/[^k]** w,",
             "  deny @{PROC}/kcore rwkl,",
         ] {

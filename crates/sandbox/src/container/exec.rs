@@ -5,10 +5,9 @@ use std::os::fd::AsRawFd;
 
 use super::apparmor::AppArmor;
 use super::error::{Context, SetupError};
-use super::labels::Labels;
 use super::process::{self, Birth, ChildStreams, Given, Program};
 use super::userns::Users;
-use super::{Host, Plan, RootId, capabilities, console};
+use super::{Host, Plan, RootId, capabilities, console, labels};
 use crate::cgroup;
 use crate::spec::ExecSpec;
 use crate::sys::check;
@@ -41,8 +40,8 @@ pub(crate) fn validate(exec: &ExecSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// The whole life of the child, which was born in the container's v2 cgroup. Its extra stream names the
-/// container's first process.
+/// The whole life of the child, which was born in the v2 cgroup of the container's first process. Its extra stream
+/// names that process.
 pub(crate) fn run(host: &Host, plan: &Plan, exec: &ExecSpec, streams: &ChildStreams) -> ! {
     process::run(streams, |given| join(host, plan, exec, given))
 }
@@ -56,7 +55,7 @@ fn join(
     let spec = &plan.spec;
     process::prepare(host, spec)?;
     cgroup::join(&host.layout, &plan.group).map_err(|error| SetupError::new(error.to_string()))?;
-    let labels = Labels::choose(spec, &AppArmor::new())?;
+    labels::request(spec, &AppArmor::new())?;
     let users = Users::of(host, plan)?;
     let capabilities = match exec.privileged {
         true => capabilities::available().context(|| "cannot read the capabilities")?,
@@ -94,7 +93,7 @@ fn join(
         } else {
             &exec.user
         },
-        labels,
+        without_input: !exec.tty && !exec.open_stdin,
         users,
         capabilities,
         birth: Birth::Sibling {

@@ -11,7 +11,6 @@ use rustix::mount::MountAttrFlags;
 use rustix::pipe::PipeFlags;
 
 use super::error::{Context, SetupError};
-use super::labels::Labels;
 use super::process::unblock_signals;
 use super::program;
 use super::root::new_mount;
@@ -43,12 +42,7 @@ impl Init {
     }
 
     /// Makes the program's process and becomes the init; returns in the program's process only, once the init runs.
-    pub(super) fn split(
-        self,
-        args: &[String],
-        env: &[String],
-        labels: &Labels<'_>,
-    ) -> Result<(), SetupError> {
+    pub(super) fn split(self, args: &[String], env: &[String]) -> Result<(), SetupError> {
         // Process 1 loses signals that it neither handles nor blocks, and the init takes them one by one.
         block_signals().context(|| "cannot block signals")?;
         // SAFETY: this process is a copy of the supervisor, which has one thread.
@@ -61,11 +55,7 @@ impl Init {
         all.extend_from_slice(args);
         // The init reads there which of its children is the program: arguments would show in lists of processes.
         let own = format!("/proc/{program}/../self/fd/{}", self.executable.as_raw_fd());
-        let becomes = labels.apply().and_then(|()| program::exec(&own, &all, env));
-        let error = match becomes {
-            Ok(never) => match never {},
-            Err(error) => error,
-        };
+        let Err(error) = program::exec(&own, &all, env);
         // Without a reader it is gone already.
         let _ = rustix::io::write(&self.tell, b"x");
         let text = format!("cannot execute the container's init: {}", error.message);

@@ -41,7 +41,6 @@ use capabilities::CapabilitySet;
 use devices::Node;
 use error::{Context, SetupError};
 use init::Init;
-use labels::Labels;
 use root::{Kind, Root};
 use userns::Users;
 
@@ -144,7 +143,7 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
     process::prepare(host, spec)?;
     let devices = devices::gather(spec)?;
     // Before the container's limits hold: this may start a program of the host.
-    let labels = Labels::choose(spec, &AppArmor::new())?;
+    labels::request(spec, &AppArmor::new())?;
     enter_cgroups(host, plan, &devices)?;
     namespaces::settle(spec)?;
     match &spec.network {
@@ -166,7 +165,7 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
         env: &spec.env,
         cwd: &spec.cwd,
         user: &spec.user,
-        labels,
+        without_input: !spec.tty && !spec.open_stdin,
         users,
         capabilities: plan.capabilities,
         birth: init.map_or(Birth::Here, Birth::Init),

@@ -6,12 +6,11 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-use rustix::fs::{FileType, Uid};
+use rustix::fs::{FileType, OFlags, Uid};
 
 use super::capabilities;
 use super::error::{Context, SetupError};
 use super::init::Init;
-use super::labels::Labels;
 use super::user::{self, User};
 use super::userns::Users;
 use super::{FilterChoice, Host, Plan, RootId, limits, program};
@@ -53,7 +52,8 @@ pub(super) struct Program<'a> {
     pub(super) env: &'a [String],
     pub(super) cwd: &'a str,
     pub(super) user: &'a str,
-    pub(super) labels: Labels<'a>,
+    /// It has neither a terminal nor an open standard input.
+    pub(super) without_input: bool,
     pub(super) users: Users<'a>,
     pub(super) capabilities: capabilities::CapabilitySet,
     pub(super) birth: Birth,
@@ -196,6 +196,10 @@ pub(super) fn become_program(
     let user = user::resolve(program.user, &spec.groups)?;
     let env = program::environment(spec, program.env, &user.home);
     program::enter_directory(program.cwd)?;
+    if program.without_input {
+        // Where the container has removed or replaced its node, the empty pipe reads the same.
+        let _ = read_from_own_null();
+    }
     own_streams(program.users.uid(user.uid));
     program.users.enter(&user)?;
     drop_privileges(host, plan, &user, program.capabilities)?;
@@ -220,9 +224,8 @@ pub(super) fn become_program(
                 super::console::control()?;
             }
         }
-        Birth::Init(init) => init.split(program.args, &env, &program.labels)?,
+        Birth::Init(init) => init.split(program.args, &env)?,
     }
-    program.labels.apply()?;
     program::exec(&path, program.args, &env)
 }
 
@@ -260,8 +263,24 @@ fn be_born(known: OwnedFd, tell: OwnedFd, report: &mut File) -> Result<(), Setup
     }
 }
 
+/// Makes the container's `/dev/null` the standard input. The container may have put anything there: no link is followed, and
+/// the open does not wait.
+fn read_from_own_null() -> io::Result<()> {
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK;
+    let null = rooted::open_real(File::open("/")?, b"dev/null", flags)?;
+    let status = rustix::fs::fstat(&null)?;
+    if FileType::from_raw_mode(status.st_mode) == FileType::CharacterDevice
+        && status.st_rdev == rustix::fs::makedev(1, 3)
+    {
+        rustix::io::ioctl_fionbio(&null, false)?;
+        // SAFETY: dup3 takes no pointers; the target is a standard stream, looked up by number.
+        check(unsafe { libc::dup3(null.as_raw_fd(), 0, 0) })?;
+    }
+    Ok(())
+}
+
 /// Gives the standard streams to the program's user, as runc does: it could not open
-/// `/dev/stdout` otherwise. Not the host's `/dev/null`.
+/// `/dev/stdout` otherwise. Not `/dev/null`.
 fn own_streams(uid: u32) {
     if uid == 0 {
         return;

@@ -1,5 +1,7 @@
 //! Programs that join a container which runs: starting them, and their end.
 
+use std::time::Instant;
+
 use super::container::{Asker, More, Outcome, Start, silent_failure};
 use super::launch::Joined;
 use super::poller::Token;
@@ -77,7 +79,7 @@ impl Server {
     }
 
     pub(super) fn start_queued_execs(&mut self) {
-        while self.starting_execs < self.max_starting {
+        while self.exec_turns.wait(Instant::now()).is_zero() {
             let Some(queued) = self.exec_queue.pop_front() else {
                 return;
             };
@@ -140,7 +142,9 @@ impl Server {
             process: Process::Session(id),
         });
         self.open_streams(number, target, joined.ends, sink);
-        self.starting_execs += usize::from(exec.session.is_none());
+        if exec.session.is_none() {
+            self.exec_turns.take(number, Instant::now());
+        }
         self.by_pid.insert(exec.helper, number);
         self.execs.insert(number, exec);
     }
@@ -181,7 +185,7 @@ impl Server {
         // When there is no program, the child ends by itself, which is awaited.
         if let (Outcome::Executed(_), Some(pid)) = (start.outcome(), exec.pid) {
             exec.start = None;
-            self.starting_execs -= usize::from(exec.session.is_none());
+            self.exec_turns.give_back(number);
             let asker = exec.asker;
             self.reply(asker, Ok(Reply::ExecStarted { pid }));
         }
@@ -222,7 +226,7 @@ impl Server {
         };
         let asker = exec.asker;
         if let Some(start) = exec.start {
-            self.starting_execs -= usize::from(exec.session.is_none());
+            self.exec_turns.give_back(number);
             if let Some(fd) = start.report_fd() {
                 self.poller.remove(fd);
             }

@@ -23,6 +23,15 @@ pub(super) struct Held {
     socket: OwnedFd,
     /// In the poller; none when the next daemon answers.
     answered: Option<u64>,
+    answering: Answering,
+}
+
+/// When the supervisor takes connections to a socket, and closes them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Answering {
+    Never,
+    Always,
+    WithoutDaemon,
 }
 
 impl Server {
@@ -31,11 +40,11 @@ impl Server {
         connection: u64,
         name: String,
         descriptor: i32,
-        answered: bool,
+        answering: Answering,
     ) -> Answer {
         let client = self.connections.get(&connection);
         let copy = client.map(|client| copy(client.fd(), descriptor));
-        let held = copy.map(|copy| self.hold(copy?, answered));
+        let held = copy.map(|copy| self.hold(copy?, answering));
         match held {
             Some(Ok(held)) => {
                 self.release(&name);
@@ -51,13 +60,17 @@ impl Server {
         }
     }
 
-    fn hold(&mut self, socket: OwnedFd, answered: bool) -> io::Result<Held> {
-        let answered = answered.then(|| self.number());
+    fn hold(&mut self, socket: OwnedFd, answering: Answering) -> io::Result<Held> {
+        let answered = (answering != Answering::Never).then(|| self.number());
         if let Some(number) = answered {
             ioctl_fionbio(&socket, true)?;
             self.poller.add_changes(&socket, Token::Caller(number))?;
         }
-        Ok(Held { socket, answered })
+        Ok(Held {
+            socket,
+            answered,
+            answering,
+        })
     }
 
     pub(super) fn release(&mut self, name: &str) {
@@ -74,13 +87,23 @@ impl Server {
         Ok(Reply::Kept(kept.collect()))
     }
 
-    /// Whoever comes only wants to know that we are here. Connections that nobody took would fill the kernel's queue, and
-    /// then it would be silent.
+    /// A daemon has gone: connections that it did not take any more would wait.
+    pub(super) fn answer_waiting_callers(&self) {
+        for number in self.kept.values().filter_map(|held| held.answered) {
+            self.answer_callers(number);
+        }
+    }
+
+    /// Whoever comes learns that we are here, or that no daemon is. Connections that nobody took would fill the kernel's queue,
+    /// and then it would be silent.
     pub(super) fn answer_callers(&self, number: u64) {
         let mut kept = self.kept.values();
         let Some(held) = kept.find(|held| held.answered == Some(number)) else {
             return;
         };
+        if held.answering == Answering::WithoutDaemon && !self.connections.is_empty() {
+            return;
+        }
         for _ in 0..CALLERS_AT_ONCE {
             // An error of one that has gone already is as good. After others the next one that comes wakes us again.
             match accept_with(&held.socket, SocketFlags::CLOEXEC) {

@@ -134,12 +134,12 @@ impl Launcher {
         one_output: bool,
     ) -> io::Result<Joined> {
         let (report, child_report) = pipe()?;
-        let first = Pid::from_raw(first).ok_or(io::ErrorKind::NotFound)?;
-        let first = rustix::process::pidfd_open(first, PidfdFlags::empty())?;
-        let directory = match plan.group.v2_path(&self.host.layout) {
+        let directory = match plan.group.v2_path_of(&self.host.layout, first)? {
             Some(path) => Some(OwnedFd::from(File::open(path)?)),
             None => None,
         };
+        let first = Pid::from_raw(first).ok_or(io::ErrorKind::NotFound)?;
+        let first = rustix::process::pidfd_open(first, PidfdFlags::empty())?;
         let (mut ends, mut streams) = streams(exec.tty, exec.open_stdin, child_report)?;
         if let Some(console) = streams.extra.replace(first) {
             streams.stdin = console;
@@ -161,7 +161,8 @@ impl Launcher {
 
 /// Both ends of what a process asked for.
 fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, ChildStreams)> {
-    let null = || File::open("/dev/null").map(OwnedFd::from);
+    // A pipe at its end, until the child has the container's own /dev/null. Whoever has the host's can change its mode and owner.
+    let null = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(reader, _)| reader);
     if tty {
         let flags = SocketFlags::CLOEXEC;
         let kind = SocketType::SEQPACKET;

@@ -1,6 +1,7 @@
 //! What happens to containers: starting, and their end.
 
 use std::mem::offset_of;
+use std::time::Instant;
 
 use crate::cgroup::Group;
 use crate::logfile::LogWriter;
@@ -9,7 +10,7 @@ use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::{ContainerSpec, Namespace};
 use crate::state::{ContainerState, Exit, Status};
 use crate::streams::Process;
-use crate::sys;
+use crate::{sys, systemd};
 
 use super::container::{Asker, Container, Live, More, Outcome, Start, silent_failure};
 use super::poller::Token;
@@ -23,7 +24,7 @@ const REMOVAL_TRIES: u32 = 200;
 
 impl Server {
     pub(super) fn start_queued(&mut self) {
-        while self.starting < self.max_starting {
+        while self.start_turns.wait(Instant::now()).is_zero() {
             let Some(Queued { asker, spec }) = self.queue.pop_front() else {
                 return;
             };
@@ -110,7 +111,7 @@ impl Server {
             // Out of memory for watches: it is still read when the container ends.
             eprintln!("cannot watch container {}: {error}", state.id);
         }
-        self.starting += 1;
+        self.start_turns.take(number, Instant::now());
         self.by_id.insert(state.id.clone(), number);
         self.by_pid.insert(state.pid, number);
         let live = Some(live);
@@ -145,7 +146,7 @@ impl Server {
         live.plan.root = Some(root);
         let asker = start.asker;
         live.start = None;
-        self.starting -= 1;
+        self.start_turns.give_back(number);
         let state = &mut container.state;
         state.status = Status::Running;
         state.started_at = sys::now();
@@ -185,7 +186,7 @@ impl Server {
 
     /// An init ends everything that is left when the host shuts down. Others mean the daemon, by a name that is ours, too.
     fn asked_to_end(&mut self, by_init: bool) {
-        if by_init || places::host_shuts_down(&self.place) {
+        if places::host_shuts_down(&self.place) || (by_init && systemd::init_means_it()) {
             return self.stop_everything();
         }
         let live = self.containers.values().filter(|c| c.live.is_some());
@@ -248,7 +249,7 @@ impl Server {
         match live.start.take() {
             None => self.exited(number, status, oom_killed, &live),
             Some(start) => {
-                self.starting -= 1;
+                self.start_turns.give_back(number);
                 let refusal = match start.outcome() {
                     Outcome::Failed(refusal) => refusal,
                     _ => silent_failure(status, oom_killed),

@@ -3,7 +3,7 @@
 //! ```text
 //! start-up   startup   own session and name, sealed executable, lock, orphans, socket
 //! loop       server    epoll (poller): clients (connection) and their requests
-//! containers lifecycle starting, reaping; freezing
+//! containers lifecycle starting, reaping; freezing; turns: how many start at once
 //!            launch    checks, cgroup, pipes, clone; the child does its own set-up (crate::container)
 //!            container one in memory: its plan, the report of its set-up
 //! programs   exec      that join a container; sessions: those that outlive a daemon
@@ -13,7 +13,7 @@
 //! ```
 //!
 //! It sleeps in epoll without a timer; only while the kernel still holds a cgroup that must go does
-//! it look again after some milliseconds, when a time in `absence` is up, and once a second while it has neither a
+//! it look again after some milliseconds, when a time in `absence` or `turns` is up, and once a second while it has neither a
 //! container nor a daemon. Everything that may block for long is the child's business.
 
 mod absence;
@@ -31,6 +31,7 @@ mod server;
 mod sessions;
 mod startup;
 mod streams;
+mod turns;
 
 use std::ffi::OsString;
 

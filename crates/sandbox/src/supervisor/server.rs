@@ -16,11 +16,12 @@ use super::connection::Connection;
 use super::container::{Asker, Container};
 use super::exec::{Exec, QueuedExec};
 use super::idle::{Idle, Verdict};
-use super::keeping::Kept;
+use super::keeping::{Answering, Kept};
 use super::launch::Launcher;
 use super::poller::{self, Poller, Token};
 use super::sessions::Sessions;
 use super::startup::StartupError;
+use super::turns::Turns;
 use crate::cgroup::Group;
 use crate::identity::FileIdentity;
 use crate::protocol::{
@@ -34,11 +35,6 @@ use crate::sys;
 
 /// Bytes read at once, from containers and clients: what a pipe holds.
 const SCRATCH: usize = crate::streams::MAX_PIECE;
-/// Set-ups at once for each CPU: more only wait for each other (the kernel's locks on namespaces
-/// and mounts).
-const STARTS_PER_CPU: usize = 2;
-/// Set-ups at once on a host of one CPU.
-const MIN_STARTS: usize = 4;
 /// How long apart the removal of an ended container's cgroup is tried: the kernel may hold it for
 /// some milliseconds.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(25);
@@ -65,14 +61,13 @@ pub(super) struct Server {
     pub(super) by_id: HashMap<String, u64>,
     pub(super) by_pid: HashMap<i32, u64>,
     pub(super) queue: VecDeque<Queued>,
-    pub(super) starting: usize,
+    pub(super) start_turns: Turns,
     /// Programs that joined a container, and those that wait for that.
     pub(super) execs: HashMap<u64, Exec>,
     pub(super) exec_queue: VecDeque<QueuedExec>,
-    pub(super) starting_execs: usize,
+    pub(super) exec_turns: Turns,
     pub(super) sessions: Sessions,
     pub(super) streams: AllStreams,
-    pub(super) max_starting: usize,
     /// Cgroups that could not be removed yet, and how often that was tried.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
@@ -117,13 +112,12 @@ impl Server {
             by_id: HashMap::new(),
             by_pid: HashMap::new(),
             queue: VecDeque::new(),
-            starting: 0,
+            start_turns: Turns::for_cpus(cpus),
             execs: HashMap::new(),
             exec_queue: VecDeque::new(),
-            starting_execs: 0,
+            exec_turns: Turns::for_cpus(cpus),
             sessions: Sessions::default(),
             streams: AllStreams::default(),
-            max_starting: (cpus * STARTS_PER_CPU).max(MIN_STARTS),
             removals: Vec::new(),
             absence: Absence::default(),
             idle,
@@ -148,7 +142,10 @@ impl Server {
         let mut ready = Vec::new();
         loop {
             let removal = (!self.removals.is_empty()).then_some(REMOVAL_PAUSE);
+            let now = Instant::now();
             let pauses = [
+                (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
+                (!self.exec_queue.is_empty()).then(|| self.exec_turns.wait(now)),
                 self.look_after_absence(),
                 self.idle_pause(),
                 self.streams.pause(),
@@ -287,6 +284,7 @@ impl Server {
         self.queue
             .retain(|queued| queued.asker.connection != number);
         self.leave_execs(number);
+        self.answer_waiting_callers();
     }
 
     pub(super) fn send(&mut self, number: u64, message: &ServerFrame) {
@@ -374,7 +372,17 @@ impl Server {
                 name,
                 descriptor,
                 answered,
-            } => self.keep(connection, name, descriptor, answered),
+            } => {
+                let answering = if answered {
+                    Answering::Always
+                } else {
+                    Answering::Never
+                };
+                self.keep(connection, name, descriptor, answering)
+            }
+            Request::KeepListener { name, descriptor } => {
+                self.keep(connection, name, descriptor, Answering::WithoutDaemon)
+            }
             Request::Kept => self.list_kept(),
             Request::Forget { name } => {
                 self.release(&name);
@@ -449,6 +457,14 @@ impl Server {
     }
 
     pub(super) fn kill_all(&mut self, id: &str) -> Answer {
+        let place = self.queue.iter().position(|queued| queued.spec.id == id);
+        if let Some(queued) = place.and_then(|place| self.queue.remove(place)) {
+            let text = "the container was killed before its set-up began";
+            self.reply(
+                queued.asker,
+                Err(Refusal::new(RefusalKind::SetupFailed, text)),
+            );
+        }
         let (_, container) = self.find(id)?;
         let runs = container.live.is_some();
         let killed = Group::from_name(&container.state.cgroup).kill(&self.launcher.host.layout);

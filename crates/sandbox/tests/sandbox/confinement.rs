@@ -165,18 +165,6 @@ async fn labels_need_their_module() {
     let mut spec = host.shell("true");
     spec.apparmor_profile = Some("unconfined".into());
     host.output(&spec).await;
-    if !std::path::Path::new("/sys/fs/selinux/enforce").exists() {
-        let mut spec = host.shell("true");
-        spec.selinux_label = Some("system_u:system_r:container_t:s0".into());
-        let error = host.start_error(&spec).await;
-        assert!(matches!(error, StartError::InvalidSpec(_)), "{error:?}");
-        assert!(
-            error
-                .to_string()
-                .ends_with("SELinux is not active on this host"),
-            "{error}"
-        );
-    }
     let mut spec = host.shell("true");
     spec.apparmor_profile = Some("no-such-profile".into());
     let error = host.start_error(&spec).await.to_string();
@@ -186,6 +174,23 @@ async fn labels_need_their_module() {
             || error.starts_with("cannot set the AppArmor profile"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn processes_under_apparmor_signal_and_see_one_another() {
+    let options = sandbox::Confinement::of_host().options;
+    if !options.iter().any(|option| option == "name=apparmor") {
+        return test_support::not_checked("this host has no AppArmor");
+    }
+    let mut host = Host::new().await;
+    let mut spec = host.command(&["sleep", "1000"]);
+    (spec.user, spec.init, spec.no_new_privileges) = ("web".into(), true, true);
+    host.start(&spec).await;
+    let script =
+        "kill -CONT 1 && cat /proc/1/environ >/dev/null && cat /proc/[0-9]*/attr/current | sort -u";
+    let (code, labels) = host.exec(&spec, script).await;
+    let labels = labels.replace("//&unconfined", "");
+    assert_eq!((code, &*labels), (0, "docker-default (enforce)\n"));
 }
 
 #[tokio::test]

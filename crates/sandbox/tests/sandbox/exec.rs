@@ -304,3 +304,30 @@ async fn many_at_once() {
     // The container's own output is not touched by that.
     assert_eq!(output(&spec), "");
 }
+
+/// As systemd and Docker in Docker do: the first process moves down, and its former group hands controllers on.
+#[tokio::test]
+async fn a_program_joins_the_cgroup_that_the_first_process_has_moved_to() {
+    let mut host = Host::new().await;
+    let spec = host.command(&["sleep", "1000"]);
+    let pid = host.start(&spec).await.pid;
+    let groups = crate::common::cgroup_directories(&format!("{}/{}", host.cgroup_parent, spec.id));
+    let Some(group) = groups
+        .iter()
+        .find(|it| it.join("cgroup.controllers").exists())
+    else {
+        return test_support::not_checked("this host has no cgroup v2 hierarchy");
+    };
+    std::fs::create_dir(group.join("init")).unwrap();
+    std::fs::write(group.join("init/cgroup.procs"), pid.to_string()).unwrap();
+    let controllers = std::fs::read_to_string(group.join("cgroup.controllers")).unwrap();
+    for controller in controllers.split_whitespace() {
+        std::fs::write(
+            group.join("cgroup.subtree_control"),
+            format!("+{controller}"),
+        )
+        .unwrap();
+    }
+    let seen = host.exec(&spec, "grep ^0:: /proc/self/cgroup").await;
+    assert_eq!(seen, (0, "0::/init\n".into()));
+}

@@ -16,8 +16,11 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The engine's version, everywhere the same.
+/// Starling's own version.
 const VERSION: &str = api::ENGINE_VERSION;
+/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases, and
+/// Testcontainers for Java refuses one below 1.6.0.
+const DOCKER_VERSION: &str = "28.2.0";
 
 /// What is known of this host. The settings may change while the daemon runs.
 pub(crate) struct Host {
@@ -158,7 +161,14 @@ impl api::backend::Host for Host {
         let of_networks = self.network_warnings.read();
         let of_networks = of_networks.unwrap_or_else(PoisonError::into_inner);
         let storage = sandbox::overlay_obstacle(&config.data_root);
-        let own = config.warnings.iter().chain(&storage).chain(&*of_networks);
+        let support = engine::Support::of_host();
+        let mut of_host = support.warnings();
+        of_host.extend(
+            storage
+                .into_iter()
+                .chain(crate::dockerd::warning(&config.data_root)),
+        );
+        let own = config.warnings.iter().chain(&of_host).chain(&*of_networks);
         let own = own.map(|text| format!("WARNING: {text}"));
         let labels = config
             .labels
@@ -181,14 +191,14 @@ impl api::backend::Host for Host {
                 authorization: None,
                 log: model::validate::LOG_DRIVERS.map(Into::into).into(),
             },
-            memory_limit: true,
-            cpu_cfs_period: true,
-            cpu_cfs_quota: true,
-            pids_limit: true,
-            cpu_shares: true,
-            cpu_set: engine::Support::of_host().cpuset,
-            swap_limit: engine::Support::of_host().swap,
-            oom_kill_disable: engine::Support::of_host().memory_switches,
+            memory_limit: support.memory,
+            cpu_cfs_period: support.cpu,
+            cpu_cfs_quota: support.cpu,
+            pids_limit: support.pids,
+            cpu_shares: support.cpu,
+            cpu_set: support.cpuset,
+            swap_limit: support.swap,
+            oom_kill_disable: support.memory_switches,
             ipv4_forwarding: forwarding.is_ok_and(|text| text.trim() == "1"),
             debug: matches!(config.log_level.as_str(), "debug" | "trace"),
             n_fd: i64::try_from(open_files).unwrap_or(0),
@@ -264,7 +274,7 @@ impl api::backend::Host for Host {
                 version: VERSION.into(),
                 details,
             }],
-            version: VERSION.into(),
+            version: DOCKER_VERSION.into(),
             api_version: api_types::API_VERSION.into(),
             min_api_version: api_types::MIN_API_VERSION.into(),
             os: "linux".into(),

@@ -1,0 +1,80 @@
+//! Recognises dockerd's directories, which a `daemon.json` taken over from Docker often names. They have parts of the same names
+//! as ours (`volumes`, `swarm`, `netns`), and what the daemon does not know there it would take for its own leftovers.
+
+use anyhow::{Context, bail};
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// Files of dockerd's data root, with either image store. A volume of ours with such a name would be a directory.
+const DATA_FILES: [&str; 4] = [
+    "volumes/metadata.db",
+    "network/files/local-kv.db",
+    "buildkit/cache.db",
+    "swarm/docker-state.json",
+];
+/// Directories of dockerd's data root.
+const DATA_DIRECTORIES: [&str; 2] = ["image", "overlay2"];
+/// Every version of Starling makes this directory in its data root.
+const OWN_DATA: &str = "images/records";
+/// A directory of dockerd's exec root.
+const EXEC_DIRECTORY: &str = "libnetwork";
+/// Every version of Starling makes this file in its exec root.
+const OWN_EXEC: &str = "supervisor.log";
+
+/// Refuses directories of dockerd; writes nothing. One in which an earlier version has run holds our data too, and opens.
+pub(crate) fn refuse_its_directories(data_root: &Path, exec_root: &Path) -> anyhow::Result<()> {
+    if let Some(found) = sign_of_data_root(data_root)?
+        && is_directory(&data_root.join(OWN_DATA))?.is_none()
+    {
+        bail!(
+            "{} is Docker's data root (it has {found}), which Starling cannot use; nothing was changed. Remove data-root \
+             from daemon.json and the flags, or name an empty directory. Bring images over with 'docker save' and \
+             'starling load', and copy the files of volumes",
+            data_root.display()
+        );
+    }
+    if is_directory(&exec_root.join(EXEC_DIRECTORY))? == Some(true)
+        && is_directory(&exec_root.join(OWN_EXEC))?.is_none()
+    {
+        bail!(
+            "{} is Docker's exec root (it has {EXEC_DIRECTORY}); nothing was changed. Remove exec-root from daemon.json \
+             and the flags, or name an empty directory",
+            exec_root.display()
+        );
+    }
+    Ok(())
+}
+
+/// For a data root that holds both Docker's data and ours.
+pub(crate) fn warning(data_root: &Path) -> Option<String> {
+    let found = sign_of_data_root(data_root).ok()??;
+    Some(format!(
+        "the data root {} is Docker's too (it has {found}): volumes of the same name are shared, and either daemon can \
+         remove them. Move to a data root of its own",
+        data_root.display()
+    ))
+}
+
+fn sign_of_data_root(data_root: &Path) -> anyhow::Result<Option<&'static str>> {
+    let files = DATA_FILES.map(|name| (name, false));
+    for (name, directory) in files
+        .into_iter()
+        .chain(DATA_DIRECTORIES.map(|it| (it, true)))
+    {
+        if is_directory(&data_root.join(name))? == Some(directory) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+/// None when nothing is there.
+fn is_directory(path: &Path) -> anyhow::Result<Option<bool>> {
+    match std::fs::metadata(path) {
+        Ok(found) => Ok(Some(found.is_dir())),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        Err(error) => Err(error).with_context(|| format!("cannot look at {}", path.display())),
+    }
+}
