@@ -1,5 +1,6 @@
 //! Services, nodes and networks of a cluster, on real processes. Needs root.
 
+mod addresses;
 mod bad_input;
 mod command_lines;
 mod doctor;

@@ -334,6 +334,9 @@ pub struct JoinedNetwork {
     pub name: String,
     /// The container's addresses there, with the lengths of their subnets.
     pub addresses: Vec<(IpAddr, u8)>,
+    /// It carries only what comes to published ports: the container's host name does not mean these addresses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
 }
 
 /// One resource limit; -1 is unlimited.

@@ -130,7 +130,7 @@ pub(crate) fn renew(
     around: &Surroundings,
 ) -> io::Result<()> {
     let resolv = match around.has_resolver {
-        true => resolv_conf(&inside(&config.dns), &around.resolv),
+        true => resolv_conf(&inside(&config.dns, &around.resolv), &around.resolv),
         false => resolv_conf(&config.dns, &around.resolv),
     };
     overwrite(&dir.join("resolv.conf"), &resolv)?;
@@ -142,9 +142,10 @@ pub(crate) fn renew(
 
 /// A running container has got a resolver.
 pub(crate) fn use_resolver(dir: &Path, dns: &DnsConfig) -> io::Result<()> {
+    let of_host = read(RESOLV);
     overwrite(
         &dir.join("resolv.conf"),
-        &resolv_conf(&inside(dns), &read(RESOLV)),
+        &resolv_conf(&inside(dns, &of_host), &of_host),
     )
 }
 
@@ -189,8 +190,15 @@ fn overwrite(path: &Path, text: &str) -> io::Result<()> {
 
 /// Names are asked of the resolver that each container on a network has. Docker's option makes it see single words as
 /// they are.
-fn inside(dns: &DnsConfig) -> DnsConfig {
+fn inside(dns: &DnsConfig, of_host: &str) -> DnsConfig {
     let mut options = dns.options.clone();
+    if options.is_empty() {
+        let lines = of_host
+            .lines()
+            .filter_map(|line| line.trim_start().strip_prefix("options"));
+        let lines = lines.filter_map(|line| line.split(['#', ';']).next());
+        options.extend(lines.flat_map(str::split_whitespace).map(str::to_owned));
+    }
     if !options.iter().any(|option| option.starts_with("ndots:")) {
         options.push("ndots:0".into());
     }
@@ -227,6 +235,7 @@ fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str, around: &Surro
     }
     text.extend(around.hosts.iter().flat_map(|line| [line.as_str(), "\n"]));
     if let NetworkMode::Joined { networks, .. } = &config.network {
+        let networks: Vec<_> = networks.iter().filter(|network| !network.ingress).collect();
         if networks.is_empty() {
             // Programs ask for themselves. Debian's way for hosts without an address of their own.
             let _ = writeln!(text, "127.0.1.1\t{hostname}");
@@ -288,10 +297,13 @@ mod tests {
         assert!(own.ends_with("10.0.0.9\tdb db.local\n"), "{own}");
         config.network = NetworkMode::Joined {
             namespace: "/run/n".into(),
-            networks: vec![JoinedNetwork {
-                addresses: vec![("10.0.1.5".parse().unwrap(), 24)],
-                ..JoinedNetwork::default()
-            }],
+            networks: [("10.255.0.7", true), ("10.0.1.5", false)]
+                .map(|(address, ingress)| JoinedNetwork {
+                    addresses: vec![(address.parse().unwrap(), 24)],
+                    ingress,
+                    ..JoinedNetwork::default()
+                })
+                .into(),
         };
         let joined = hosts(&config, "c", "1.2.3.4 box", &Surroundings::default());
         assert!(joined.ends_with("db.local\n10.0.1.5\tc\n"), "{joined}");
@@ -300,6 +312,23 @@ mod tests {
             hosts(&config, "c", "1.2.3.4 box", &Surroundings::default()),
             "1.2.3.4 box\n10.0.0.9\tdb db.local\n"
         );
+    }
+
+    #[test]
+    fn the_hosts_options_hold_behind_the_resolver_unless_the_container_has_its_own() {
+        let check = |own: &[&str], host: &str, expected: &str| {
+            let dns = DnsConfig {
+                options: own.iter().map(|option| (*option).to_owned()).collect(),
+                ..DnsConfig::default()
+            };
+            let text = resolv_conf(&inside(&dns, host), host);
+            assert_eq!(text, format!("nameserver 127.0.0.11\noptions {expected}\n"));
+        };
+        let host = "nameserver 1.1.1.1\noptions timeout:1 # short\noptions rotate\n";
+        check(&[], host, "timeout:1 rotate ndots:0");
+        check(&["attempts:5"], host, "attempts:5 ndots:0");
+        check(&[], "options ndots:2\n", "ndots:2");
+        check(&[], "", "ndots:0");
     }
 
     #[test]

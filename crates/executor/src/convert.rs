@@ -33,6 +33,8 @@ pub struct NodeContext {
     pub namespaces: PathBuf,
     /// Names of networks.
     pub networks: BTreeMap<NetworkId, String>,
+    /// The network of published ports, if the task is on it.
+    pub ingress: Option<NetworkId>,
 }
 
 /// Docker's name of a task's container: the slot of a global service is its node.
@@ -81,6 +83,7 @@ pub fn container_config(
                     .cloned()
                     .unwrap_or_else(|| id.to_string()),
                 addresses: addresses.map(|a| (a.addr(), a.prefix_len())).collect(),
+                ingress: node.ingress.as_ref() == Some(id),
             }
         });
         NetworkMode::Joined {
@@ -303,6 +306,7 @@ pub(crate) mod tests {
             allows_privileged: false,
             namespaces: "/run/namespaces".into(),
             networks: BTreeMap::new(),
+            ingress: None,
         }
     }
 

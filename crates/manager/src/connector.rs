@@ -2,6 +2,7 @@
 
 use crate::ca::MANAGER_UNIT;
 use crate::credentials::Credentials;
+use crate::swarm::addr::is_local;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -9,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
@@ -76,11 +78,37 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 #[derive(Clone)]
 pub struct Connector {
     credentials: Arc<Credentials>,
+    /// What this node advertises, and where it listens.
+    own: Option<(SocketAddr, SocketAddr)>,
 }
 
 impl Connector {
     pub(crate) fn new(credentials: Arc<Credentials>) -> Connector {
-        Connector { credentials }
+        Connector {
+            credentials,
+            own: None,
+        }
+    }
+
+    /// Reaches this node's own manager also when the host does not have the address that it advertises: it may have got another
+    /// one, or be behind NAT.
+    pub(crate) fn with_own(self, advertised: &str, listen: &str) -> Connector {
+        let own = advertised.parse().ok().zip(listen.parse().ok());
+        Connector { own, ..self }
+    }
+
+    fn shortcut(&self, addr: &str) -> Option<String> {
+        let (advertised, mut listen) = self.own?;
+        if addr.parse() != Ok(advertised) || is_local(advertised.ip()) {
+            return None;
+        }
+        if listen.ip().is_unspecified() {
+            listen.set_ip(match listen {
+                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            });
+        }
+        Some(listen.to_string())
     }
 
     /// A channel to the manager at `addr` (`host:port`), connected, with mutual TLS. It connects again by itself
@@ -110,7 +138,8 @@ impl Connector {
         let credentials = Arc::clone(&self.credentials);
         // Asked for at each connection: the certificate may have been renewed since.
         let config = move || Arc::clone(&credentials.get().client);
-        connect(addr, name, alive, config).await
+        let shortcut = self.shortcut(addr);
+        connect(shortcut.as_deref().unwrap_or(addr), name, alive, config).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! What `swarm doctor` asks hosts to try, what they saw, and what that means.
 
 use crate::{TaskId, Timestamp};
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 /// What one host is to try.
@@ -29,12 +30,70 @@ pub struct Symptoms {
     pub tunnels: Result<Tunnels, String>,
     /// Hosts whose packets came to the port of encrypted tunnels, by place. None when it has no such tunnels.
     pub encrypted: Option<Vec<bool>>,
+    /// What came through the encrypted tunnels.
+    pub decrypted: Decrypted,
     /// What became of each connection, in the order of the question.
     pub connections: Vec<Reached>,
     /// Containers whose resolver was asked.
     pub resolvers: usize,
     /// Those of them that got no answer.
     pub silent_resolvers: Vec<TaskId>,
+    /// What its daemon knows to be wrong. None from versions that do not say.
+    pub problems: Option<Vec<Problem>>,
+}
+
+/// The result of a probe inside of the encrypted tunnels. Hosts are named by their place.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decrypted {
+    /// Hosts that this one has a tunnel to, and has probed.
+    pub peers: Vec<usize>,
+    /// Those whose probes arrived.
+    pub heard: Vec<usize>,
+}
+
+/// Something that a daemon knows to be wrong on its own host, for `info` and `swarm doctor`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// It breaks services now.
+    pub severe: bool,
+    /// What it is about, as in [`Finding::check`].
+    pub check: String,
+    /// The published TCP port that does not answer because of it.
+    pub port: Option<u16>,
+    /// What is wrong.
+    pub problem: String,
+    /// What helps.
+    pub remedy: String,
+}
+
+impl Problem {
+    /// The check of overlay networks that a host could not set up.
+    pub const NETWORKS: &str = "networks";
+
+    /// One that breaks services now.
+    pub fn severe(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {
+        Problem {
+            severe: true,
+            check: check.to_owned(),
+            port: None,
+            problem: problem.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// One that may do harm later, or to some clients only.
+    pub fn warning(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {
+        Problem {
+            severe: false,
+            ..Problem::severe(check, problem, remedy)
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.problem, self.remedy)
+    }
 }
 
 /// A host's end of all tunnels.

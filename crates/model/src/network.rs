@@ -288,6 +288,8 @@ pub struct MemberFact {
     pub node: NodeId,
     /// Where the node takes packets of overlays.
     pub host: IpAddr,
+    /// The node also sends them from `host`. Up to 0.2 a node with several addresses may use another one.
+    pub sends_from_host: bool,
     /// The node's, on encrypted networks only; none there means that it cannot be reached.
     pub tunnel_key: Option<TunnelKey>,
     /// New connections may go to it: it runs, is healthy, and is not about to stop.

@@ -238,6 +238,7 @@ fn backend(number: u32, service: u32, host: usize) -> Fact {
         addresses: vec![address(2, number)],
         node: format!("node{host}").into(),
         host: HOSTS[host].into(),
+        sends_from_host: true,
         tunnel_key: None,
         serves: true,
     })

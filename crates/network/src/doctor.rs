@@ -34,7 +34,7 @@ const CONNECT: Duration = Duration::from_millis(1200);
 const ATTEMPTS: usize = 2;
 
 /// Speaks with all other hosts that do the same now, through tunnels from this host's address `own`. It has heard of no host
-/// when it was too busy to speak.
+/// when it was too busy to speak soon after `start`, when the question came.
 ///
 /// # Errors
 /// When this host can have no tunnels; the error says what is in the way.
@@ -42,8 +42,8 @@ pub(crate) async fn try_tunnels(
     host: &Namespace,
     own: IpAddr,
     examination: &Examination,
+    start: Instant,
 ) -> Result<Tunnels, PlaneError> {
-    let start = Instant::now();
     let links = Links::open(host).await?;
     let uplink = uplink(&links, own).await?;
     let lab = Lab::open(&links, &uplink, own, examination).await?;

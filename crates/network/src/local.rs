@@ -21,7 +21,9 @@ mod store;
 mod succession;
 mod wish;
 
+pub(crate) use addresses::choose as choose_subnet;
 pub use addresses::{AddressPool, Cidr, Pool};
+pub(crate) use catalog::subnets_in_use;
 pub use error::NetworkError;
 pub(crate) use names::Overlay;
 pub use network::{Driver, Network};
@@ -121,6 +123,8 @@ struct State {
     /// The last port that was chosen.
     last_port: u16,
     guard: Option<AbortOnDropHandle<()>>,
+    /// What the last repair of devices and rules could not do.
+    faults: Vec<String>,
 }
 
 /// A [`Place`], and what this process holds for it.
@@ -130,6 +134,8 @@ struct Sandbox {
     resolver: Option<names::Resolver>,
     /// What is held of `place.bindings`.
     held: Vec<ports::Held>,
+    /// What this daemon could not go on with of what an earlier one had made.
+    fault: Option<String>,
 }
 
 impl LocalNetworks {

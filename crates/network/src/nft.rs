@@ -14,6 +14,7 @@ mod expressions;
 mod flows;
 mod foreign;
 mod host;
+mod isolation;
 mod local;
 mod published;
 mod spread;
@@ -27,11 +28,13 @@ use batch::Message;
 pub use container::Services;
 use exchange::exchange;
 use expressions::{ConnectionState, DeviceName, Family, Verdict, decide, is_in_state};
-use ipnet::IpNet;
+pub(crate) use foreign::{Flow, forward_chains};
+use ipnet::{IpNet, Ipv4Net};
 pub(crate) use local::{Bridge, Forward, LocalRules};
 use model::network::Protocol;
 use nix::errno::Errno;
 use published::Ports;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::{fmt, io};
 use table::Table;
@@ -61,6 +64,30 @@ pub struct ContainerRules {
     pub mesh: Option<Mesh>,
     /// The resolver's port on 127.0.0.11, for UDP and TCP; port 53 leads there.
     pub resolver: Option<u16>,
+    /// What it takes from the ingress network, if it is on that.
+    pub ingress: Option<Ingress>,
+    /// How it answers clients of published ports whose address is in one of its own subnets.
+    pub overlap: Option<Overlap>,
+}
+
+/// A container's device on the ingress network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ingress {
+    /// Its name.
+    pub device: String,
+    /// The only ports that are reached by it: those that published ones lead to.
+    pub targets: BTreeSet<(Protocol, u16)>,
+}
+
+/// The way back by a container's gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overlap {
+    /// The device to the gateway.
+    pub device: String,
+    /// Packets with this mark are routed there.
+    pub mark: u32,
+    /// The container's addresses on overlay networks.
+    pub addresses: Vec<Ipv4Net>,
 }
 
 /// A container's place on the network of published ports.
@@ -91,6 +118,25 @@ pub struct HostRules {
     pub published: Vec<Published>,
     /// A UDP port between hosts, and the only device by which its packets come and go.
     pub sealed: Option<(u16, String)>,
+    /// The host has overlay networks, and needs its table for that alone.
+    pub has_overlays: bool,
+    /// Who may send packets of overlay networks; anybody when this is not known.
+    pub senders: Option<Senders>,
+    /// Published ports whose members never see the client's address.
+    pub hidden: BTreeSet<(Protocol, u16)>,
+    /// Published ports that another program has at some IPv4 addresses, each with the addresses that are ours.
+    pub shared: BTreeMap<(Protocol, u16), Vec<Ipv4Addr>>,
+}
+
+/// From whom a host takes VXLAN packets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Senders {
+    /// Their UDP port.
+    pub port: u16,
+    /// The ids of our networks on that port.
+    pub vnis: BTreeSet<u32>,
+    /// The addresses of the nodes.
+    pub nodes: BTreeSet<IpAddr>,
 }
 
 /// This host's own device on a network over hosts.
@@ -224,6 +270,15 @@ impl Filter {
         self.follow(LOCAL_TABLE, local::table(rules)?)
     }
 
+    /// Whether a program in the container has flushed the table that was written. May be called in any namespace.
+    pub(crate) fn was_flushed(&self) -> bool {
+        let (Some(_), Some(socket)) = (&self.container, &self.socket) else {
+            return false;
+        };
+        let rules = foreign::rules(socket, batch::INET, TABLE, "output");
+        rules.is_ok_and(|rules| rules.is_empty())
+    }
+
     /// Its content is not what it was.
     pub(crate) fn distrust(&mut self) {
         (self.table, self.container) = (None, None);
@@ -257,12 +312,6 @@ impl Filter {
     }
 }
 
-/// Chains of others in the network namespace of the calling thread that drop what passes through the host unless they know
-/// it, as in `ip filter FORWARD`.
-pub(crate) fn foreign_drops() -> Result<Vec<String>, NftError> {
-    foreign::that_drop()
-}
-
 /// Removes our table from the network namespace of the calling thread.
 pub(crate) fn remove() -> Result<(), NftError> {
     exchange(&exchange::open()?, &batch::remove(TABLE))
@@ -278,6 +327,11 @@ pub fn forget(members: &[IpAddr]) -> Result<(), NftError> {
 /// Lets datagrams to these ports of the calling thread's network namespace meet the rules again: they lead elsewhere now.
 pub(crate) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
     flows::forget_ports(ports)
+}
+
+/// The same for datagrams that came while the ports led nowhere. Flows that have a member keep it.
+pub(crate) fn forget_untranslated(ports: &[u16]) -> Result<(), NftError> {
+    flows::forget_untranslated(ports)
 }
 
 /// Conntrack works in a namespace as long as a rule needs it. This one is always there, since without conntrack all

@@ -3,6 +3,7 @@
 //! [`plan`] turns facts into what should be there, without looking at anything. The rest compares that with what the
 //! kernel has and writes the differences, so that applying is also repairing, and a new daemon finds its work done.
 
+mod access;
 mod container;
 mod examining;
 mod forgetting;
@@ -14,10 +15,12 @@ pub(crate) mod parts;
 mod plan;
 mod planner;
 mod ports;
+mod problems;
 mod record;
 pub(crate) mod relays;
 mod reserved;
 mod share;
+mod subnet;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -30,11 +33,14 @@ use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
 use crate::nft::NftError;
 pub(crate) use container::CABLE;
+pub(crate) use guard::PATROL_PERIOD;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};
 use model::{NetworkId, NodeId, TaskId};
 pub(crate) use plan::bridge as overlay_bridge;
+pub use problems::Diagnostics;
+use problems::Topic;
 use std::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -92,6 +98,9 @@ pub enum PlaneError {
         "this host cannot encrypt packets: its kernel needs IPv6, WireGuard or /dev/net/tun, and a packet filter that works"
     )]
     NoEncryption,
+    /// The kernel refuses a network's VXLAN device because of another one.
+    #[error("another program uses its VXLAN id or port")]
+    TunnelTaken(#[source] KernelError),
     /// Its tunnels cannot be opened.
     #[error("this host cannot encrypt packets")]
     Insecure(#[source] Box<PlaneError>),
@@ -115,7 +124,7 @@ pub enum PlaneError {
     BadTask(String),
     /// Every private subnet is in use.
     #[error(
-        "every subnet that containers could reach the outside from overlaps one that this host uses: give the bridge starling0 an address of a free one"
+        "every subnet that containers could reach the outside from overlaps one that this host uses: give the daemon default-address-pools, or name a free one with 'network create --subnet SUBNET docker_gwbridge'"
     )]
     NoSubnet,
     /// All addresses are in use.
@@ -126,6 +135,17 @@ pub enum PlaneError {
 /// The networks of this host and their containers.
 #[derive(Clone)]
 pub struct DataPlane(Arc<Shared>);
+
+impl PlaneError {
+    /// On one line, with its causes.
+    pub(crate) fn told(&self) -> String {
+        let causes = std::iter::successors(Some(self as &dyn Error), |&error| error.source());
+        causes
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(": ")
+    }
+}
 
 impl Joining {
     /// It has a loopback device and nothing else: that works on any kernel.
@@ -143,12 +163,23 @@ impl DataPlane {
         let shared = Arc::new(Shared::open(settings).await?);
         if let Err(error) = guard::start(&shared).await {
             // Without a packet filter in the kernel there is not much to repair.
-            let source = &error as &dyn Error;
-            tracing::warn!(
-                error = source,
-                "what others change of this host's networks is not repaired"
-            );
+            let what = "what others change of this host's networks is not repaired";
+            tracing::warn!(error = &error as &dyn Error, "{what}");
+            let remedy = "see that the kernel has nftables, and restart the daemon";
+            shared
+                .problems
+                .note(Topic::Repairs, Some(&error.into()), what, remedy);
         }
+        let protected = host::protect_devices(&shared.links)
+            .await
+            .map_err(PlaneError::from);
+        let what = "containers may reach this host by devices that an earlier version has made";
+        shared.problems.note(
+            Topic::Upgrade,
+            protected.err().as_ref(),
+            what,
+            "restart the daemon",
+        );
         Ok(DataPlane(shared))
     }
 
@@ -206,18 +237,6 @@ impl DataPlane {
     /// How often something was repaired that others had changed.
     pub fn repairs(&self) -> watch::Receiver<u64> {
         self.0.repairs.subscribe()
-    }
-
-    /// What keeps packets of containers from their way though everything is as it should be, in words for the user.
-    pub async fn warnings(&self) -> Vec<String> {
-        let drops = self.0.foreign_drops().await;
-        let warning = |chain: &String| {
-            format!(
-                "the chain \"{chain}\" of this host's packet filter drops what it does not know: let it accept what comes in or goes out by the device {}, or containers are cut off from other hosts",
-                outside::BRIDGE
-            )
-        };
-        drops.iter().map(warning).collect()
     }
 
     /// Takes a container whose program has ended off its networks: others may have its addresses and ports from then on. The

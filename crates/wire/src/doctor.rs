@@ -4,7 +4,9 @@ use crate::DecodeError;
 use crate::convert::network::port_number;
 use crate::pb::{control, dispatcher as pb};
 use model::Timestamp;
-use model::doctor::{Diagnosis, Examination, Finding, Heard, Reached, Symptoms, Tunnels};
+use model::doctor::{
+    Decrypted, Diagnosis, Examination, Finding, Heard, Problem, Reached, Symptoms, Tunnels,
+};
 use std::str::FromStr;
 
 impl From<&Examination> for pb::Examine {
@@ -63,6 +65,14 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
         stream: heard.stream,
     };
     let silent = symptoms.silent_resolvers.iter();
+    let problem = |problem: Problem| pb::Problem {
+        severe: problem.severe,
+        check: problem.check,
+        port: problem.port.unwrap_or_default().into(),
+        problem: problem.problem,
+        remedy: problem.remedy,
+    };
+    let places = |places: Vec<usize>| places.into_iter().flat_map(u32::try_from).collect();
     pb::Examined {
         number,
         clock: symptoms.clock.0,
@@ -75,6 +85,15 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
         connections: symptoms.connections.into_iter().map(to_wire).collect(),
         resolvers: u32::try_from(symptoms.resolvers).unwrap_or(u32::MAX),
         silent_resolvers: silent.map(ToString::to_string).collect(),
+        tells_problems: symptoms.problems.is_some(),
+        problems: symptoms
+            .problems
+            .into_iter()
+            .flatten()
+            .map(problem)
+            .collect(),
+        decrypted_peers: places(symptoms.decrypted.peers),
+        decrypted_heard: places(symptoms.decrypted.heard),
     }
 }
 
@@ -131,6 +150,14 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
     };
     let connections = examined.connections.into_iter();
     let silent = examined.silent_resolvers.into_iter();
+    let problems = examined.problems.into_iter().map(|problem| Problem {
+        severe: problem.severe,
+        check: problem.check,
+        port: problem.port.try_into().ok().filter(|port| *port != 0),
+        problem: problem.problem,
+        remedy: problem.remedy,
+    });
+    let places = |places: Vec<u32>| places.into_iter().map(|place| place as usize).collect();
     Ok(Symptoms {
         clock: Timestamp(examined.clock),
         tunnels: whole(examined.no_tunnels, tunnels),
@@ -138,6 +165,11 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         connections: connections.map(from_wire).collect::<Result<_, _>>()?,
         resolvers: examined.resolvers as usize,
         silent_resolvers: silent.map(Into::into).collect(),
+        problems: examined.tells_problems.then(|| problems.collect()),
+        decrypted: Decrypted {
+            peers: places(examined.decrypted_peers),
+            heard: places(examined.decrypted_heard),
+        },
     })
 }
 
@@ -218,10 +250,22 @@ mod tests {
             connections: vec![Reached::Answered, Reached::Refused, Reached::Silent],
             resolvers: 3,
             silent_resolvers: vec!["task".into()],
+            problems: Some(vec![
+                Problem::warning("firewall", "closed", "open it"),
+                Problem {
+                    port: Some(80),
+                    ..Problem::severe("published ports", "taken", "free it")
+                },
+            ]),
+            decrypted: Decrypted {
+                peers: vec![1, 2],
+                heard: vec![2],
+            },
         };
         let poor = Symptoms {
             tunnels: Err("no VXLAN".into()),
             encrypted: None,
+            problems: None,
             ..whole.clone()
         };
         for seen in [whole, poor] {

@@ -138,6 +138,7 @@ impl From<&Fact> for pb::Fact {
                 addresses: write_addresses(&member.addresses),
                 node: member.node.as_str().into(),
                 host: member.host.to_string(),
+                sends_from_host: member.sends_from_host,
                 serves: member.serves,
                 tunnel_key: write_tunnel_key(member.tunnel_key),
             }),
@@ -163,6 +164,7 @@ impl TryFrom<pb::Fact> for Fact {
             Kind::Member(member) => Fact::Member(MemberFact {
                 addresses: read_addresses(&member.addresses)?,
                 host: parse("an address", &member.host)?,
+                sends_from_host: member.sends_from_host,
                 task: member.task.into(),
                 network: member.network.into(),
                 service: member.service.into(),
@@ -206,6 +208,7 @@ mod tests {
             addresses: vec!["10.0.1.3".parse().unwrap()],
             node: "node".into(),
             host: "10.9.0.1".parse().unwrap(),
+            sends_from_host: true,
             serves: true,
             tunnel_key: Some([7; 32]),
         };

@@ -90,3 +90,16 @@ fn a_swarm_comes_and_goes_beside_them() -> Result<()> {
     docker(host, "swarm leave -f")?;
     answers(host, "127.0.0.1:8080", "web")
 }
+
+#[test]
+fn a_fixed_address_waits_for_its_container() -> Result<()> {
+    let cluster = hosts(0, &[])?;
+    let host = cluster.host("m1");
+    docker(host, "network create --subnet 172.30.0.0/24 n")?;
+    docker(
+        host,
+        &format!("create --init --name db --network n --ip 172.30.0.2 {IMAGE} sleep 1000000"),
+    )?;
+    serve(host, "web", "--network n")?;
+    docker(host, "start db").map(drop)
+}

@@ -19,6 +19,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "manager",
         &[
+            "notation",
             "model",
             "store",
             "orchestrator",

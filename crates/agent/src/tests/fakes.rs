@@ -105,6 +105,8 @@ impl Executor for Host {
             connections: Vec::new(),
             resolvers: examination.hosts.len(),
             silent_resolvers: Vec::new(),
+            decrypted: Default::default(),
+            problems: None,
         })
     }
 

@@ -5,10 +5,11 @@ use crate::{Api, ApiError};
 use api_types::StringMap;
 use api_types::network::{EndpointResource, Network, PeerInfo, ServiceInfo, ServiceTask};
 use engine::{ContainerView, NetworkMode, Phase};
-use model::control::{Query, Selector, TaskSelector};
+use model::control::{ControlError, Query, Selector, TaskSelector};
 use model::network::{Attachment, endpoint_mac_text};
 use model::{Service, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Docker's word for the address at which packets of an overlay reach the host of a task.
@@ -16,7 +17,13 @@ const HOST_ADDRESS: &str = "Host IP";
 
 /// Writes them into an overlay network, as of now.
 pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Result<(), ApiError> {
-    let found = api.swarm.query(Query::Tasks(TaskSelector::All)).await?;
+    let found = match api.swarm.query(Query::Tasks(TaskSelector::All)).await {
+        Err(ControlError::NotManager(_)) => {
+            add_own_tasks(api, network);
+            return Ok(());
+        }
+        found => found?,
+    };
     let tasks = found.tasks.into_iter().map(|found| found.task);
     let tasks: Vec<Arc<Task>> = tasks
         .filter(|task| task.status.state == TaskState::Running)
@@ -69,6 +76,23 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
     Ok(())
 }
 
+/// On a worker: its tasks, as their containers' records have them.
+fn add_own_tasks(api: &Api, network: &mut Network) {
+    for ContainerView { record, state } in api.engine.iter().flat_map(engine::Engine::list) {
+        let NetworkMode::Joined { networks, .. } = &record.config.network else {
+            continue;
+        };
+        let joined = networks.iter().find(|joined| joined.id == network.id);
+        if let Some(joined) = joined.filter(|_| state.phase == Phase::Running) {
+            // A task's name ends with its id.
+            let name = &record.config.name;
+            let task = name.rsplit('.').next().unwrap_or_default();
+            let member = member(name.clone(), task.to_owned(), &joined.addresses);
+            network.containers.insert(record.id.clone(), member);
+        }
+    }
+}
+
 /// Adds the running containers of this host that no manager has put there.
 pub(super) fn add_containers(api: &Api, network: &mut Network) {
     let Some(engine) = &api.engine else {
@@ -106,20 +130,29 @@ fn first(place: &Attachment) -> String {
 }
 
 fn endpoint(task: &Task, place: &Attachment) -> EndpointResource {
+    let addresses = place.addresses.iter().map(|a| (a.addr(), a.prefix_len()));
+    member(
+        task.name(),
+        task.id.to_string(),
+        &addresses.collect::<Vec<_>>(),
+    )
+}
+
+/// `addresses` come with the lengths of their subnets.
+fn member(name: String, endpoint_id: String, addresses: &[(IpAddr, u8)]) -> EndpointResource {
     let of_family = |v4: bool| {
-        let mut addresses = place.addresses.iter();
-        let address = addresses.find(|address| address.addr().is_ipv4() == v4);
-        address.map_or_else(String::new, ToString::to_string)
+        let address = addresses
+            .iter()
+            .find(|(address, _)| address.is_ipv4() == v4);
+        address.map_or_else(String::new, |(address, length)| {
+            format!("{address}/{length}")
+        })
     };
-    let addresses: Vec<_> = place
-        .addresses
-        .iter()
-        .map(|address| address.addr())
-        .collect();
+    let plain: Vec<IpAddr> = addresses.iter().map(|(address, _)| *address).collect();
     EndpointResource {
-        name: task.name(),
-        endpoint_id: task.id.to_string(),
-        mac_address: endpoint_mac_text(&addresses),
+        name,
+        endpoint_id,
+        mac_address: endpoint_mac_text(&plain),
         ipv4_address: of_family(true),
         ipv6_address: of_family(false),
     }

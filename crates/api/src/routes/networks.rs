@@ -65,12 +65,22 @@ async fn carried_through<T: Send + 'static>(
     Ok(done.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 
-/// All that this host knows of: only managers know those of the cluster.
+/// Those of the cluster that this host carries.
+fn carried(api: &Api) -> Vec<Arc<model::Network>> {
+    api.engine
+        .iter()
+        .flat_map(engine::Engine::carried_networks)
+        .collect()
+}
+
+/// All that this host knows of: only managers know all of the cluster's.
 async fn all(api: &Api) -> Result<Vec<Network>, ApiError> {
     let mut networks = local(api);
     match api.swarm.query(Query::Networks(Selector::All)).await {
         Ok(found) => networks.extend(found.networks.iter().map(|n| convert::network(n))),
-        Err(ControlError::NotManager(_)) => {}
+        Err(ControlError::NotManager(_)) => {
+            networks.extend(carried(api).iter().map(|n| convert::network(n)))
+        }
         Err(error) => return Err(error.into()),
     }
     Ok(networks)
@@ -120,9 +130,14 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
 
 /// Networks that services or running containers are on, by id.
 async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
+    // A worker carries only what is in use.
+    let mut on_worker = Vec::new();
     let services = match api.swarm.query(Query::Services(Selector::All)).await {
         Ok(found) => found.services,
-        Err(ControlError::NotManager(_)) => Vec::new(),
+        Err(ControlError::NotManager(_)) => {
+            on_worker = carried(api);
+            Vec::new()
+        }
         Err(error) => return Err(error.into()),
     };
     let addresses = services.iter().flat_map(|s| &s.endpoint.addresses);
@@ -136,6 +151,7 @@ async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     Ok(addresses
         .chain(wishes.map(str::to_owned))
         .chain(own)
+        .chain(on_worker.iter().map(|network| network.id.to_string()))
         .collect())
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
     let generic = call.api.host.generic_resources();
     info.generic_resources = (!generic.is_empty()).then(|| convert::generic_resources(&generic));
     if let Some(engine) = &call.api.engine {
-        for warning in engine.networks().warnings().await {
+        for warning in engine.network_problems().await {
             info.warnings
                 .get_or_insert_default()
                 .push(format!("WARNING: {warning}"));

@@ -1,10 +1,12 @@
 //! Networks that are not this host's: somebody else finds them, and gives containers their addresses there.
 
-use super::{Driver, EndpointConfig, NetworkError, Seat};
+use super::{Driver, EndpointConfig, Network, NetworkError, Seat};
 use crate::engine::Engine;
 use crate::record::ContainerRecord;
 use futures_util::future::BoxFuture;
+use model::doctor::Problem;
 use network::local::Joining;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -14,6 +16,10 @@ pub trait ClusterNetworks: Send + Sync {
     fn join(&self, wish: SeatRequest) -> BoxFuture<'_, Result<Seat, NetworkError>>;
     /// The container has left the network of this id. Whoever waits for the container's end waits for this.
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()>;
+    /// Those that this host carries now.
+    fn carried(&self) -> Vec<Arc<model::Network>>;
+    /// What is known to be wrong with them on this host.
+    fn problems(&self) -> BoxFuture<'_, Vec<Problem>>;
 }
 
 /// A container that wants to be on one of them.
@@ -45,6 +51,37 @@ impl Engine {
         seats
     }
 
+    /// The cluster's networks that this host carries now; a worker knows no others.
+    pub fn carried_networks(&self) -> Vec<Arc<model::Network>> {
+        let cluster = self.cluster_networks();
+        cluster.map(|cluster| cluster.carried()).unwrap_or_default()
+    }
+
+    /// What is known to be wrong with networks on this host, the cluster's and its own.
+    pub async fn network_problems(&self) -> Vec<Problem> {
+        let mut problems = match self.cluster_networks() {
+            Some(cluster) => cluster.problems().await,
+            None => Vec::new(),
+        };
+        problems.extend(self.networks().problems().await);
+        problems
+    }
+
+    /// The addresses that containers ask for on a network of this host, whether they run or not.
+    fn fixed_addresses(&self, network: &Network) -> BTreeSet<IpAddr> {
+        let mut fixed = BTreeSet::new();
+        // Nobody may ask for one on the default bridge.
+        if !network.is_predefined() {
+            for container in self.list() {
+                let endpoints = container.record.config.networking.endpoints.iter();
+                let there =
+                    endpoints.filter(|e| [&network.name, &network.id].contains(&&e.network));
+                fixed.extend(there.flat_map(|endpoint| &endpoint.addresses));
+            }
+        }
+        fixed
+    }
+
     pub(super) fn cluster_networks(&self) -> Option<Arc<dyn ClusterNetworks>> {
         self.0.networks.cluster.borrow().clone()
     }
@@ -55,7 +92,7 @@ impl Engine {
         record: &ContainerRecord,
         config: EndpointConfig,
     ) -> Result<Joining, NetworkError> {
-        let seat = match (
+        let (seat, reserved) = match (
             self.networks().find(&config.network),
             self.cluster_networks(),
         ) {
@@ -66,11 +103,15 @@ impl Engine {
                     names: record.names_on(&config),
                     addresses: config.addresses.clone(),
                 };
-                Some(cluster.join(wish).await?)
+                (Some(cluster.join(wish).await?), BTreeSet::new())
             }
-            (found, _) => found.map(|_| None)?,
+            (found, _) => (None, self.fixed_addresses(&*found?)),
         };
-        Ok(Joining { config, seat })
+        Ok(Joining {
+            config,
+            seat,
+            reserved,
+        })
     }
 
     /// Gives a seat back, unless the container sits on it.

@@ -57,6 +57,7 @@ pub(crate) async fn prepare_with(
         allows_privileged: false,
         namespaces: "/run/namespaces".into(),
         networks: Default::default(),
+        ingress: None,
     };
     tasks.prepare(task, &node, payloads, &|_| {}).await
 }

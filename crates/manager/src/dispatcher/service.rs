@@ -59,6 +59,10 @@ impl Dispatcher for DispatcherService {
             let leader = leadership.leader.map(|m| m.addr).unwrap_or_default();
             return Ok(Response::new(not_leader(leader)));
         }
+        // The leader's own agent may come by loopback, where no other node finds it.
+        let own = leadership.leader.filter(|me| me.node_id == node.as_str());
+        let own = own.and_then(|me| me.addr.parse::<std::net::SocketAddr>().ok());
+        let addr = own.map_or(addr, |own| own.ip().to_string());
         let known_role = || self.machine.view().node(&node).map(|known| known.role);
         if known_role().is_none() {
             return Err(was_removed(&node));

@@ -3,7 +3,7 @@
 use super::questions::{Host, Questions, What};
 use super::ways::{Extent, Ways};
 use model::NodeState;
-use model::doctor::{Diagnosis, Finding, Heard, Reached, Symptoms, Tunnels};
+use model::doctor::{Diagnosis, Finding, Heard, Problem, Reached, Symptoms, Tunnels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -29,9 +29,15 @@ pub(super) fn diagnose(questions: &Questions, answers: &[Option<Answer>]) -> Dia
         },
     };
     desk.absent(&questions.absent);
-    let troubled = desk.tunnels(questions.data_port);
+    let lacks_networks = desk.problems();
+    let mut troubled = desk.tunnels(questions.data_port);
+    if lacks_networks {
+        // Any host's published port may lead to a task there.
+        troubled.extend(0..questions.hosts.len());
+    }
     if questions.encrypted {
         desk.encrypted(questions.data_port.saturating_add(1));
+        desk.decrypted(questions.data_port.saturating_add(2));
     }
     desk.ports(questions);
     desk.published(questions, &troubled);
@@ -128,6 +134,40 @@ impl Desk<'_> {
                 self.of_host(true, "node", name, problem, remedy);
             }
         }
+    }
+
+    /// What daemons know of their own hosts. Returns whether one of them lacks a network.
+    fn problems(&mut self) -> bool {
+        let mut lacks_networks = false;
+        for (host, answer) in self.hosts.iter().zip(self.answers) {
+            let (name, Some(answer)) = (&host.name, answer) else {
+                continue;
+            };
+            let Some(problems) = &answer.symptoms.problems else {
+                let text = format!("what the daemon of {name} knows: older version, see its log");
+                self.found.unchecked.push(text);
+                continue;
+            };
+            for known in problems {
+                lacks_networks |= known.check == Problem::NETWORKS;
+                let problem = format!("on {name}, {}", known.problem);
+                self.of_host(
+                    known.severe,
+                    &known.check,
+                    name.clone(),
+                    problem,
+                    &known.remedy,
+                );
+            }
+        }
+        lacks_networks
+    }
+
+    /// The host's own daemon has said why a published port does not answer.
+    fn is_explained(&self, place: usize, port: u16) -> bool {
+        let answer = self.answers[place].iter();
+        let mut problems = answer.flat_map(|answer| answer.symptoms.problems.iter().flatten());
+        problems.any(|problem| problem.port == Some(port))
     }
 
     /// Returns the hosts whose tunnels have a fault.
@@ -258,6 +298,39 @@ impl Desk<'_> {
         self.found.checked.push(text);
     }
 
+    /// What comes out of encrypted tunnels meets the firewall again. Only hosts that share a network have a tunnel.
+    fn decrypted(&mut self, port: u16) {
+        let ends: BTreeMap<usize, &Symptoms> = self.symptoms().collect();
+        let is_open = |from: usize, to: &Symptoms| {
+            to.encrypted
+                .as_ref()
+                .is_some_and(|asked| asked.get(from) == Some(&true))
+        };
+        let (mut ways, mut is_checked) = (Ways::default(), false);
+        for (to, receiver) in &ends {
+            for from in &receiver.decrypted.peers {
+                let sender = ends
+                    .get(from)
+                    .filter(|sender| sender.decrypted.peers.contains(to));
+                // A tunnel needs its outer port both ways, and that has a finding of its own.
+                if sender.is_some_and(|sender| is_open(*to, sender) && is_open(*from, receiver)) {
+                    ways.note(*from, *to, receiver.decrypted.heard.contains(from));
+                    is_checked = true;
+                }
+            }
+        }
+        self.of_ways(true, "encrypted tunnels", &ways, |fault| {
+            let problem = format!("UDP port {port} is closed inside of the encrypted tunnels {}", fault.way());
+            let hosts = fault.desk.names(fault.to.iter().copied()).join(", ");
+            let remedy = format!("let the firewall of {hosts} accept what comes in by the device starling-sec, which is IPv6");
+            (problem, remedy)
+        });
+        if is_checked {
+            let text = format!("the way inside of them (UDP port {port})");
+            self.found.checked.push(text);
+        }
+    }
+
     /// The ports that hosts need of one another.
     fn ports(&mut self, questions: &Questions) {
         let mut managers: BTreeMap<u16, Ways> = BTreeMap::new();
@@ -322,7 +395,9 @@ impl Desk<'_> {
                 let mut visits = visits.iter();
                 visits.all(|(_, reached)| *reached != Reached::Answered)
             };
-            let bad = visits.iter().filter(|(_, visits)| fails(visits));
+            let bad = visits
+                .iter()
+                .filter(|(to, visits)| fails(visits) && !self.is_explained(**to, port));
             // A port may lead to a task on another host. Then the tunnels are the fault.
             let (hidden, bad): (Vec<_>, Vec<_>) = bad.partition(|(to, _)| troubled.contains(to));
             left_out.extend(hidden.into_iter().map(|(to, _)| *to));

@@ -20,6 +20,8 @@ pub(super) struct Host {
     pub(super) node: NodeId,
     pub(super) name: String,
     pub(super) addr: IpAddr,
+    /// Where it takes packets of overlays, if not at `addr`.
+    pub(super) data_path: Option<IpAddr>,
     /// Where it takes calls of other nodes, if it is a manager.
     pub(super) manager: Option<SocketAddr>,
     /// Where it takes connections as long as tasks may run there.
@@ -67,7 +69,11 @@ impl Questions {
         Examination {
             number,
             place,
-            hosts: self.hosts.iter().map(|host| host.addr).collect(),
+            hosts: self
+                .hosts
+                .iter()
+                .map(|host| host.data_path.unwrap_or(host.addr))
+                .collect(),
             data_port: self.data_port,
             encrypted: self.encrypted,
             connect: self.ways[place].iter().map(|way| way.addr).collect(),
@@ -96,6 +102,7 @@ pub(super) fn questions(view: &Store, able: &BTreeMap<NodeId, Ability>) -> Quest
                 node: node.id.clone(),
                 name,
                 addr,
+                data_path: node.description.as_ref().and_then(|d| d.data_path),
                 manager: node.manager.as_ref().and_then(|m| m.addr.parse().ok()),
                 presence: ability.presence_port,
             }),

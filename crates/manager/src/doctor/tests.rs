@@ -3,7 +3,7 @@
 use super::findings::{Answer, diagnose};
 use super::questions::{Host, Questions, Way, What};
 use super::ways::{Extent, Ways};
-use model::doctor::{Diagnosis, Heard, Reached, Symptoms, Tunnels};
+use model::doctor::{Decrypted, Diagnosis, Heard, Problem, Reached, Symptoms, Tunnels};
 use model::{NodeState, Timestamp};
 use std::net::SocketAddr;
 
@@ -20,6 +20,7 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
         node: format!("node{place}").into(),
         name: format!("h{place}"),
         addr: format!("10.0.0.{place}").parse().unwrap(),
+        data_path: None,
         manager: None,
         presence: None,
     };
@@ -42,6 +43,8 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
             connections: Vec::new(),
             resolvers: 0,
             silent_resolvers: Vec::new(),
+            decrypted: Decrypted::default(),
+            problems: Some(Vec::new()),
         },
     };
     (questions, (0..count).map(|_| Some(answer())).collect())
@@ -294,4 +297,61 @@ fn clocks_and_names() {
     assert!(told[0].starts_with("1 of 4 containers on h1 get no answer"));
     assert!(told[1].starts_with("the clock of h0 is 3.2 s behind that of h"));
     assert_eq!(told.len(), 2, "{told:?}");
+}
+
+#[test]
+fn what_a_daemon_knows_is_a_finding_and_replaces_guesses() {
+    let taken = Problem {
+        port: Some(8080),
+        ..Problem::severe("published ports", "the port is taken", "free it")
+    };
+    let missing = Problem::severe(Problem::NETWORKS, "a network is missing", "make it");
+    for problem in [taken, missing] {
+        let (mut questions, mut answers) = healthy(3);
+        for (hosts, reached) in [((0, 1), Reached::Refused), ((0, 2), Reached::Answered)] {
+            let (service, target) = ("web".into(), 80);
+            let what = What::Published { service, target };
+            connects(&mut questions, &mut answers, hosts, 8080, what, reached);
+        }
+        symptoms(&mut answers, 1).problems = Some(vec![problem.clone()]);
+        symptoms(&mut answers, 2).problems = None;
+        let diagnosis = diagnose(&questions, &answers);
+        assert_eq!(told(&diagnosis), [format!("on h1, {problem}")]);
+        assert!(diagnosis.unchecked[0].contains("h2 knows: older version"));
+    }
+}
+
+#[test]
+fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
+    let (mut questions, mut answers) = healthy(4);
+    questions.encrypted = true;
+    // h2 has a tunnel to h1 alone, and h3 is of a version that does not probe.
+    let probes = [
+        (vec![1, 3], vec![1]),
+        (vec![0, 2], vec![0, 2]),
+        (vec![1], vec![1]),
+        (vec![], vec![]),
+    ];
+    for (place, (peers, heard)) in probes.into_iter().enumerate() {
+        let symptoms = symptoms(&mut answers, place);
+        symptoms.encrypted = Some(vec![true; 4]);
+        symptoms.decrypted = Decrypted { peers, heard };
+    }
+    assert_eq!(told(&diagnose(&questions, &answers)), [""; 0]);
+    symptoms(&mut answers, 1).decrypted.heard.clear();
+    let told = told(&diagnose(&questions, &answers));
+    assert_eq!(told.len(), 1, "{told:?}");
+    for text in ["UDP port 4791", "firewall of h1", "starling-sec"] {
+        assert!(told[0].contains(text), "{told:?}");
+    }
+}
+
+#[test]
+fn tunnels_are_tried_at_the_data_path_address() {
+    let (mut questions, _) = healthy(2);
+    questions.hosts[1].data_path = Some([192, 168, 50, 1].into());
+    assert_eq!(
+        format!("{:?}", questions.of(1, 0).hosts),
+        "[10.0.0.0, 192.168.50.1]"
+    );
 }

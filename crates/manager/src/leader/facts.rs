@@ -2,6 +2,7 @@
 //! and that of published ports.
 
 use super::io::Output;
+use super::members::{names, sends_from_host};
 use super::{Leader, Step};
 use model::network::{
     Fact, FactKey, Facts, Guest, HostPlace, MemberFact, PublishMode, ServiceFact, TunnelKey,
@@ -206,16 +207,16 @@ impl Seen<'_> {
         let attachment = task.attachments.iter().find(|a| a.network == *network)?;
         let node = self.view.node(task.placed_on()?)?;
         let host = data_path(node)?;
-        let slot = task.slot_key();
         let runs = task.status.state == TaskState::Running && task.is_wanted();
         Some(Fact::Member(MemberFact {
             task: task.id.clone(),
             network: network.clone(),
             service: task.service.clone(),
-            names: vec![task.name(), format!("{slot}.{}", task.service_name)],
+            names: names(task, node, self.view.network(network)?),
             addresses: reachable(node, attachment.addresses.iter().map(|a| a.addr())),
             node: node.id.clone(),
             host,
+            sends_from_host: sends_from_host(node),
             tunnel_key: tunnel_key(self.view.network(network)?, node),
             // A task that runs and has an error is about to be stopped for it.
             serves: runs
@@ -248,6 +249,7 @@ fn shown(task: &Task) -> impl PartialEq + '_ {
         (task.placed_on(), &task.attachments, task.may_run()),
         // Whoever waits to stop it waits for an answer to this.
         task.is_wanted(),
+        status.container.as_ref().map(|container| &container.id),
         status.state == TaskState::Running && status.error.is_empty(),
     )
 }
@@ -322,7 +324,12 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     node.map(|node| {
                         let description = node.description.as_ref();
                         let description = description.map(|d| (d.tunnel_key, d.lacks_ipv6));
-                        (data_path(node), can_be_reached(node), description)
+                        (
+                            data_path(node),
+                            sends_from_host(node),
+                            can_be_reached(node),
+                            description,
+                        )
                     })
                 };
                 if shown(old) != shown(new) {
@@ -362,6 +369,7 @@ fn host(view: &Store, network: &Network, place: &HostPlace) -> Option<Fact> {
         addresses: reachable(node, place.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
         host: data_path(node)?,
+        sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(network, node),
         serves: false,
     }))
@@ -393,6 +401,7 @@ fn guest(view: &Store, network: &Network, guest: &Guest) -> Option<Fact> {
         addresses: reachable(node, guest.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
         host: data_path(node)?,
+        sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(network, node),
         serves: false,
     }))

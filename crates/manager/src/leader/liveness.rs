@@ -333,7 +333,10 @@ impl Leader {
                     step.out.push(Output::Left { node, session });
                 }
                 Some(_) => {}
-                None if node.status.state == NodeState::Ready => {
+                // A status that was under way may also have brought the node's last address back.
+                None if node.status.state == NodeState::Ready
+                    && node.status.addr == session.addr =>
+                {
                     changes.extend(self.liveness.reached(node));
                 }
                 None => {

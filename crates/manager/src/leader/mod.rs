@@ -13,6 +13,7 @@ mod io;
 mod leaving;
 mod liveness;
 pub(crate) mod loops;
+mod members;
 mod plan;
 mod rebalance;
 mod reports;

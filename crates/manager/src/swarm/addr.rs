@@ -13,6 +13,11 @@ pub(super) fn towards(remote: &str) -> Option<IpAddr> {
     local("0.0.0.0:0").or_else(|| local("[::]:0"))
 }
 
+/// Whether this host has the address: the kernel binds a socket to own addresses only.
+pub(crate) fn is_local(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

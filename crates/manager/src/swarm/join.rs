@@ -88,10 +88,15 @@ impl Swarm {
             Some(advertise) => with_port(advertise, listen),
             None => SocketAddr::new(on_the_way(&door.remote)?, listen.port()),
         };
+        // Managers see the address of the route to them by themselves, and behind NAT a better one.
+        let is_other =
+            |own: &IpAddr| addr::is_local(*own) && addr::towards(&door.remote) != Some(*own);
+        let named = Some(advertise.ip()).filter(|own| !own.is_loopback() && is_other(own));
+        let data_path = request.data_path.or(named);
         let (identity, managers) = door.enter(request.availability).await?;
         state::wipe(&paths).map_err(SwarmError::refused)?;
         let mut state = State::new(listen.to_string(), advertise.to_string(), managers);
-        state.data_path = request.data_path;
+        state.data_path = data_path;
         if identity.role() == Role::Manager {
             let spec = ClusterSpec::default();
             state.raft = Some(RaftState::new(random::number(), false, &spec));

@@ -1,6 +1,6 @@
 //! This node's place in a swarm: making one, joining, leaving, and finding it again after a restart.
 
-mod addr;
+pub(crate) mod addr;
 mod enter;
 mod error;
 mod info;
@@ -151,8 +151,8 @@ impl Swarm {
         {
             old.retire();
         }
-        let managers = place.state().managers.clone();
-        self.publish(place.credentials(), &managers);
+        let state = place.state().clone();
+        self.publish(place.credentials(), &state);
         let swarm = self.clone();
         tokio::spawn(async move {
             let mut phase = swarm.inner.phase.subscribe();
@@ -195,14 +195,14 @@ impl Swarm {
     }
 
     /// Tells the agent.
-    fn publish(&self, credentials: &Arc<Credentials>, managers: &[String]) {
+    fn publish(&self, credentials: &Arc<Credentials>, state: &State) {
         let identity = &credentials.get().identity;
         self.inner.membership.send_replace(Some(Membership {
             node: identity.node().clone(),
             role: identity.role(),
             cluster: identity.cluster().clone(),
-            managers: managers.to_vec(),
-            connector: Connector::new(Arc::clone(credentials)),
+            managers: state.managers.clone(),
+            connector: state.connector(credentials),
         }));
     }
 
@@ -226,7 +226,12 @@ impl Swarm {
     /// Where packets of networks come to this host, when that is not where managers reach it.
     pub fn data_path(&self) -> Option<IpAddr> {
         let state = State::load(&self.inner.config.paths());
-        state.ok().flatten()?.data_path
+        let state = state.ok().flatten()?;
+        // The only manager goes on with any address when its advertised one is gone.
+        let is_alone = state.managers == [state.advertise_addr.as_str()];
+        let is_gone =
+            |own: &IpAddr| is_alone && state.advertised() == Some(*own) && !addr::is_local(*own);
+        state.data_path.filter(|own| !is_gone(own))
     }
 
     fn place(&self) -> Option<Arc<Place>> {

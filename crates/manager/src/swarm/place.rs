@@ -77,7 +77,7 @@ impl Place {
         };
         let place = Arc::new(Place {
             paths: config.paths(),
-            connector: Connector::new(Arc::clone(&credentials)),
+            connector: state.connector(&credentials),
             credentials,
             manager,
             state: Mutex::new(state),

@@ -144,6 +144,9 @@ impl Swarm {
         let mut state = next.clone();
         state.listen_addr = listen.to_string();
         if let Some(advertise) = request.advertise {
+            if state.data_path.is_some() && state.data_path == state.advertised() {
+                state.data_path = Some(advertise.ip()).filter(|new| super::addr::is_local(*new));
+            }
             state.advertise_addr = with_port(advertise, listen).to_string();
         }
         state.managers = vec![state.advertise_addr.clone()];

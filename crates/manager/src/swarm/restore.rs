@@ -125,7 +125,7 @@ impl Swarm {
         if found.is_none() {
             *found = self.find()?;
             if let Some(found) = found {
-                self.publish(&found.credentials, &found.state.managers);
+                self.publish(&found.credentials, &found.state);
             }
         }
         if let Some(found) = found {

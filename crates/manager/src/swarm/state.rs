@@ -1,13 +1,16 @@
 //! What a node remembers of its swarm beside its identity and the Raft log. The file is written last when a swarm is
 //! made or joined, and removed first when it is left: what lies there without it is left over and goes.
 
+use crate::Connector;
+use crate::credentials::Credentials;
 use crate::files;
 use consensus::{Compaction, Member};
 use model::ClusterSpec;
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const FILE: &str = "state.json";
 /// dockerd has it beside its own `state.json`.
@@ -123,6 +126,20 @@ impl RaftState {
 }
 
 impl State {
+    /// The address that other nodes are told, without its port.
+    pub(super) fn advertised(&self) -> Option<IpAddr> {
+        Some(self.advertise_addr.parse::<SocketAddr>().ok()?.ip())
+    }
+
+    /// The way to managers, this node's own among them.
+    pub(super) fn connector(&self, credentials: &Arc<Credentials>) -> Connector {
+        let connector = Connector::new(Arc::clone(credentials));
+        match self.raft {
+            Some(_) => connector.with_own(&self.advertise_addr, &self.listen_addr),
+            None => connector,
+        }
+    }
+
     pub(super) fn new(listen: String, advertise: String, managers: Vec<String>) -> State {
         State {
             format: FORMAT,

@@ -105,7 +105,7 @@ impl Desk {
         let Ok(Ok(_turn)) = timeout(patience, self.turns.acquire()).await else {
             return question.reply(Code::Refused, &[], longest);
         };
-        let servers = self.upstreams.servers();
+        let servers = self.upstreams.in_order(tokio::time::Instant::now());
         for server in &servers {
             let Ok(Ok(reply)) =
                 timeout(patience, self.upstreams.ask(*server, message, transport)).await

@@ -4,17 +4,25 @@ use super::answer::Transport;
 use super::message::code_of_reply;
 use super::sockets::{read_message, write_message};
 use crate::kernel::Namespace;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::Interest;
 use tokio::net::{TcpSocket, UdpSocket};
+use tokio::time::Instant;
 
 /// Where servers listen.
 const PORT: u16 = 53;
 /// Servers that are asked for one question, as the C libraries do: clients give up before a fourth one's turn.
 const SERVERS: usize = 3;
+/// A server that has been asked and has answered nothing for this long is asked last: the shortest time-out that clients can have.
+const SILENT: Duration = Duration::from_secs(1);
+/// After this long one question goes to such a server first, to find out whether it is back.
+const TRY_AGAIN: Duration = Duration::from_secs(15);
 
 /// Whom a resolver asks for names that are not in its zone. Unless it is said otherwise they are asked from the network
 /// namespace of this process, so that a server on the host's own loopback is one like any other.
@@ -22,6 +30,8 @@ const SERVERS: usize = 3;
 pub struct Upstreams {
     source: Source,
     from: Option<Namespace>,
+    /// Since when servers owe an answer and have given none.
+    unanswered: Arc<Mutex<BTreeMap<SocketAddr, Instant>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,6 +65,7 @@ impl Upstreams {
         Upstreams {
             source: Source::File(Arc::new(File { path, read })),
             from: None,
+            unanswered: Arc::default(),
         }
     }
 
@@ -64,6 +75,7 @@ impl Upstreams {
         Upstreams {
             source: Source::Given(servers.into_iter().take(SERVERS).collect()),
             from: None,
+            unanswered: Arc::default(),
         }
     }
 
@@ -86,7 +98,32 @@ impl Upstreams {
         }
     }
 
-    /// Whom to ask now, in this order.
+    fn unanswered(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
+        self.unanswered
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whom to ask `now`, in this order: as they are configured, but those last that are silent.
+    pub(super) fn in_order(&self, now: Instant) -> Vec<SocketAddr> {
+        let servers = self.servers();
+        let mut unanswered = self.unanswered();
+        unanswered.retain(|server, _| servers.contains(server));
+        let (last, first): (Vec<_>, Vec<_>) = servers.into_iter().partition(|server| {
+            match unanswered.get_mut(server) {
+                Some(since) if now - *since >= TRY_AGAIN => {
+                    // It stays silent for all other questions.
+                    *since = now - SILENT;
+                    false
+                }
+                Some(since) => now - *since >= SILENT,
+                None => false,
+            }
+        });
+        [first, last].concat()
+    }
+
+    /// All of them, as they are configured.
     pub(crate) fn servers(&self) -> Vec<SocketAddr> {
         match &self.source {
             Source::Given(servers) => servers.to_vec(),
@@ -151,6 +188,19 @@ impl Upstreams {
         question: &[u8],
         transport: Transport,
     ) -> io::Result<Vec<u8>> {
+        self.unanswered().entry(server).or_insert_with(Instant::now);
+        let reply = self.exchange(server, question, transport).await;
+        // A refusal counts, too: it takes no time to find out again.
+        self.unanswered().remove(&server);
+        reply
+    }
+
+    async fn exchange(
+        &self,
+        server: SocketAddr,
+        question: &[u8],
+        transport: Transport,
+    ) -> io::Result<Vec<u8>> {
         match transport {
             Transport::Udp => ask_by_udp(self, server, question).await,
             Transport::Tcp => {
@@ -190,7 +240,13 @@ async fn ask_by_udp(
     socket.send(question).await?;
     loop {
         // Room for the longest reply only when there is one: a thousand questions may be waiting.
-        socket.readable().await?;
+        let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
+        if ready.is_error() {
+            // As when nobody listens there. Such a socket never becomes readable.
+            return Err(socket
+                .take_error()?
+                .unwrap_or(io::ErrorKind::ConnectionRefused.into()));
+        }
         let mut reply = Vec::with_capacity(usize::from(u16::MAX));
         match socket.try_recv_buf(&mut reply) {
             Ok(_) if code_of_reply(&reply, question).is_some() => {

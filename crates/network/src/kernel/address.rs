@@ -54,6 +54,21 @@ impl Links {
         Ok(routes.iter().filter_map(destination).collect())
     }
 
+    /// The index of the device by which packets to an address would leave, if there is a route.
+    pub(crate) async fn device_towards(&self, to: IpAddr) -> Option<u32> {
+        let length = IpNet::from(to).prefix_len();
+        let question = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, length);
+        let mut routes = self.handle.route().get(question.ok()?.build()).execute();
+        let route = routes.try_next().await.ok()??;
+        route
+            .attributes
+            .iter()
+            .find_map(|attribute| match attribute {
+                RouteAttribute::Oif(index) => Some(*index),
+                _ => None,
+            })
+    }
+
     /// Single addresses that are reached directly by a device.
     pub(crate) async fn ways_by(&self, link: &Link) -> Result<BTreeSet<IpAddr>, KernelError> {
         let questions = [

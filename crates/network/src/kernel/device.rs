@@ -1,6 +1,6 @@
 //! Making, changing and removing devices.
 
-use super::{KernelError, Link, Links, Mac, Namespace, Tried};
+use super::{KernelError, LAYER2_GROUP, Link, Links, Mac, Namespace, Tried, sysctl};
 use crate::netlink::{Attributes, Socket, message};
 use netlink_packet_route::link::{
     AfSpecInet6, AfSpecUnspec, BridgePortState, In6AddrGenMode, InfoData, InfoVeth, LinkAttribute,
@@ -87,6 +87,7 @@ impl Links {
             .port(port)
             .learning(false)
             .mtu(mtu)
+            .link_group(LAYER2_GROUP)
             .controller(bridge);
         let device = match local {
             IpAddr::V4(address) => device.local(address),
@@ -114,6 +115,33 @@ impl Links {
         let apart = LinkBridgePort::new(port.index).isolated(true);
         let done = self.changing().set_port(apart.build()).execute().await;
         done.tried(|| format!("keep {} apart from its neighbours", port.name))
+    }
+
+    /// The opposite of [`Links::keep_apart`], and [`Links::let_turn`]: for a container with published ports on a bridge that is
+    /// [`Link::filtered`]. There the kernel bridges what a neighbour sends to such a port instead of routing it, and the packet
+    /// filter isolates in the place of the bridge.
+    pub(crate) async fn allow_hairpin(&self, port: &Link) -> Result<(), KernelError> {
+        let open = LinkBridgePort::new(port.index)
+            .isolated(false)
+            .hairpin(true);
+        let done = self.changing().set_port(open.build()).execute().await;
+        done.tried(|| format!("switch on the hairpin mode of {}", port.name))
+    }
+
+    /// Copies the host's `bridge-nf-call-iptables` to a bridge that is up, so that it stays [`Link::filtered`] until we know
+    /// of a change. Returns the setting.
+    pub(crate) async fn pin_filtering(&self, bridge: &Link) -> Result<bool, KernelError> {
+        let filtered = self.namespace.run(sysctl::filters_bridges).await?;
+        if bridge.filtered != filtered {
+            let change = LinkBridge::new(&bridge.name).index(bridge.index);
+            let change = change
+                .nf_call_iptables(filtered)
+                .nf_call_ip6tables(filtered)
+                .build();
+            let done = self.changing().change(change).execute().await;
+            done.tried(|| format!("set nf_call_iptables of {}", bridge.name))?;
+        }
+        Ok(filtered)
     }
 
     /// Lets frames leave by this port of a bridge that came in by it.
@@ -156,6 +184,7 @@ impl Links {
             .build();
         let cable = LinkVeth::new(name, peer)
             .set_info_data(InfoData::Veth(InfoVeth::Peer(end)))
+            .link_group(LAYER2_GROUP)
             .mtu(mtu)
             .controller(bridge);
         self.make(cable.build(), || {
@@ -166,6 +195,7 @@ impl Links {
 
     /// Switches a device on that needs no IPv6 address of its own: the host does not speak on containers' networks.
     pub(crate) async fn switch_on_silently(&self, link: &Link) -> Result<(), KernelError> {
+        self.ignore_routers(link).await?;
         let silent = AfSpecInet6::AddrGenMode(In6AddrGenMode::None);
         let silent = vec![AfSpecUnspec::Inet6(vec![silent])];
         let change = LinkUnspec::new_with_index(link.index)
@@ -190,7 +220,13 @@ impl Links {
     pub(crate) async fn set_mtu(&self, link: &Link, mtu: u32) -> Result<(), KernelError> {
         let change = LinkUnspec::new_with_index(link.index).mtu(mtu);
         self.change(change, || format!("set the MTU of {} to {mtu}", link.name))
-            .await
+            .await?;
+        // Below this the kernel takes IPv6 off a device, and it comes back with the default settings.
+        const LEAST_OF_V6: u32 = 1280;
+        match link.mtu < LEAST_OF_V6 {
+            true => self.ignore_routers(link).await,
+            false => Ok(()),
+        }
     }
 
     pub(crate) async fn set_bridge(&self, link: &Link, bridge: u32) -> Result<(), KernelError> {

@@ -3,7 +3,8 @@
 use super::{KernelError, Mac, Namespace, Tried};
 use futures_util::TryStreamExt;
 use netlink_packet_route::link::{
-    InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+    InfoBridge, InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVxlan, LinkAttribute,
+    LinkFlags, LinkInfo, LinkMessage,
 };
 use std::collections::BTreeMap;
 use std::io;
@@ -15,6 +16,7 @@ use tokio::task::JoinHandle;
 /// The connection. It holds its namespace: one to a container's must not be kept.
 pub(crate) struct Links {
     pub(super) handle: rtnetlink::Handle,
+    pub(super) namespace: Namespace,
     connection: JoinHandle<()>,
     /// How often devices were changed by this connection.
     changes: AtomicU64,
@@ -41,6 +43,11 @@ pub(crate) struct Link {
     /// The bridge that it is a port of.
     pub(crate) bridge: Option<u32>,
     pub(crate) kind: Kind,
+    pub(crate) group: u32,
+    /// A port that exchanges no frames with other isolated ports of its bridge.
+    pub(crate) isolated: bool,
+    /// A bridge whose frames pass the packet filter for IPv4, whatever the host's setting for all bridges is.
+    pub(crate) filtered: bool,
 }
 
 /// What it is.
@@ -78,6 +85,7 @@ impl Links {
         let (connection, handle, _) = socket.tried(|| "open a netlink socket".to_owned())?;
         Ok(Links {
             handle,
+            namespace: namespace.clone(),
             connection: tokio::spawn(connection),
             changes: AtomicU64::new(1),
             made: AtomicU64::new(0),
@@ -168,6 +176,9 @@ fn link(message: LinkMessage) -> Link {
         mac: None,
         bridge: None,
         kind: Kind::Other,
+        group: 0,
+        isolated: false,
+        filtered: false,
     };
     for attribute in message.attributes {
         match attribute {
@@ -175,11 +186,27 @@ fn link(message: LinkMessage) -> Link {
             LinkAttribute::Mtu(mtu) => link.mtu = mtu,
             LinkAttribute::Address(bytes) => link.mac = bytes.try_into().ok().map(Mac),
             LinkAttribute::Controller(index) => link.bridge = Some(index),
-            LinkAttribute::LinkInfo(info) => link.kind = kind(info),
+            LinkAttribute::Group(group) => link.group = group,
+            LinkAttribute::LinkInfo(info) => {
+                info.iter().for_each(|info| read_bridging(&mut link, info));
+                link.kind = kind(info);
+            }
             _ => {}
         }
     }
     link
+}
+
+fn read_bridging(link: &mut Link, info: &LinkInfo) {
+    match info {
+        LinkInfo::Data(InfoData::Bridge(data)) => {
+            link.filtered = data.contains(&InfoBridge::NfCallIpTables(true));
+        }
+        LinkInfo::PortData(InfoPortData::BridgePort(data)) => {
+            link.isolated = data.contains(&InfoBridgePort::Isolated(true));
+        }
+        _ => {}
+    }
 }
 
 fn kind(info: Vec<LinkInfo>) -> Kind {

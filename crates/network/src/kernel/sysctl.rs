@@ -83,3 +83,9 @@ pub fn has_v6() -> bool {
 pub(crate) fn let_loopback_out(device: &str) -> Result<(), KernelError> {
     set(&format!("ipv4/conf/{device}/route_localnet"), "1")
 }
+
+/// Whether frames of all bridges pass the packet filter for IPv4.
+pub(crate) fn filters_bridges() -> bool {
+    let setting = fs::read_to_string(format!("{DIR}/bridge/bridge-nf-call-iptables"));
+    setting.is_ok_and(|setting| setting.trim() == "1")
+}

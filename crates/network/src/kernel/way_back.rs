@@ -10,13 +10,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Behind the kernel's own rule for local addresses, before its routes.
 const PRIORITY: u32 = 100;
+/// That of the way back by the container's gateway, which stays while hosts come and go.
+const GATEWAY_PRIORITY: u32 = PRIORITY + 1;
 
 /// A way back by a host, for the packets of one family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WayBack {
     /// What its packets are marked with, and the number of its routing table: the end of the host's hardware address, as it is
     /// in memory.
-    mark: u32,
+    pub(crate) mark: u32,
     /// The host's own address, a neighbour of the container.
     pub(crate) host: IpAddr,
 }
@@ -53,13 +55,22 @@ impl Links {
         made: &BTreeSet<WayBack>,
     ) -> Result<(), KernelError> {
         for new in wanted.difference(made) {
-            self.add_way_back(link, *new).await?;
+            self.add_way_back(link, *new, PRIORITY).await?;
         }
         let wanted: BTreeSet<Key> = wanted.iter().map(WayBack::key).collect();
         for old in self.ways_back().await?.difference(&wanted) {
             self.remove_way_back(*old).await?;
         }
         Ok(())
+    }
+
+    /// Adds the way back by the container's own host.
+    pub(crate) async fn add_way_back_by_gateway(
+        &self,
+        link: &Link,
+        gateway: WayBack,
+    ) -> Result<(), KernelError> {
+        self.add_way_back(link, gateway, GATEWAY_PRIORITY).await
     }
 
     async fn ways_back(&self) -> Result<BTreeSet<Key>, KernelError> {
@@ -73,7 +84,12 @@ impl Links {
         Ok(ways)
     }
 
-    async fn add_way_back(&self, link: &Link, new: WayBack) -> Result<(), KernelError> {
+    async fn add_way_back(
+        &self,
+        link: &Link,
+        new: WayBack,
+        priority: u32,
+    ) -> Result<(), KernelError> {
         let tried = || format!("route answers by {}", new.host);
         let route = match new.host {
             IpAddr::V4(host) => {
@@ -94,7 +110,7 @@ impl Links {
         let request = self.handle.route().add(route);
         request.replace().execute().await.tried(tried)?;
         let mut request = self.handle.rule().add();
-        *request.message_mut() = rule(new.key());
+        *request.message_mut() = rule(new.key(), priority);
         match request.execute().await.tried(tried) {
             Err(error) if error.is(libc::EEXIST) => Ok(()),
             done => done,
@@ -103,7 +119,7 @@ impl Links {
 
     async fn remove_way_back(&self, old: Key) -> Result<(), KernelError> {
         let tried = || "remove a way of answers".to_owned();
-        let removed = self.handle.rule().del(rule(old));
+        let removed = self.handle.rule().del(rule(old, PRIORITY));
         removed.execute().await.tried(tried)?;
         let (family, mark) = old;
         let mut route = RouteMessageBuilder::<IpAddr>::new().table_id(mark).build();
@@ -113,14 +129,14 @@ impl Links {
     }
 }
 
-fn rule((family, mark): Key) -> RuleMessage {
+fn rule((family, mark): Key, priority: u32) -> RuleMessage {
     let mut rule = RuleMessage::default();
     rule.header.family = family.into();
     rule.header.action = RuleAction::ToTable;
     rule.attributes = vec![
         RuleAttribute::FwMark(mark),
         RuleAttribute::Table(mark),
-        RuleAttribute::Priority(PRIORITY),
+        RuleAttribute::Priority(priority),
     ];
     rule
 }

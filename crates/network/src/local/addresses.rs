@@ -196,7 +196,7 @@ pub(super) fn any(v4: bool) -> IpAddr {
 }
 
 /// The first subnet of a family that overlaps nothing. Without a pool, one of IPv6 is made of `chance`, as RFC 4193 says.
-pub(super) fn choose(
+pub(crate) fn choose(
     pools: &[AddressPool],
     v4: bool,
     taken: &[IpNet],

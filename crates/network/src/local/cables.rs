@@ -89,6 +89,13 @@ fn settings() -> std::result::Result<(), KernelError> {
     sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
 }
 
+impl Place {
+    /// Its port of this bridge cannot be isolated: see [`Links::allow_hairpin`].
+    pub(super) fn needs_hairpin(&self, bridge: &Link) -> bool {
+        bridge.filtered && !self.request.ports.is_empty()
+    }
+}
+
 impl LocalNetworks {
     /// Connects a container to its network's device.
     pub(super) async fn plug(
@@ -128,7 +135,7 @@ impl LocalNetworks {
         links.make_veth(&veth, &inside.namespace).await?;
         let end = links.named(&name).await?;
         if let Some(options) = options {
-            if !options.icc {
+            if !options.icc && !place.needs_hairpin(to) {
                 links.keep_apart(&end).await?;
             }
             // Where bridged frames pass the packet filter, those to a container's own published port turn in the bridge.

@@ -4,8 +4,9 @@ use super::addresses::{choose, overlap};
 use super::error::{NetworkError, Result, note};
 use super::network::WAY_OUT;
 use super::options::Options;
-use super::{Driver, LocalNetworks, Network, Pool, store};
-use crate::kernel::{Kind, Mac, sysctl};
+use super::{AddressPool, Driver, LocalNetworks, Network, Pool, store};
+use crate::dns::Upstreams;
+use crate::kernel::{KernelError, Kind, Links, Mac, sysctl};
 use ipnet::IpNet;
 use model::task::BRIDGE_NETWORK_ID;
 use std::net::IpAddr;
@@ -21,7 +22,29 @@ pub(super) fn now() -> i64 {
     since.as_nanos().try_into().unwrap_or(i64::MAX)
 }
 
+/// What the host needs to reach, and no bridge may cover: its routes, addresses and name servers.
+pub(crate) async fn subnets_in_use(
+    links: &Links,
+    upstreams: &Upstreams,
+) -> std::result::Result<Vec<IpNet>, KernelError> {
+    let mut used = links.routed().await?;
+    used.retain(|route| route.prefix_len() >= WIDEST_ROUTE);
+    used.extend(links.addresses().await?.iter().map(|owned| owned.address));
+    used.extend(
+        upstreams
+            .servers()
+            .iter()
+            .map(|server| IpNet::from(server.ip())),
+    );
+    Ok(used)
+}
+
 impl LocalNetworks {
+    /// Where the daemon's settings take subnets from.
+    pub(crate) fn address_pools(&self) -> &[AddressPool] {
+        &self.0.settings.defaults.pools
+    }
+
     /// All networks.
     pub fn list(&self) -> Vec<Arc<Network>> {
         let mut all = self.all();
@@ -217,17 +240,7 @@ impl LocalNetworks {
 
     /// Gives it a subnet of each family of which it has none: one of `preferred`, if that is still free.
     pub(super) async fn complete(&self, network: &mut Network, preferred: &[Pool]) -> Result<()> {
-        let links = &self.0.links;
-        let mut taken = links.routed().await?;
-        taken.retain(|route| route.prefix_len() >= WIDEST_ROUTE);
-        taken.extend(links.addresses().await?.iter().map(|owned| owned.address));
-        taken.extend(
-            self.0
-                .upstreams
-                .servers()
-                .iter()
-                .map(|server| IpNet::from(server.ip())),
-        );
+        let mut taken = subnets_in_use(&self.0.links, &self.0.upstreams).await?;
         taken.extend(self.subnets_but(&network.id));
         for v4 in network.families() {
             if network.pools_of(v4).next().is_some() {

@@ -1,14 +1,17 @@
 //! What a network has on the host: its device and its rules, made when they are needed and repaired when others change them.
 
-use super::error::{Result, note};
+use super::error::{Result, fault};
 use super::network::BUILT_IN;
 use super::options::{Mode, Options};
 use super::recovery::USED;
 use super::{Driver, LocalNetworks, Network, Pool, Shared, State};
+use crate::firewall;
 use crate::kernel::{Changed, Changes, Link, Mac, Tried, delete_now, sysctl};
 use crate::nft::{Bridge, LOCAL_TABLE, LocalRules};
 use crate::plane::{parts, prepare_host};
 use ipnet::IpNet;
+use model::doctor::Problem;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -107,16 +110,28 @@ impl LocalNetworks {
             (false, true) => links.switch_on(&device).await?,
             (false, false) => links.switch_on_silently(&device).await?,
         }
-        let cables: Vec<String> = state
+        if network.driver == Driver::Bridge && !options.icc && !network.borrows_device {
+            device.filtered = links.pin_filtering(&device).await?;
+        }
+        let cables: BTreeMap<String, bool> = state
             .endpoints_on(&network.id)
-            .map(|(_, e)| e.cable())
+            .map(|(place, e)| (e.cable(), place.needs_hairpin(&device)))
             .collect();
-        for cable in links.some(cables).await?.values() {
+        for cable in links
+            .some(Vec::from_iter(cables.keys().cloned()))
+            .await?
+            .values()
+        {
+            // Versions up to 0.2 left this out.
+            links.ignore_routers(cable).await?;
             if cable.bridge != Some(device.index) {
                 links.set_bridge(cable, device.index).await?;
             }
             if !options.icc {
-                links.keep_apart(cable).await?;
+                match cables[&cable.name] {
+                    true => links.allow_hairpin(cable).await?,
+                    false => links.keep_apart(cable).await?,
+                }
             }
         }
         Ok(device)
@@ -186,27 +201,32 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// What keeps packets of containers from their way though everything is as it should be, in words for the user.
-    pub async fn warnings(&self) -> Vec<String> {
-        let rules = self.0.state.lock().await.rules.clone().unwrap_or_default();
-        let devices: Vec<String> = rules
-            .bridges
-            .into_iter()
-            .map(|bridge| bridge.device)
-            .collect();
-        if devices.is_empty() {
-            return Vec::new();
+    /// All that is known to be wrong with this host's own networks, now.
+    pub async fn problems(&self) -> Vec<Problem> {
+        let state = self.0.state.lock().await;
+        let of_networks = state.faults.iter().map(|fault| {
+            let problem = format!("a network of this host is not set up completely ({fault})");
+            Problem::warning("host", problem, "remove the cause, and restart the daemon")
+        });
+        let of_containers = state.sandboxes.values().filter_map(|sandbox| {
+            let (name, fault) = (&sandbox.place.request.name, sandbox.fault.as_ref()?);
+            let problem =
+                format!("container {name} has lost ports or names at the daemon's start ({fault})");
+            Some(Problem::warning(
+                "host",
+                problem,
+                "remove the cause, and restart the container",
+            ))
+        });
+        let mut problems: Vec<Problem> = of_networks.chain(of_containers).collect();
+        let bridges = state.rules.iter().flat_map(|rules| &rules.bridges);
+        let bridges = bridges.filter(|bridge| !bridge.internal);
+        let bridges: Vec<String> = bridges.map(|bridge| bridge.device.clone()).collect();
+        drop(state);
+        if !bridges.is_empty() {
+            problems.extend(firewall::problems(&self.0.host, bridges).await);
         }
-        let Ok(Ok(chains)) = self.0.host.run(crate::nft::foreign_drops).await else {
-            return Vec::new();
-        };
-        let devices = devices.join(", ");
-        let warning = |chain: &String| {
-            format!(
-                "the chain \"{chain}\" of this host's packet filter drops what it does not know: let it accept what comes in or goes out by {devices}, or containers there are cut off"
-            )
-        };
-        chains.iter().map(warning).collect()
+        problems
     }
 
     async fn repair(&self, is_filter_changed: bool) {
@@ -215,12 +235,13 @@ impl LocalNetworks {
             state.rules = None;
             state.filter.distrust();
         }
-        note(self.filter(&mut state).await);
+        let mut faults = Vec::from_iter(fault(self.filter(&mut state).await));
         for network in self.all() {
             if !network.borrows_device && state.endpoints_on(&network.id).next().is_some() {
-                note(self.activate(&mut state, &network.id).await);
+                faults.extend(fault(self.activate(&mut state, &network.id).await));
             }
         }
+        state.faults = faults;
     }
 }
 

@@ -1,7 +1,6 @@
 //! Why something is not done. Tools look for Docker's words in the texts.
 
 use crate::{KernelError, PlaneError};
-use std::error::Error;
 
 /// A refusal or a failure, by what its caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,9 +36,7 @@ impl NetworkError {
 
 impl From<PlaneError> for NetworkError {
     fn from(error: PlaneError) -> NetworkError {
-        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
-        let causes: Vec<String> = causes.map(ToString::to_string).collect();
-        NetworkError::Failed(causes.join(": "))
+        NetworkError::Failed(error.told())
     }
 }
 
@@ -51,8 +48,12 @@ impl From<KernelError> for NetworkError {
 
 /// For what has nobody to be answered to, and holds up nothing else.
 pub(super) fn note<T>(done: std::result::Result<T, impl Into<NetworkError>>) {
-    if let Err(error) = done {
-        let error = error.into();
-        tracing::warn!(%error, "a network of this host is not as it should be");
-    }
+    fault(done);
+}
+
+/// The same for what lasts: the text is for `info`.
+pub(super) fn fault<T>(done: std::result::Result<T, impl Into<NetworkError>>) -> Option<String> {
+    let error = done.err()?.into();
+    tracing::warn!(%error, "a network of this host is not as it should be");
+    Some(error.to_string())
 }

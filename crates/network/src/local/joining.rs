@@ -59,6 +59,7 @@ impl LocalNetworks {
             namespace: inside.namespace.clone(),
             resolver: None,
             held: Vec::new(),
+            fault: None,
         };
         networks.sort_by_key(|joining| Reverse(joining.config.priority));
         let mut state = self.0.state.lock().await;
@@ -108,11 +109,16 @@ impl LocalNetworks {
             .filter_map(|j| Some(j.config.device()?.to_owned()))
             .collect();
         let mut new = Vec::new();
-        for Joining { config, seat } in networks {
+        for Joining {
+            config,
+            seat,
+            reserved,
+        } in networks
+        {
             let (endpoint, device) = match seat {
                 Some(seat) => self.on_overlay(seat, config).await?,
                 None => {
-                    self.on_local(state, &self.find(&config.network)?.id, config)
+                    self.on_local(state, &self.find(&config.network)?.id, config, reserved)
                         .await?
                 }
             };
@@ -124,7 +130,7 @@ impl LocalNetworks {
         let place = &state.sandbox(container)?.place;
         if place.needs_way_out() && !place.endpoints.iter().any(Endpoint::is_way_out) {
             let (endpoint, device) = self
-                .on_local(state, WAY_OUT, EndpointConfig::default())
+                .on_local(state, WAY_OUT, EndpointConfig::default(), BTreeSet::new())
                 .await?;
             new.push((
                 admit(&mut state.sandbox(container)?.place, endpoint, &wished)?,
@@ -196,6 +202,7 @@ impl LocalNetworks {
         state: &mut State,
         id: &str,
         config: EndpointConfig,
+        mut taken: BTreeSet<IpAddr>,
     ) -> Result<(Endpoint, Link)> {
         let network = self.get(id)?;
         if matches!(network.driver, Driver::Host | Driver::Null) {
@@ -207,7 +214,9 @@ impl LocalNetworks {
         config.check(Some(&network))?;
         let (network, device) = self.activate(state, id).await?;
         let used = state.endpoints_on(id).flat_map(|(_, e)| &e.addresses);
-        let mut endpoint = allot(&network, config, &used.map(|a| a.addr()).collect())?;
+        taken.retain(|reserved| !config.addresses.contains(reserved));
+        taken.extend(used.map(|a| a.addr()));
+        let mut endpoint = allot(&network, config, &taken)?;
         if let Some(mac) = device.mac.filter(|_| network.driver == Driver::Ipvlan) {
             endpoint.mac = mac.to_string();
         }

@@ -5,7 +5,7 @@ use super::succession::Duty;
 use super::{Driver, Endpoint, LocalNetworks, Place, State};
 use crate::dns::{Names, Upstreams, Zone};
 use crate::nft::{Balanced, ContainerRules, Filter, Services};
-use crate::plane::parts;
+use crate::plane::{PATROL_PERIOD, parts};
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -175,8 +175,8 @@ impl LocalNetworks {
         resolver.follow_services(services);
         let rules = ContainerRules {
             services: resolver.services.clone(),
-            mesh: None,
             resolver: Some(resolver.names.port),
+            ..ContainerRules::default()
         };
         parts::filter(namespace, &mut resolver.filter, rules).await?;
         if is_new && self.place(container).is_some() {
@@ -184,6 +184,34 @@ impl LocalNetworks {
             parts::forget(namespace, vec![parts::RESOLVER.into()]).await?;
         }
         Ok(())
+    }
+
+    /// Writes the rules for names and services again that programs in containers flush, until nobody has these networks.
+    pub(super) fn start_patrol(&self) {
+        let shared = Arc::downgrade(&self.0);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(PATROL_PERIOD).await;
+                match shared.upgrade() {
+                    Some(shared) => LocalNetworks(shared).repair_flushed().await,
+                    None => return,
+                }
+            }
+        });
+    }
+
+    async fn repair_flushed(&self) {
+        let mut state = self.0.state.lock().await;
+        let mut flushed = Vec::new();
+        for (container, sandbox) in &mut state.sandboxes {
+            if let Some(resolver) = sandbox.resolver.as_mut().filter(|r| r.filter.was_flushed()) {
+                resolver.filter.distrust();
+                flushed.push(container.clone());
+            }
+        }
+        for container in flushed {
+            note(self.serve_names(&mut state, &container).await);
+        }
     }
 
     /// A container has another name. Nothing for one that does not run.

@@ -1,7 +1,7 @@
 //! Going on with what an earlier daemon left. Where that was nothing, the host is only looked at.
 
 use super::catalog::now;
-use super::error::{Result, note};
+use super::error::{Result, fault, note};
 use super::network::BUILT_IN;
 use super::options::Options;
 use super::{LocalNetworks, Network, Place, Pool, Sandbox, Settings, Shared, State, store};
@@ -51,6 +51,7 @@ impl LocalNetworks {
         }
         networks.resume(&mut state).await;
         drop(state);
+        networks.start_patrol();
         Ok(networks)
     }
 
@@ -67,8 +68,9 @@ impl LocalNetworks {
                 namespace,
                 resolver: None,
                 held: Vec::new(),
+                fault: None,
             };
-            note(self.bind_again(&mut sandbox).await);
+            sandbox.fault = fault(self.bind_again(&mut sandbox).await);
             let container = sandbox.place.request.container.clone();
             self.shown()
                 .places
@@ -181,10 +183,11 @@ impl LocalNetworks {
                 found.push((network, options, device));
             }
         }
-        note(self.filter(state).await);
+        let mut faults = Vec::from_iter(fault(self.filter(state).await));
         for (network, options, device) in found {
-            note(self.raise(state, &network, &options, device).await);
+            faults.extend(fault(self.raise(state, &network, &options, device).await));
         }
+        state.faults = faults;
         let (places, mut seen) = (self.places(), BTreeSet::new());
         let mut endpoints: Vec<_> = places
             .iter()
@@ -193,8 +196,12 @@ impl LocalNetworks {
         endpoints.retain(|endpoint| seen.insert(endpoint.network_id.clone()));
         state.spread_names(&endpoints);
         for place in places {
-            note(self.serve_names(state, &place.request.container).await);
-            note(self.publish(state, &place.request.container).await);
+            let container = &place.request.container;
+            let names = fault(self.serve_names(state, container).await);
+            let ports = fault(self.publish(state, container).await);
+            if let Ok(sandbox) = state.sandbox(container) {
+                sandbox.fault = sandbox.fault.take().or(names).or(ports);
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::kernel::Mac;
 use ipnet::IpNet;
 use model::network::Protocol;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
@@ -198,6 +198,8 @@ pub struct Joining {
     pub config: EndpointConfig,
     /// What it was given, if the network is the cluster's.
     pub seat: Option<Seat>,
+    /// Fixed addresses of other containers there, running or not. It gets none of them unless it asks for one.
+    pub reserved: BTreeSet<IpAddr>,
 }
 
 /// What a run of a container wants, whatever networks it is on.

@@ -5,7 +5,7 @@ use super::table::{Chain, Rule, Set, Table, Value, only_in};
 use crate::netlink::Attributes;
 
 /// The family of tables for IPv4 and IPv6. It can change addresses since Linux 5.2, and containers need a later one.
-const INET: u8 = 1;
+pub(super) const INET: u8 = 1;
 
 /// The part of netfilter that is nftables.
 const SUBSYSTEM: u16 = 10;

@@ -2,16 +2,16 @@
 
 use super::batch::{self, Message};
 use super::expressions::{
-    ConnectionState, Family, Verdict, decide, is_answer, is_family, is_in, is_in_by, is_in_state,
-    is_marked, is_port, is_protocol, is_to, is_unmarked, load_connection_mark, load_destination,
-    load_neighbour, load_short_neighbour, load_value, mark_connection, mark_packet, redirect,
-    reset, tell_apart, unreachable,
+    ConnectionState, Family, Verdict, decide, is_answer, is_family, is_from, is_in, is_in_by,
+    is_in_state, is_marked, is_port, is_protocol, is_to, is_unmarked, load_connection_mark,
+    load_destination, load_neighbour, load_short_neighbour, load_value, mark_connection,
+    mark_packet, redirect, reset, tell_apart, unreachable,
 };
 use super::spread::{Spread, address_kind};
 use super::table::{Hook, Table, Value};
 use super::{
-    Balanced, ContainerRules, DESTINATION_NAT, Mesh, NftError, ONCE_AND_AGAIN, SEEN, TABLE, TCP,
-    UDP, add_keep, device, family_of, octets,
+    Balanced, ContainerRules, DESTINATION_NAT, Mesh, NftError, ONCE_AND_AGAIN, Overlap, SEEN,
+    TABLE, TCP, UDP, add_keep, device, family_of, isolation, octets,
 };
 use crate::Bag;
 use std::net::{IpAddr, Ipv4Addr};
@@ -49,9 +49,12 @@ impl Eq for Services {}
 impl Default for Services {
     fn default() -> Services {
         let mut table = Table::default();
-        let chains = ["redirect", "redirect-again"];
-        for (chain, priority) in chains.into_iter().zip(ONCE_AND_AGAIN) {
-            table.base_chain(chain, "nat", Hook::Output, priority);
+        // The second pair is for a container that routes for others, such as a VPN's gateway.
+        let chains = ["redirect", "redirect-again", "routed", "routed-again"];
+        for (pair, hook) in chains.chunks(2).zip([Hook::Output, Hook::Prerouting]) {
+            for (chain, priority) in pair.iter().zip(ONCE_AND_AGAIN) {
+                table.base_chain(chain, "nat", hook, priority);
+            }
         }
         let [v4, v6] = Family::BOTH.map(|family| {
             let key = (address_kind(family, false), load_destination(family, 0));
@@ -66,19 +69,22 @@ impl Default for Services {
         table.rule("refuse", "at once", [new(), unreachable()]);
         table.base_chain("output", "filter", Hook::Output, 0);
         add_keep(&mut table, "output");
+        table.base_chain("forward", "filter", Hook::Forward, 0);
         for family in Family::BOTH {
             let name = deserted(family);
             table.set(&name, address_kind(family, false), None);
-            table.rule(
-                "output",
-                "services without members",
-                [
-                    is_family(family),
-                    load_destination(family, 0),
-                    is_in(&name, 0),
-                    decide(&Verdict::Jump("refuse")),
-                ],
-            );
+            for chain in ["output", "forward"] {
+                table.rule(
+                    chain,
+                    "services without members",
+                    [
+                        is_family(family),
+                        load_destination(family, 0),
+                        is_in(&name, 0),
+                        decide(&Verdict::Jump("refuse")),
+                    ],
+                );
+            }
         }
         Services {
             table,
@@ -150,10 +156,56 @@ pub(super) fn table(rules: &ContainerRules) -> Result<Table, NftError> {
     if let Some(port) = rules.resolver {
         add_resolver(&mut table, port);
     }
+    if let Some(ingress) = &rules.ingress {
+        isolation::protect_container(&mut table, ingress)?;
+    }
+    if let Some(overlap) = &rules.overlap {
+        add_overlap(&mut table, overlap, rules.mesh.as_ref())?;
+    }
     if let Some(mesh) = &rules.mesh {
         add_ways_back(&mut table, mesh)?;
     }
+    if rules.overlap.is_some() || rules.mesh.is_some() {
+        add_answers(&mut table);
+    }
     Ok(table)
+}
+
+/// Without these rules answers to a client with an address of one of the container's own subnets would leave by that subnet.
+fn add_overlap(table: &mut Table, overlap: &Overlap, mesh: Option<&Mesh>) -> Result<(), NftError> {
+    let gateway = device(&overlap.device)?;
+    let mesh = mesh.map(|mesh| device(&mesh.device)).transpose()?;
+    table.base_chain("clients", "filter", Hook::Prerouting, MANGLE);
+    table.base_chain("datagrams", "nat", Hook::Prerouting, DESTINATION_NAT);
+    for own in &overlap.addresses {
+        let subnet = own.trunc().into();
+        table.rule(
+            "clients",
+            "clients that look like neighbours",
+            [
+                is_in_by(&gateway),
+                is_from(&subnet),
+                is_in_state(ConnectionState::New),
+                load_value(&overlap.mark.to_ne_bytes(), 0),
+                mark_connection(0),
+            ],
+        );
+        // The kernel chooses the source of an answer before the mark changes its route.
+        for device in mesh.iter().chain([&gateway]) {
+            table.rule(
+                "datagrams",
+                "to the address that answers them",
+                [
+                    is_in_by(device),
+                    is_from(&subnet),
+                    is_protocol(UDP),
+                    load_value(&own.addr().octets(), 0),
+                    redirect(Family::V4, 0, None),
+                ],
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Answers have to go by the host that changes their address back. Connections remember it by their first packet, and the
@@ -208,6 +260,10 @@ fn add_ways_back(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
             ],
         );
     }
+    Ok(())
+}
+
+fn add_answers(table: &mut Table) {
     table.base_chain("answers", "route", Hook::Output, MANGLE);
     table.rule(
         "answers",
@@ -219,7 +275,6 @@ fn add_ways_back(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
             mark_packet(0),
         ],
     );
-    Ok(())
 }
 
 fn add_resolver(table: &mut Table, port: u16) {

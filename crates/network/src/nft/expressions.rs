@@ -123,6 +123,24 @@ pub(super) fn load_port(to: u32) -> Attributes {
     load_payload(2, 2, 2, to)
 }
 
+/// Loads the port that the connection's client has asked for, before it was redirected.
+pub(super) fn load_original_port(to: u32) -> Attributes {
+    const DESTINATION_PORT: u32 = 12;
+    const ORIGINAL: u8 = 0;
+    let data = Attributes::new().number(1, word(to));
+    expression("ct", data.number(2, DESTINATION_PORT).bytes(3, &[ORIGINAL]))
+}
+
+/// Loads the source port; only behind a condition on the protocol.
+pub(super) fn load_source_port(to: u32) -> Attributes {
+    load_payload(2, 0, 2, to)
+}
+
+/// Loads the 3 bytes of a VXLAN packet's network id; only behind a condition on its UDP port.
+pub(super) fn load_vni(to: u32) -> Attributes {
+    load_payload(2, 12, 3, to)
+}
+
 /// Loads the destination's address; only behind [`is_family`].
 pub(super) fn load_destination(family: Family, to: u32) -> Attributes {
     let offset = match family {
@@ -132,7 +150,8 @@ pub(super) fn load_destination(family: Family, to: u32) -> Attributes {
     load_payload(1, offset, 4 * family.words(), to)
 }
 
-fn load_source(family: Family, to: u32) -> Attributes {
+/// Loads the source's address; only behind [`is_family`].
+pub(super) fn load_source(family: Family, to: u32) -> Attributes {
     let offset = match family {
         Family::V4 => 12,
         Family::V6 => 8,
@@ -177,6 +196,36 @@ pub(super) fn is_in(set: &str, register: u32) -> Attributes {
     expression("lookup", data)
 }
 
+/// The set lacks what is in `register`.
+pub(super) fn is_not_in(set: &str, register: u32) -> Attributes {
+    const INVERTED: u32 = 1;
+    let data = Attributes::new().text(1, set).number(2, word(register));
+    expression("lookup", data.number(5, INVERTED))
+}
+
+/// A neighbour solicitation or advertisement of IPv6, which has no connection.
+pub(super) fn is_neighbour_discovery() -> Attributes {
+    const ICMPV6: u8 = 58;
+    const AT_MOST: u32 = 3;
+    const AT_LEAST: u32 = 5;
+    is_protocol(ICMPV6)
+        .and(load_payload(2, 0, 1, 0))
+        .and(compare(AT_LEAST, 0, &[135]))
+        .and(compare(AT_MOST, 0, &[136]))
+}
+
+pub(super) fn has_packet_mark(mark: u32) -> Attributes {
+    load_meta(PACKET_MARK, 0).and(equal(0, &mark.to_ne_bytes()))
+}
+
+pub(super) fn is_in_by_group(group: u32) -> Attributes {
+    load_meta(21, 0).and(equal(0, &group.to_ne_bytes()))
+}
+
+pub(super) fn is_not_out_by_group(group: u32) -> Attributes {
+    load_meta(22, 0).and(differs(0, &group.to_ne_bytes()))
+}
+
 pub(super) fn is_family(family: Family) -> Attributes {
     load_meta(15, 0).and(equal(0, &[family.number()]))
 }
@@ -192,6 +241,11 @@ pub(super) fn is_port(port: u16) -> Attributes {
 /// The destination is in the subnet.
 pub(super) fn is_to(subnet: &IpNet) -> Attributes {
     is_in_subnet(subnet, load_destination)
+}
+
+/// The destination is of the same family, and not in the subnet.
+pub(super) fn is_not_to(subnet: &IpNet) -> Attributes {
+    load_subnet(subnet, load_destination).and(differs(0, &octets(&subnet.network())))
 }
 
 /// The source is in the subnet.

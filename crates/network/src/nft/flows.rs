@@ -22,6 +22,9 @@ const ANSWER: u16 = 2;
 const STATUS: u16 = 3;
 /// The bit of the status that says that there was an answer.
 const ANSWERED: u32 = 2;
+/// The bits of the status that say which addresses were changed.
+const SOURCE_CHANGED: u32 = 0x10;
+const DESTINATION_CHANGED: u32 = 0x20;
 const ID: u16 = 12;
 /// Attributes of both looks.
 const ADDRESSES: u16 = 1;
@@ -42,15 +45,23 @@ pub(super) fn forget(members: &[IpAddr]) -> Result<(), NftError> {
 
 /// Deletes the flows of datagrams to these ports, but for those of containers to the outside.
 pub(super) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
+    delete_datagrams(ports, |changed| changed != SOURCE_CHANGED)
+}
+
+/// Deletes the flows of datagrams to these ports that were led nowhere.
+pub(super) fn forget_untranslated(ports: &[u16]) -> Result<(), NftError> {
+    delete_datagrams(ports, |changed| changed == 0)
+}
+
+/// `is_meant` is told which of a flow's addresses were changed.
+fn delete_datagrams(ports: &[u16], is_meant: fn(u32) -> bool) -> Result<(), NftError> {
     const DESTINATION_PORT: u16 = 3;
-    const SOURCE_CHANGED: u32 = 0x10;
-    const DESTINATION_CHANGED: u32 = 0x20;
     delete(|flow| {
         let protocol = find(find(flow, ORIGINAL)?, PROTOCOL)?;
         let port = u16::from_be_bytes(find(protocol, DESTINATION_PORT)?.try_into().ok()?);
         let status = u32::from_be_bytes(find(flow, STATUS)?.try_into().ok()?);
-        let leaves = status & (SOURCE_CHANGED | DESTINATION_CHANGED) == SOURCE_CHANGED;
-        Some(find(protocol, PROTOCOL_NUMBER)? == [UDP] && ports.contains(&port) && !leaves)
+        let is_meant = is_meant(status & (SOURCE_CHANGED | DESTINATION_CHANGED));
+        Some(find(protocol, PROTOCOL_NUMBER)? == [UDP] && ports.contains(&port) && is_meant)
     })
 }
 

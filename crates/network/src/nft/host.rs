@@ -1,16 +1,17 @@
 //! The table in the host's network namespace: published ports, and the way outside.
 
 use super::expressions::{
-    DeviceName, Family, Verdict, decide, is_family, is_from, is_in_by, is_not_by_loopback,
-    is_not_from, is_not_in_by, is_not_out_by, is_not_redirected, is_out_by, is_port, is_protocol,
-    is_redirected, is_to, is_to_local, is_to_others, load_destination, load_from, load_port,
-    load_protocol, masquerade, redirect,
+    DeviceName, Family, Verdict, decide, is_family, is_from, is_in, is_in_by, is_not_by_loopback,
+    is_not_from, is_not_in_by, is_not_out_by, is_not_redirected, is_not_to, is_out_by, is_port,
+    is_protocol, is_redirected, is_to, is_to_local, is_to_others, load_destination, load_from,
+    load_original_port, load_port, load_protocol, masquerade, redirect,
 };
 use super::published::Ports;
 use super::spread::address_kind;
 use super::table::{Hook, Kind, Shown, Table, Value};
 use super::{
-    HostRules, NftError, ONCE_AND_AGAIN, SEEN, UDP, add_keep, device, octets, protocol_number,
+    HostRules, NftError, ONCE_AND_AGAIN, SEEN, UDP, add_keep, device, isolation, octets,
+    protocol_number,
 };
 use ipnet::{IpNet, Ipv4Net};
 use std::collections::BTreeSet;
@@ -22,6 +23,9 @@ pub(super) const RAW: i32 = -300;
 pub(super) const SOURCE_NAT: i32 = 100;
 
 pub(super) const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
+
+/// A protocol and a port, as [`port_key`] writes them.
+pub(super) const PORT_KIND: Kind = Kind(2, Shown::PROTOCOL.and(Shown::PORT));
 
 pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError> {
     let mut table = Table::default();
@@ -44,6 +48,7 @@ pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError>
         add_way_inside(&mut table, bridge, subnet);
     }
     table.base_chain("forward", "filter", Hook::Forward, 0);
+    isolation::protect_host(&mut table, rules)?;
     add_keep(&mut table, "forward");
     for (bridge, _) in &outside {
         table.rule(
@@ -75,7 +80,33 @@ pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError>
         add_way_outside(&mut table, bridge, subnet);
     }
     add_way_back(&mut table, rules, &outside)?;
+    if !rules.hidden.is_empty() {
+        add_hidden(&mut table, rules, &outside);
+    }
     Ok(table)
+}
+
+/// Members on this host would see their clients otherwise.
+fn add_hidden(table: &mut Table, rules: &HostRules, outside: &[(DeviceName, IpNet)]) {
+    table.set("hidden", PORT_KIND, None);
+    for (protocol, port) in &rules.hidden {
+        let key = port_key(protocol_number(*protocol), *port);
+        table.element("hidden", key, Some(Value::Nothing));
+    }
+    for (bridge, _) in outside {
+        table.rule(
+            "masquerade",
+            "clients that are hidden",
+            [
+                is_out_by(bridge),
+                is_redirected(),
+                load_protocol(0),
+                load_original_port(1),
+                is_in("hidden", 0),
+                masquerade(),
+            ],
+        );
+    }
 }
 
 /// Whoever reaches this host could write into encrypted networks otherwise; and without the device their packets would look
@@ -111,6 +142,18 @@ fn add_published(table: &mut Table, rules: &HostRules, ports: &Ports) {
         ],
     );
     add_bound(table, rules);
+    for ((protocol, port), addresses) in &rules.shared {
+        let is_shared = is_protocol(protocol_number(*protocol)).and(is_port(*port));
+        let ours = addresses.iter().map(|ours| IpAddr::from(*ours).into());
+        table.rule(
+            "published",
+            "another program has the port at this address",
+            [
+                ours.fold(is_shared, |rule, ours| rule.and(is_not_to(&ours))),
+                decide(&Verdict::Accept),
+            ],
+        );
+    }
     table.include(&ports.table);
     for (chains, hook) in [
         (["prerouting", "prerouting-again"], Hook::Prerouting),

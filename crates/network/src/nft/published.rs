@@ -2,9 +2,9 @@
 //! port may have thousands of them.
 
 use super::expressions::{Family, load_port, load_protocol};
-use super::host::{member_octets, port_key};
+use super::host::{PORT_KIND, member_octets, port_key};
 use super::spread::Spread;
-use super::table::{Kind, Shown, Table};
+use super::table::Table;
 use super::{Published, family_of, protocol_number};
 use crate::Bag;
 use std::collections::BTreeMap;
@@ -29,10 +29,7 @@ impl Default for Ports {
                 &mut table,
                 format!("published{family}"),
                 (family, true),
-                (
-                    Kind(2, Shown::PROTOCOL.and(Shown::PORT)),
-                    load_protocol(0).and(load_port(1)),
-                ),
+                (PORT_KIND, load_protocol(0).and(load_port(1))),
                 (&["published"], "published ports to their members"),
             )
         });

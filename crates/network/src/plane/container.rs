@@ -1,5 +1,6 @@
 //! One container: its namespace and the cables into it.
 
+use super::access::{Access, Exposure};
 use super::outside::{self, Outside};
 use super::parts::{self, Names};
 use super::plan;
@@ -8,7 +9,7 @@ use super::view::View;
 use super::{Joining, PlaneError};
 use crate::dns::{Keeping, Sockets, Upstreams};
 use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, Veth, WayBack, sysctl};
-use crate::nft::{ContainerRules, Filter, Mesh};
+use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
 use ipnet::IpNet;
 use model::{NetworkId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub(crate) struct Container {
     /// What its rules and its resolver were told last.
     view: Option<Arc<View>>,
     filter: Filter,
+    /// What it takes from the ingress network, if it is on that.
+    exposure: Option<Exposure>,
 }
 
 /// A connection to a bridge of the host.
@@ -46,6 +49,8 @@ struct Cable<'a> {
     mac: Mac,
     addresses: Vec<IpNet>,
     gateway: Option<Ipv4Addr>,
+    /// Its port exchanges no frames with those of other containers.
+    isolated: bool,
 }
 
 impl Container {
@@ -70,6 +75,7 @@ impl Container {
             names: None,
             view: None,
             filter: Filter::default(),
+            exposure: None,
         }
     }
 
@@ -102,6 +108,68 @@ impl Container {
         names
     }
 
+    /// Takes note of the ports that are published for it, for the next [`Container::follow`].
+    pub(super) fn expose(&mut self, access: &Access) {
+        // The ingress network may be gone from the facts before the container is.
+        let known = self.exposure.as_ref().map(|exposure| &exposure.network);
+        let ingress = known.or_else(|| access.ingress().map(|network| &network.id));
+        let ingress = ingress.filter(|ingress| self.networks().any(|own| own == *ingress));
+        let new = ingress.map(|ingress| access.exposure(ingress, &self.record.joining.task));
+        if self.exposure != new {
+            (self.exposure, self.view) = (new, None);
+        }
+    }
+
+    /// Whether its own programs have flushed its rules. The next [`Container::follow`] writes them again then.
+    pub(super) fn notice_flush(&mut self) -> bool {
+        let was_flushed = self.filter.was_flushed();
+        if was_flushed {
+            self.filter.distrust();
+            self.view = None;
+        }
+        was_flushed
+    }
+
+    fn publishes(&self) -> bool {
+        self.exposure.is_some() || !self.record.joining.ports.is_empty()
+    }
+
+    fn ingress(&self) -> Option<Ingress> {
+        let Exposure { network, targets } = self.exposure.as_ref()?;
+        Some(Ingress {
+            device: inside(self.networks().position(|own| own == network)?),
+            targets: targets.clone(),
+        })
+    }
+
+    /// The way back by its gateway, if it has published ports and other routes that could take answers to their clients.
+    fn overlap(&self) -> Option<(Overlap, WayBack)> {
+        let attachments = &self.record.joining.attachments;
+        let addresses = attachments.iter().flat_map(|on| &on.addresses);
+        let addresses = addresses.filter_map(|address| match address {
+            IpNet::V4(address) => Some(*address),
+            IpNet::V6(_) => None,
+        });
+        let gateway = Outside::of(self.record.outside?).gateway();
+        let way = WayBack::by(&[gateway.into()]).next()?;
+        let overlap = Overlap {
+            device: inside(attachments.len()),
+            mark: way.mark,
+            addresses: addresses.collect(),
+        };
+        (self.publishes() && !overlap.addresses.is_empty()).then_some((overlap, way))
+    }
+
+    async fn answer_by_gateway(&self, device: String, way: WayBack) -> Result<(), KernelError> {
+        let links = Links::open(&self.namespace).await?;
+        links
+            .add_way_back_by_gateway(&links.named(&device).await?, way)
+            .await?;
+        self.namespace
+            .run(move || sysctl::let_anyone_in(&device))
+            .await?
+    }
+
     /// Makes what is missing of it. `all` are the host's devices, or those that it needs.
     pub(crate) async fn follow(
         &mut self,
@@ -121,6 +189,8 @@ impl Container {
         if !self.furnished {
             furnish(&self.namespace, &cables).await?;
             self.furnished = true;
+            // Routes have gone with the old devices.
+            self.view = None;
         }
         if self.update(view) {
             return Ok(());
@@ -150,10 +220,16 @@ impl Container {
             }
             None => None,
         };
+        let overlap = self.overlap();
+        if let (Some((overlap, way)), None) = (&overlap, &told) {
+            self.answer_by_gateway(overlap.device.clone(), *way).await?;
+        }
         let rules = ContainerRules {
             services: view.services.clone(),
             mesh,
             resolver,
+            ingress: self.ingress(),
+            overlap: overlap.map(|(overlap, _)| overlap),
         };
         parts::filter(&self.namespace, &mut self.filter, rules).await?;
         self.view = Some(Arc::clone(view));
@@ -253,8 +329,11 @@ impl Container {
         let cables = networks.chain(outside).enumerate();
         let cables = cables.filter_map(|(number, (bridge, addresses, gateway))| {
             let ips: Vec<IpAddr> = addresses.iter().map(IpNet::addr).collect();
+            let bridge = all.get(&bridge)?;
             Some(Cable {
-                bridge: all.get(&bridge)?,
+                bridge,
+                // On the way outside containers have nothing to do with one another.
+                isolated: gateway.is_some() && !(bridge.filtered && self.publishes()),
                 end: format!("{}{number}", cables_of(task)),
                 inside: inside(number),
                 mac: Mac::of_endpoint(&ips)?,
@@ -338,14 +417,18 @@ async fn plug(
         links.make_veth(&veth, inside).await?;
         let link = links.named(&cable.end).await?;
         if cable.gateway.is_some() {
-            // On the way outside containers have nothing to do with one another.
-            links.keep_apart(&link).await?;
+            isolate(links, &link, cable).await?;
         }
         links.switch_on_silently(&link).await?;
         return Ok(false);
     };
     if link.bridge != Some(bridge.index) {
         links.set_bridge(link, bridge.index).await?;
+    }
+    if cable.gateway.is_some()
+        && (link.bridge != Some(bridge.index) || link.isolated != cable.isolated)
+    {
+        isolate(links, link, cable).await?;
     }
     if !link.up {
         links.switch_on_silently(link).await?;
@@ -355,6 +438,13 @@ async fn plug(
         links.set_mtu(link, bridge.mtu).await?;
     }
     Ok(fits)
+}
+
+async fn isolate(links: &Links, port: &Link, cable: &Cable<'_>) -> Result<(), KernelError> {
+    match cable.isolated {
+        true => links.keep_apart(port).await,
+        false => links.allow_hairpin(port).await,
+    }
 }
 
 /// Gives the container's ends of its cables their addresses, and switches them on. What is there already stays.

@@ -3,6 +3,7 @@
 
 use super::parts;
 use crate::kernel::Namespace;
+use crate::nft;
 use std::error::Error;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -44,6 +45,15 @@ impl Forgetting {
             }
         });
         Forgetting(queue)
+    }
+
+    /// At once: datagrams to these ports that were led nowhere meet the rules again.
+    pub(crate) async fn forget_untranslated(from: &Namespace, ports: Vec<u16>) {
+        if !ports.is_empty()
+            && let Ok(Err(error)) = from.run(move || nft::forget_untranslated(&ports)).await
+        {
+            tracing::warn!(%error, "senders of datagrams that came early may not reach a published port");
+        }
     }
 
     /// Soon nothing in `from` sends datagrams to these members any more, unless they are chosen anew.

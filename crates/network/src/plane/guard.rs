@@ -1,7 +1,9 @@
 //! Repairs what others have changed of this host's networks.
 
+use super::outside;
+use super::problems::Topic;
 use super::work::Shared;
-use crate::kernel::{Changed, Changes, KernelError};
+use crate::kernel::{Changed, Changes, KernelError, sysctl};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -15,11 +17,45 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 /// After an error, before the kernel is listened to again.
 const RETRY: Duration = Duration::from_secs(5);
 
+/// Between two looks at what the kernel does not announce to us: settings, and the rules inside of containers. To listen in
+/// each container would make it copy every change of ours to us.
+pub(crate) const PATROL_PERIOD: Duration = Duration::from_secs(5);
+
 /// Looks after them until nobody else has them any more.
 pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
+    tokio::spawn(patrol(Arc::downgrade(shared)));
     let changes = shared.changes().await?;
     tokio::spawn(watch(changes, Arc::downgrade(shared)));
     Ok(())
+}
+
+async fn patrol(shared: Weak<Shared>) {
+    loop {
+        sleep(PATROL_PERIOD).await;
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        let mut state = shared.state.lock().await;
+        let was_flushed = state.notice_flushes();
+        let is_due =
+            was_flushed || shared.problems.has(Topic::Networks) || is_filtering_new(&shared).await;
+        // What fails is among the problems.
+        if is_due && state.knows() && shared.follow(&mut state).await.is_ok() && was_flushed {
+            tracing::warn!(
+                "a container has flushed its packet filter: the rules for names and services are repaired"
+            );
+            shared.repairs.send_modify(|repairs| *repairs += 1);
+        }
+    }
+}
+
+/// Somebody has changed the host's `bridge-nf-call-iptables`.
+async fn is_filtering_new(shared: &Shared) -> bool {
+    let Ok(bridge) = shared.links.named(outside::BRIDGE).await else {
+        return false;
+    };
+    let filtered = shared.host.run(sysctl::filters_bridges).await;
+    filtered.is_ok_and(|filtered| filtered != bridge.filtered)
 }
 
 async fn watch(changes: Changes, shared: Weak<Shared>) {

@@ -4,8 +4,10 @@ use super::PlaneError;
 use super::leg;
 use super::outside;
 use super::plan::{self, Plan, Remote, Segment};
+use super::problems::Failed;
 use crate::kernel::{
-    Forwarding, KernelError, Kind, Link, Links, Mac, Namespace, Neighbour, Vxlan, sysctl,
+    Forwarding, KernelError, Kind, LAYER2_GROUP, Link, Links, Mac, Namespace, Neighbour, Vxlan,
+    sysctl,
 };
 use crate::{Bag, Shards};
 use futures_util::future::try_join_all;
@@ -74,10 +76,41 @@ pub(crate) async fn prepare(
     host.run(set).await?
 }
 
+fn is_overlay(bridge: &Link) -> bool {
+    bridge.name.starts_with(plan::BRIDGE) && bridge.mac.is_some_and(Mac::is_bridge)
+}
+
 fn is_ours(bridge: &Link) -> bool {
-    let is_network =
-        bridge.name.starts_with(plan::BRIDGE) && bridge.mac.is_some_and(Mac::is_bridge);
-    is_network || bridge.name == outside::BRIDGE || bridge.mac.is_some_and(Mac::is_local_bridge)
+    is_overlay(bridge)
+        || bridge.name == outside::BRIDGE
+        || bridge.mac.is_some_and(Mac::is_local_bridge)
+}
+
+/// Gives the devices that are there the protection which new ones get when they are made: versions up to 0.2 gave none.
+pub(crate) async fn protect_devices(links: &Links) -> Result<(), KernelError> {
+    let all = links.all().await?;
+    let bridges = all
+        .values()
+        .filter(|link| is_overlay(link) || link.name == outside::BRIDGE);
+    let bridges: BTreeSet<u32> = bridges.map(|bridge| bridge.index).collect();
+    for link in all.values().filter(|link| link.group != LAYER2_GROUP) {
+        let is_layer2 =
+            is_overlay(link) || link.bridge.is_some_and(|bridge| bridges.contains(&bridge));
+        let is_leg = link.name.starts_with(plan::LEG) && link.mac.is_some_and(Mac::is_endpoint);
+        if is_layer2
+            || is_leg
+            || [outside::BRIDGE, crate::secure::NAME].contains(&link.name.as_str())
+        {
+            links.ignore_routers(link).await?;
+        }
+        if is_layer2
+            && let Err(error) = links.make_layer2(link).await
+            && !error.is(libc::ENODEV)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// The largest packet of the device that has the tunnels' address.
@@ -124,6 +157,7 @@ pub(crate) async fn follow(
     mut tunnels: impl FnMut(bool) -> Result<Tunnels, PlaneError>,
     attached: &Attached<'_>,
     written: &mut Option<Tables>,
+    failed: &mut Failed,
 ) -> Result<(), PlaneError> {
     let last = written.take();
     let all = links.known().await?;
@@ -153,6 +187,7 @@ pub(crate) async fn follow(
         let (tunnels, underlay) = match way {
             Ok(way) => way,
             Err(error) => {
+                networks.iter().for_each(|(id, _)| failed.note(id, &error));
                 note(error);
                 continue;
             }
@@ -168,13 +203,20 @@ pub(crate) async fn follow(
             let devices = match devices(links, &all, network, segment, tunnels, mtu).await {
                 Ok(devices) => devices,
                 Err(error) => {
-                    note(error.into());
+                    let error = match error.is(libc::EEXIST) || error.is(libc::EADDRINUSE) {
+                        true => PlaneError::TunnelTaken(error),
+                        false => error.into(),
+                    };
+                    failed.note(network, &error);
+                    note(error);
                     continue;
                 }
             };
             let leg = leg::follow(links, host, &all, network, segment, &devices.bridge);
             let leg = leg.await.unwrap_or_else(|error| {
-                note(error.into());
+                let error = PlaneError::from(error);
+                failed.note(network, &error);
+                note(error);
                 None
             });
             let table = Table::new(
@@ -254,6 +296,9 @@ async fn devices(
             links.named(&name).await?
         }
     };
+    if bridge.group != LAYER2_GROUP {
+        links.make_layer2(&bridge).await?;
+    }
     let name = plan::tunnel(network);
     let kind = Kind::Vxlan {
         vni: segment.vni,

@@ -81,6 +81,7 @@ impl Outside {
             host.run(|| sysctl::let_loopback_out(BRIDGE)).await??;
             links.switch_on_silently(&bridge).await?;
         }
+        links.pin_filtering(&bridge).await?;
         Ok(())
     }
 }
@@ -89,65 +90,9 @@ fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(subnet.network()) + 1)
 }
 
-/// The subnet of the bridge if it is there, else the first of Docker's that overlaps nothing in `taken` and nothing
-/// that this host can reach.
-pub(crate) async fn find(
-    links: &Links,
-    all: &BTreeMap<String, Link>,
-    taken: &[IpNet],
-) -> Result<Outside, PlaneError> {
-    let addresses = links.addresses().await?;
-    if let Some(bridge) = all.get(BRIDGE) {
-        let mut own = addresses
-            .iter()
-            .filter(|owned| owned.device == bridge.index);
-        let own = own.find_map(|owned| match owned.address {
-            IpNet::V4(address) => Some(address),
-            IpNet::V6(_) => None,
-        });
-        if let Some(address) = own {
-            return Ok(Outside::of(address));
-        }
-    }
-    let mut used = links.routed().await?;
-    used.extend(addresses.iter().map(|owned| owned.address));
-    used.extend(taken);
-    choose(&used).map(Outside::of).ok_or(PlaneError::NoSubnet)
-}
-
-fn choose(taken: &[IpNet]) -> Option<Ipv4Net> {
-    let large = (18..32).map(|second| (Ipv4Addr::new(172, second, 0, 0), 16));
-    let small = (0..16).map(|part| (Ipv4Addr::new(192, 168, part * 16, 0), 20));
-    let mut subnets = large
-        .chain(small)
-        .filter_map(|(address, length)| Ipv4Net::new(address, length).ok());
-    subnets.find(|subnet| {
-        let overlaps = |other: &IpNet| match other {
-            IpNet::V4(other) => subnet.contains(other) || other.contains(subnet),
-            IpNet::V6(_) => false,
-        };
-        !taken.iter().any(overlaps)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_subnet_overlaps_nothing() {
-        let check = |taken: &[&str], subnet: &str| {
-            let taken: Vec<IpNet> = taken.iter().map(|net| net.parse().unwrap()).collect();
-            assert_eq!(
-                choose(&taken).map(|net| net.to_string()).as_deref(),
-                Some(subnet)
-            );
-        };
-        check(&[], "172.18.0.0/16");
-        check(&["172.18.4.7/24", "10.0.0.0/8"], "172.19.0.0/16");
-        check(&["172.16.0.0/12"], "192.168.0.0/20");
-        assert_eq!(choose(&["0.0.0.0/0".parse().unwrap()]), None);
-    }
 
     #[test]
     fn addresses_go_round() {

@@ -1,14 +1,15 @@
 //! Published ports: which tasks a port of this host leads to, and by which device.
 
 use super::outside::{self, Outside};
-use super::plan::{self, Plan};
+use super::plan::{self, Plan, Segment};
 use crate::nft::{HostRules, Leg, Published};
 use crate::{Bag, Shards};
 use ipnet::IpNet;
 use model::network::{MemberFact, Port, Protocol, ServiceFact};
 use model::{NetworkId, TaskId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 /// A port that hosts publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +116,14 @@ pub(crate) fn host_rules(
     }
     let outside = outside.map(|outside| (outside::BRIDGE.to_owned(), outside.subnet.into()));
     let legs = plan.networks.iter().filter(|(_, s)| !s.leg.is_empty());
+    let hides = |segment: &&Arc<Segment>| !segment.leg.is_empty() && segment.gates.is_empty();
+    let hidden = plan.networks.values().filter(hides);
     HostRules {
+        has_overlays: !plan.networks.is_empty(),
+        hidden: hidden
+            .flat_map(|segment| segment.openings.values().flatten())
+            .map(Opening::port)
+            .collect(),
         legs: legs
             .map(|(network, segment)| Leg {
                 device: plan::leg(network),
@@ -128,5 +136,28 @@ pub(crate) fn host_rules(
             .secure
             .as_ref()
             .map(|secure| (secure.inside, crate::secure::NAME.to_owned())),
+        ..HostRules::default()
     }
+}
+
+/// UDP ports that lead to a member by the `new` rules, and led nowhere before, at least in one family or at one address.
+pub(crate) fn opened_udp(old: Option<&HostRules>, new: &HostRules) -> Vec<u16> {
+    let open = |rules: &HostRules| {
+        let mut open = BTreeSet::new();
+        for published in rules
+            .published
+            .iter()
+            .filter(|p| p.protocol == Protocol::Udp)
+        {
+            let addresses = rules
+                .shared
+                .get(&(Protocol::Udp, published.port))
+                .map(Vec::len);
+            let families = published.members.iter().map(SocketAddr::is_ipv4);
+            open.extend(families.map(|is_v4| (published.port, is_v4, addresses)));
+        }
+        open
+    };
+    let old = old.map(open).unwrap_or_default();
+    open(new).difference(&old).map(|(port, ..)| *port).collect()
 }

@@ -3,12 +3,14 @@
 //! comes there: members see the host, and connections end with the process. The sockets themselves outlive it, so that new
 //! connections wait for the next one.
 
+mod budget;
 mod datagrams;
 mod streams;
 
 use crate::Holder;
 use crate::kernel::{KernelError, Namespace};
 use crate::nft::HostRules;
+use model::doctor::Problem;
 use model::network::Protocol;
 use socket2::{Domain, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,6 +152,17 @@ impl Relays {
     pub(crate) fn lacks_some(&self) -> bool {
         !self.busy.is_empty()
     }
+
+    /// The same in words for the user.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
+        self.busy.iter().map(|(protocol, number)| {
+            Problem::warning(
+                "published ports",
+                format!("port {number}/{} is published, but cannot be taken over IPv6", protocol.name()),
+                format!("stop the program that has it ('ss -6 -lnp sport = :{number}' names it), or publish another port"),
+            )
+        })
+    }
 }
 
 fn name((protocol, port): Port) -> String {
@@ -169,6 +182,13 @@ fn ports(rules: &HostRules) -> BTreeSet<Port> {
     let published = published.filter(|published| !published.members.is_empty());
     published
         .map(|published| (published.protocol, published.port))
+        // Clients are passed on to 127.0.0.1. Another program there is not meant to be reached from outside.
+        .filter(|port| {
+            rules
+                .shared
+                .get(port)
+                .is_none_or(|ours| ours.contains(&Ipv4Addr::LOCALHOST))
+        })
         .collect()
 }
 

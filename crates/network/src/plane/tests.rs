@@ -1,12 +1,16 @@
 //! Hosts that are network namespaces on one switch, and containers on them that talk.
 
+mod clients;
 mod examining;
 mod facts;
 mod hosts;
+mod isolation;
 mod planning;
+mod problems;
 mod relays;
 mod secrecy;
 mod services;
+mod subnets;
 
 use super::view::View;
 use super::{DataPlane, Joining};

@@ -1,5 +1,6 @@
 //! The work behind [`super::DataPlane`]: one thing at a time, since all of it is about the same few tables of the kernel.
 
+use super::access::Access;
 use super::container::{self, Container};
 use super::forgetting::Forgetting;
 use super::host::{self, Tunnels};
@@ -7,10 +8,12 @@ use super::outside::{self, Outside};
 use super::parts;
 use super::plan::{self, Plan};
 use super::planner::Planner;
-use super::ports::{Opening, host_rules};
+use super::ports::{Opening, host_rules, opened_udp};
+use super::problems::{Failed, Problems, Topic};
 use super::record::{self, Record};
 use super::relays::Relays;
 use super::reserved::Reserved;
+use super::subnet::SubnetRules;
 use super::view::Views;
 use super::{Joining, PlaneError, Settings};
 use crate::dns::{Keeping, Upstreams};
@@ -19,7 +22,8 @@ use crate::local::{LocalNetworks, Overlay};
 use crate::nft::{self, Filter, HostRules};
 use crate::secure::Secure;
 use futures_util::{StreamExt as _, stream};
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::Ipv4Net;
+use model::doctor::Examination;
 use model::network::{Attachment, Facts, Port, TunnelKey};
 use model::{NetworkId, NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +57,9 @@ pub(super) struct Shared {
     pub(super) repairs: watch::Sender<u64>,
     /// The networks of this host alone.
     pub(super) local: OnceLock<LocalNetworks>,
+    pub(super) problems: Problems,
+    /// The address by which other nodes know this one, where it is one of its own and not that of the settings.
+    known_as: watch::Sender<Option<IpAddr>>,
 }
 
 #[derive(Default)]
@@ -77,11 +84,18 @@ pub(super) struct State {
     /// What the host's table was told last.
     rules: Option<HostRules>,
     filter: Filter,
+    access: Access,
+    failed: Failed,
+    /// While `swarm doctor` tries the tunnels, its packets pass the same check of senders as those of all networks.
+    pub(super) examination: Option<Examination>,
 }
 
 impl State {
     /// Takes new facts.
     pub(super) fn learn(&mut self, news: Vec<Facts>, here: &NodeId) {
+        let known_as = self.access.own_address();
+        news.iter().for_each(|facts| self.access.learn(facts, here));
+        self.has_devices &= known_as == self.access.own_address();
         let planner = self
             .planner
             .get_or_insert_with(|| Planner::new(here.clone()));
@@ -140,6 +154,17 @@ impl State {
         self.filter.distrust();
     }
 
+    /// Whether programs in containers have flushed their rules.
+    pub(super) fn notice_flushes(&mut self) -> bool {
+        let flushed = self.containers.values_mut().map(Container::notice_flush);
+        flushed.filter(|flushed| *flushed).count() > 0
+    }
+
+    /// The hosts that encrypted tunnels lead to.
+    pub(super) fn secure(&self) -> Option<&plan::SecurePlan> {
+        self.plan.as_ref()?.secure.as_ref()
+    }
+
     /// Containers that have a resolver.
     pub(super) fn with_resolver(&self) -> impl Iterator<Item = (TaskId, Namespace)> {
         let containers = self.containers.iter();
@@ -196,13 +221,13 @@ impl Shared {
             state: Mutex::new(state),
             repairs: watch::Sender::new(0),
             local: OnceLock::new(),
+            problems: Problems::default(),
+            known_as: watch::Sender::new(None),
         })
     }
 
-    pub(super) async fn foreign_drops(&self) -> Vec<String> {
-        // Without an answer there is nothing to warn of.
-        let found = self.host.run(nft::foreign_drops).await;
-        found.ok().and_then(Result::ok).unwrap_or_default()
+    pub(super) fn subnet_rules(&self) -> SubnetRules {
+        self.local.get().map(SubnetRules::of).unwrap_or_default()
     }
 
     /// What happens to the host's network.
@@ -235,6 +260,7 @@ impl Shared {
             return false;
         }
         for container in state.containers.values_mut() {
+            container.expose(&state.access);
             let view = state
                 .views
                 .of(plan, container.networks().cloned().collect());
@@ -249,10 +275,22 @@ impl Shared {
 
     /// Brings the host's devices and all containers to what the state says. What fails holds up nothing else.
     pub(super) async fn follow(&self, state: &mut State) -> Result<(), PlaneError> {
+        let result = self.follow_all(state).await;
+        let problems = state.failed.problems(&state.access, result.as_ref().err());
+        self.problems.set(Topic::Networks, problems);
+        result
+    }
+
+    async fn follow_all(&self, state: &mut State) -> Result<(), PlaneError> {
         // Until all of it is done.
         (state.is_behind, state.has_devices) = (true, false);
         // Others may have changed something since the last time.
-        self.links.look().await?;
+        let has_gateway = self.links.look().await?.contains_key(outside::BRIDGE);
+        if has_gateway && state.outside.is_none() {
+            // As long as it stays it is among the problems.
+            let _ = self.subnet_rules().remove_misplaced(&self.links).await;
+        }
+        self.choose_tunnel_address(&state.access).await?;
         // The filter first: nothing may come to encrypted networks by another way, not even for a moment.
         let is_secure = state
             .plan
@@ -302,8 +340,11 @@ impl Shared {
 
     async fn follow_networks(&self, state: &mut State) -> Result<(), PlaneError> {
         let mut tables = state.tables.take();
-        let followed = self.follow_networks_from(state, &mut tables).await;
-        state.tables = tables;
+        let mut failed = Failed::default();
+        let followed = self
+            .follow_networks_from(state, &mut tables, &mut failed)
+            .await;
+        (state.tables, state.failed) = (tables, failed);
         followed
     }
 
@@ -311,6 +352,7 @@ impl Shared {
         &self,
         state: &State,
         tables: &mut Option<host::Tables>,
+        failed: &mut Failed,
     ) -> Result<(), PlaneError> {
         let Some(plan) = &state.plan else {
             return Ok(());
@@ -332,7 +374,16 @@ impl Shared {
                 Some(Ok(None)) | None => Err(PlaneError::NoEncryption),
             },
         };
-        host::follow(&self.links, &self.host, plan, tunnels, &attached, tables).await
+        host::follow(
+            &self.links,
+            &self.host,
+            plan,
+            tunnels,
+            &attached,
+            tables,
+            failed,
+        )
+        .await
     }
 
     /// The tunnels of encrypted networks, as long as there are any.
@@ -363,9 +414,25 @@ impl Shared {
         self.secure.public_key()
     }
 
+    /// Other nodes take packets only from the address that they know, and a host may have several.
+    async fn choose_tunnel_address(&self, access: &Access) -> Result<(), KernelError> {
+        let differs = |own: &IpAddr| !own.is_loopback() && Some(*own) != (self.settings.tunnel)();
+        let mut known_as = access.own_address().filter(differs);
+        if let Some(own) = known_as {
+            // Behind NAT it is the router's.
+            let mut addresses = self.links.addresses().await?.into_iter();
+            known_as = addresses
+                .any(|owned| owned.address.addr() == own)
+                .then_some(own);
+        }
+        self.known_as.send_replace(known_as);
+        Ok(())
+    }
+
     /// The host may have got another address.
-    fn tunnels(&self) -> Result<Tunnels, PlaneError> {
-        let address = (self.settings.tunnel)();
+    pub(super) fn tunnels(&self) -> Result<Tunnels, PlaneError> {
+        let known_as = *self.known_as.borrow();
+        let address = known_as.or_else(|| (self.settings.tunnel)());
         Ok(Tunnels {
             address: address.ok_or(PlaneError::NoTunnelAddress)?,
         })
@@ -396,6 +463,7 @@ impl Shared {
             if !which(task) {
                 continue;
             }
+            container.expose(&state.access);
             let networks = container.networks().cloned().collect();
             let view = state.views.of(plan, networks);
             each.push(async move {
@@ -421,10 +489,17 @@ impl Shared {
             }
         }
         let mut rules = host_rules(plan, state.outside.as_ref(), &here);
+        rules.senders = state.access.senders(|id| !state.failed.is_taken(id));
+        if let (Some(senders), Some(examination)) = (&mut rules.senders, &state.examination) {
+            senders.vnis.insert(examination.number);
+            senders.nodes.extend(&examination.hosts);
+        }
         state.reserved.follow(&self.host, &mut rules).await?;
         if self.has_v6 {
             state.relays.follow(&self.host, &mut rules).await?;
         }
+        let problems = state.reserved.problems().chain(state.relays.problems());
+        self.problems.set(Topic::Ports, problems);
         if state.rules.as_ref() != Some(&rules) {
             match rules == HostRules::default() {
                 // A kernel without a packet filter has no table, either.
@@ -436,7 +511,10 @@ impl Shared {
                     parts::filter_host(&self.host, &mut state.filter, rules.clone()).await?;
                 }
             }
+            // A sender that keeps its socket would stay with the flow that began while the port led nowhere.
+            let opened = opened_udp(state.rules.as_ref(), &rules);
             state.rules = Some(rules);
+            Forgetting::forget_untranslated(&self.host, opened).await;
         }
         Ok(())
     }
@@ -475,7 +553,16 @@ impl Shared {
                 self.detach(state, &task.task).await;
             }
             let outside = match task.outside {
-                true => Some(self.outside_address(state).await?),
+                true => {
+                    let address = self.outside_address(state).await;
+                    let (what, remedy) = (
+                        "a task got no way out of this host",
+                        "remove the cause, and restart the task",
+                    );
+                    self.problems
+                        .note(Topic::Gateway, address.as_ref().err(), what, remedy);
+                    Some(address?)
+                }
                 false => None,
             };
             let joining = task.clone();
@@ -524,14 +611,8 @@ impl Shared {
             None => {
                 host::prepare(&self.host, &self.links.all().await?, None).await?;
                 let subnets = state.planner.iter().flat_map(Planner::subnets);
-                let mut subnets: Vec<IpNet> = subnets.collect();
-                subnets.extend(
-                    self.local
-                        .get()
-                        .into_iter()
-                        .flat_map(LocalNetworks::subnets),
-                );
-                outside::find(&self.links, &bridge, &subnets).await?
+                let (rules, overlays) = (self.subnet_rules(), subnets.collect());
+                Outside::of(rules.choose(&self.links, &self.upstreams, overlays).await?)
             }
         };
         if state.outside.is_none() || bridge.is_empty() {

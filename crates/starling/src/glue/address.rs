@@ -6,6 +6,10 @@ use network::is_local;
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
+/// What helps a node that has lost its advertised address.
+pub(super) const NEW_ADDRESS: &str = "give the host its address back; or, on the only manager, run 'starling swarm init \
+    --force-new-cluster --advertise-addr NEW'; any other node has to leave the swarm and join it again";
+
 /// Where a founder listens, and what it advertises.
 pub(super) async fn at_init(
     listen: &str,
@@ -85,7 +89,7 @@ pub(super) fn warnings(advertised: &str) -> Vec<String> {
     let text = || {
         format!(
             "WARNING: This host does not have the address {advertised} that it advertises. Other nodes reach it only if a \
-             router leads that address here."
+             router leads that address here. Otherwise {NEW_ADDRESS}."
         )
     };
     foreign.then(text).into_iter().collect()

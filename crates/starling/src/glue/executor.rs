@@ -2,6 +2,7 @@
 
 use crate::glue::host::Host;
 use crate::glue::networks::Networks;
+use crate::glue::problems;
 use crate::table::Table;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, Payloads};
 use agent::{ExecError, Executor, Journal, LogFrame, Say, Started};
@@ -11,6 +12,7 @@ use executor::outcome::existing;
 use executor::{NodeContext, Tasks};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use manager::Swarm;
 use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
 use model::logs::LogOptions;
@@ -25,6 +27,7 @@ use tokio::sync::watch;
 pub(crate) struct EngineExecutor {
     tasks: Tasks,
     host: Arc<Host>,
+    swarm: Swarm,
     node: NodeId,
     networks: Networks,
     presence_port: Option<u16>,
@@ -34,6 +37,7 @@ impl EngineExecutor {
     pub(crate) fn new(
         tasks: Tasks,
         host: Arc<Host>,
+        swarm: Swarm,
         node: NodeId,
         networks: Networks,
         presence_port: Option<u16>,
@@ -41,6 +45,7 @@ impl EngineExecutor {
         EngineExecutor {
             tasks,
             host,
+            swarm,
             node,
             networks,
             presence_port,
@@ -79,7 +84,12 @@ impl Executor for EngineExecutor {
     }
 
     async fn examine(&self, examination: Examination) -> Option<Symptoms> {
-        Some(self.networks.examine(&examination).await)
+        let problems = problems::of_host(&self.host, self.tasks.engine(), &self.swarm);
+        let (symptoms, problems) = tokio::join!(self.networks.examine(&examination), problems);
+        Some(Symptoms {
+            problems: Some(problems),
+            ..symptoms
+        })
     }
 
     async fn prepare(
@@ -96,6 +106,7 @@ impl Executor for EngineExecutor {
             allows_privileged: config.allow_privileged_services,
             namespaces: self.networks.dir().to_owned(),
             networks: self.networks.names(&task.attachments),
+            ingress: self.networks.roster().ingress_among(&task.attachments),
         };
         self.networks.note(task, &config.defaults.dns.nameservers);
         self.tasks.prepare(task, &context, payloads, say).await

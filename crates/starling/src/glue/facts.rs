@@ -50,7 +50,7 @@ impl Known {
         }
     }
 
-    fn network(&self, id: &NetworkId) -> Option<&Network> {
+    pub(super) fn network(&self, id: &NetworkId) -> Option<&Network> {
         match self.facts.get(&FactKey::Network(id.clone()))? {
             Fact::Network(network) => Some(network),
             _ => None,

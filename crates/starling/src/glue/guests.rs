@@ -9,7 +9,8 @@ use engine::networks::{ClusterNetworks, NetworkError, Seat, SeatRequest};
 use futures_util::future::{BoxFuture, FutureExt, try_join_all};
 use manager::{Connector, GuestClient};
 use model::control::ControlError;
-use model::{NetworkId, NodeId};
+use model::doctor::Problem;
+use model::{Network, NetworkId, NodeId};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -207,6 +208,21 @@ impl Guests {
 impl ClusterNetworks for Guests {
     fn join(&self, wish: SeatRequest) -> BoxFuture<'_, Result<Seat, NetworkError>> {
         self.seat(wish).boxed()
+    }
+
+    fn carried(&self) -> Vec<Arc<Network>> {
+        self.link()
+            .map(|link| link.roster.networks())
+            .unwrap_or_default()
+    }
+
+    fn problems(&self) -> BoxFuture<'_, Vec<Problem>> {
+        Box::pin(async move {
+            match self.link() {
+                Some(link) => link.roster.problems().await,
+                None => Vec::new(),
+            }
+        })
     }
 
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()> {

@@ -26,7 +26,7 @@ const DOCKER_VERSION: &str = "28.2.0";
 pub(crate) struct Host {
     id: String,
     config: RwLock<Arc<Config>>,
-    /// What is wrong with this host's networks, in words for the user.
+    /// What the log has last said to be wrong with this host's networks.
     network_warnings: RwLock<Vec<String>>,
 }
 
@@ -50,7 +50,7 @@ impl Host {
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
     }
 
-    /// What is new among them is said in the log, too.
+    /// What is new among them is said in the log.
     pub(crate) fn set_network_warnings(&self, warnings: Vec<String>) {
         let known = self.network_warnings.write();
         let mut known = known.unwrap_or_else(PoisonError::into_inner);
@@ -158,8 +158,6 @@ impl api::backend::Host for Host {
         let (operating_system, os_version) = operating_system();
         let forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward");
         let config = self.config();
-        let of_networks = self.network_warnings.read();
-        let of_networks = of_networks.unwrap_or_else(PoisonError::into_inner);
         let storage = sandbox::overlay_obstacle(&config.data_root);
         let support = engine::Support::of_host();
         let mut of_host = support.warnings();
@@ -168,7 +166,7 @@ impl api::backend::Host for Host {
                 .into_iter()
                 .chain(crate::dockerd::warning(&config.data_root)),
         );
-        let own = config.warnings.iter().chain(&of_host).chain(&*of_networks);
+        let own = config.warnings.iter().chain(&of_host);
         let own = own.map(|text| format!("WARNING: {text}"));
         let labels = config
             .labels

@@ -230,6 +230,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
         parts.host.clone(),
+        parts.swarm.clone(),
         membership.node.clone(),
         networks,
         presence_port,

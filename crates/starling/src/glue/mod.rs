@@ -11,6 +11,7 @@ pub(crate) mod host;
 pub(crate) mod membership;
 pub(crate) mod networks;
 mod presence;
+mod problems;
 mod sockets;
 pub(crate) mod swarm;
 pub(crate) mod volumes;

@@ -16,6 +16,7 @@ use model::cluster::LabelledToken;
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::{Cluster, NodeId};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -88,10 +89,15 @@ impl backend::Swarm for SwarmBackend {
         self.swarm.must_be_outside()?;
         let advertise_addr = self.advertised(advertise_addr);
         let (listen, advertise) = address::at_init(&listen_addr, &advertise_addr).await?;
+        // An address that is named carries the networks, too, unless it is that of a router.
+        let is_own = |own: &IpAddr| {
+            !advertise_addr.is_empty() && !own.is_loopback() && network::is_local(*own)
+        };
+        let named = Some(advertise.ip()).filter(is_own);
         let init = swarm::Init {
             listen,
             advertise,
-            data_path: address::data_path(&data_path_addr).await?,
+            data_path: address::data_path(&data_path_addr).await?.or(named),
             spec,
             availability,
         };

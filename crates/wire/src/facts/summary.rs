@@ -118,6 +118,7 @@ mod tests {
     fn facts(index: u64, tasks: std::ops::Range<u16>, idle: u16) -> Facts {
         let member = |task: u16| {
             Fact::Member(MemberFact {
+                sends_from_host: true,
                 task: format!("task{task}").into(),
                 network: "net".into(),
                 service: "web".into(),

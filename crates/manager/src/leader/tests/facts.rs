@@ -437,3 +437,55 @@ fn connections_leave_a_host_that_is_quiet_before_its_tasks_do() {
     lab.pass(Duration::from_secs(5));
     check_all(&mut lab);
 }
+
+#[test]
+fn a_task_is_known_by_its_hostname_unless_that_is_a_name_of_its_service() {
+    for (template, expected) in [
+        ("db-{{.Task.Slot}}", Some("db-1")),
+        ("mail.example", Some("mail.example")),
+        ("", None),
+        ("WWW", None),
+        ("{{.Service.Name}}", None),
+    ] {
+        let mut lab = shop();
+        lab.create(changed(&web(1), |task| {
+            task.container.hostname = template.into()
+        }));
+        lab.settle();
+        let mut facts = lab.agents.values().flat_map(|agent| agent.facts.values());
+        let member = facts.find_map(|fact| match fact {
+            Fact::Member(member) => Some(member),
+            _ => None,
+        });
+        let member = member.unwrap();
+        let task = lab.store.task(&member.task).unwrap();
+        let mut names = vec![task.name()];
+        names.extend(
+            task.status
+                .container
+                .iter()
+                .map(|c| format!("{:.12}", c.id)),
+        );
+        names.extend(expected.into_iter().chain(["1.web"]).map(str::to_owned));
+        assert_eq!(member.names, names, "{template}");
+        check_all(&mut lab);
+    }
+}
+
+#[test]
+fn an_older_node_may_send_from_any_address_unless_it_was_given_one() {
+    let mut node = model::Node::clone(shop().store.node(&"a".into()).unwrap());
+    let given = Some(IpAddr::from([10, 0, 0, 1]));
+    for (version, data_path, expected) in [
+        ("0.2.0", None, false),
+        ("0.2.0", given, true),
+        ("0.20.0", None, true),
+    ] {
+        node.description = Some(model::NodeDescription {
+            engine_version: version.into(),
+            data_path,
+            ..Default::default()
+        });
+        assert_eq!(crate::leader::members::sends_from_host(&node), expected);
+    }
+}

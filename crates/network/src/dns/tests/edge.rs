@@ -1,6 +1,7 @@
 //! The resolver on sockets of 127.0.0.1, with servers that the tests make.
 
 use super::{question, text, zone};
+use crate::dns::answer::Transport;
 use crate::dns::message::{Code, Question};
 use crate::dns::resolver::Limits;
 use crate::dns::sockets::{read_message, write_message};
@@ -171,6 +172,36 @@ async fn the_next_server_is_asked() {
         assert_eq!(lab.by_udp("example.org A").await, "NOERROR");
         let answered = ask(&mut lab.connect().await, "example.org A").await;
         assert_eq!(answered.as_deref(), Some("NOERROR"));
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_refuses_costs_no_time() {
+    // A socket that is connected elsewhere keeps the port, and the kernel refuses what comes to it.
+    let closed = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let server = closed.local_addr().unwrap();
+    closed.connect(server).await.unwrap();
+    let (upstreams, question) = (Upstreams::given([server]), question("example.org A"));
+    let asked = timeout(LONG, upstreams.ask(server, &question, Transport::Udp)).await;
+    let error = asked.expect("it is not waited for").unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test]
+async fn a_silent_server_is_asked_last_and_tried_again_by_one_question() {
+    let mut tasks = JoinSet::new();
+    let [silent, other] = [Habit::Silent, Habit::Denies].map(|habit| serve(habit, &mut tasks));
+    let (upstreams, question) = (Upstreams::given([silent, other]), question("example.org A"));
+    upstreams
+        .ask(other, &question, Transport::Udp)
+        .await
+        .unwrap();
+    let start = tokio::time::Instant::now();
+    let asked = upstreams.ask(silent, &question, Transport::Udp);
+    timeout(Duration::from_millis(1), asked).await.unwrap_err();
+    for (seconds, first) in [(0, silent), (10, other), (60, silent), (60, other)] {
+        let now = start + Duration::from_secs(seconds);
+        assert_eq!(upstreams.in_order(now)[0], first, "after {seconds} s");
     }
 }
 

@@ -65,9 +65,8 @@ impl Lab {
                 .iter()
                 .map(|subnet| ("sb0".to_owned(), subnet.parse().unwrap()))
                 .collect(),
-            legs: Vec::new(),
             published: vec![publish(Protocol::Tcp), publish(Protocol::Udp)],
-            sealed: None,
+            ..HostRules::default()
         };
         let mut filter = self.filter.borrow_mut();
         let filter = &mut *filter;

@@ -1,5 +1,6 @@
 //! Passes connections on.
 
+use super::budget::Permit;
 use crate::kernel::Namespace;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -7,31 +8,30 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Longer than any server of a cluster takes to answer a connection.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// After so long without a word it is asked whether the other end is still there: what is gone would keep its place for ever.
 const SILENCE: Duration = Duration::from_secs(300);
-/// Connections at a time through one port, each with two of this process's files. Others wait.
-const MOST: usize = 1024;
 /// Pause after a connection could not be taken, as when too many files are open.
 const RETRY: Duration = Duration::from_millis(100);
 
 pub(super) async fn serve(host: Namespace, listener: Arc<TcpListener>, to: SocketAddr) {
-    let places = Arc::new(Semaphore::new(MOST));
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
-            return;
-        };
         match listener.accept().await {
-            Ok((client, _)) => {
+            Ok((client, from)) => {
+                let port = listener.local_addr().map_or(0, |own| own.port());
+                let Some(permit) = Permit::take(from.ip(), port) else {
+                    // A reset tells the client at once; waiting in the queue would hold up those behind it.
+                    let _ = SockRef::from(&client).set_linger(Some(Duration::ZERO));
+                    continue;
+                };
                 let host = host.clone();
                 tokio::spawn(async move {
                     // What fails ends with its connection: its client sees that.
                     let _ = pass_on(&host, client, to).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(_) => tokio::time::sleep(RETRY).await,

@@ -122,6 +122,7 @@ impl Facts {
             addresses: addresses.collect(),
             node: format!("node{host}").into(),
             host: address_of_host(host),
+            sends_from_host: true,
             tunnel_key: self.keys.get(&host).copied(),
             serves: !service.is_empty(),
         };
@@ -187,6 +188,16 @@ impl Facts {
             ports,
         };
         self.add(Fact::Service(service))
+    }
+
+    /// The same with a host that is of version 0.2.
+    pub(super) fn with_old_host(mut self, host: u8) -> Facts {
+        for fact in self.facts.values_mut() {
+            if let Fact::Member(member) = fact {
+                member.sends_from_host &= member.host != address_of_host(host);
+            }
+        }
+        self
     }
 
     /// The same with hosts that reach one another over IPv6.

@@ -3,7 +3,8 @@
 use super::super::{DataPlane, Settings};
 use super::facts::Facts;
 use crate::Holder;
-use crate::kernel::{Links, Mac, Namespace, Veth};
+use crate::kernel::{Links, Mac, Namespace, Veth, sysctl};
+use crate::local::{self, AddressPool, LocalNetworks, NetworkDefaults};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ipnet::IpNet;
@@ -214,12 +215,29 @@ impl Host {
     }
 
     /// Runs a command of the host.
-    pub(super) async fn run(&self, command: &'static str) {
-        let mut words = command.split(' ');
-        let mut program = Command::new(words.next().unwrap());
-        program.args(words);
-        let done = self.namespace.run(move || program.status());
-        assert!(done.await.unwrap().unwrap().success(), "{command}");
+    pub(super) async fn run(&self, command: &str) {
+        self.inside(program(command)).await;
+    }
+
+    /// Writes a setting below /proc/sys/net.
+    pub(super) async fn set(&self, name: &'static str, value: &'static str) {
+        self.inside(move || sysctl::set(name, value)).await.unwrap();
+    }
+
+    /// Its own networks, with these pools of subnets.
+    pub(super) async fn open_local(&self, pools: Vec<AddressPool>) -> LocalNetworks {
+        let dir = std::env::temp_dir().join(format!("local{}", self.number));
+        let settings = local::Settings {
+            data_dir: dir.join("data"),
+            run_dir: dir.join("run"),
+            defaults: NetworkDefaults {
+                pools,
+                ..NetworkDefaults::default()
+            },
+        };
+        let runtime = Handle::current();
+        let open = move || runtime.block_on(LocalNetworks::open(settings));
+        self.inside(open).await.unwrap()
     }
 
     /// Another program of the host.
@@ -246,6 +264,57 @@ pub(super) async fn publish(hosts: &[Host], facts: &Facts) -> (Vec<DataPlane>, P
     joining.outside = true;
     let b = planes.last().unwrap().attach(&joining).await.unwrap();
     (planes, b)
+}
+
+fn program(command: &str) -> impl FnOnce() + Send + 'static {
+    let mut words = command.split(' ');
+    let mut program = Command::new(words.next().unwrap());
+    program.args(words);
+    move || assert!(program.status().unwrap().success(), "{program:?}")
+}
+
+/// Runs a command in a container's network.
+pub(super) async fn run(container: &Path, command: &str) {
+    inside(container, program(command)).await;
+}
+
+/// So long it is waited for what must not come. What may come takes microseconds.
+pub(super) const SILENCE: Duration = Duration::from_millis(200);
+
+/// A client in a container gets no connection.
+pub(super) async fn cannot_connect(container: &Path, address: &str) {
+    let to: SocketAddr = address.parse().unwrap();
+    let connected = inside(container, move || TcpStream::connect_timeout(&to, SILENCE));
+    assert!(connected.await.is_err(), "{address}");
+}
+
+/// A socket on all addresses.
+pub(super) fn udp(port: u16) -> impl FnOnce() -> UdpSocket + Send {
+    move || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap()
+}
+
+/// Checks whether a datagram has come or comes.
+#[track_caller]
+pub(super) fn hears(socket: &UdpSocket, expected: bool) {
+    let patience = if expected { PATIENCE } else { SILENCE };
+    socket.set_read_timeout(Some(patience)).unwrap();
+    assert_eq!(socket.recv(&mut [0; 64]).is_ok(), expected);
+}
+
+/// Returns when a daemon has ended, with the repair that it may have been at.
+pub(super) async fn stop(plane: DataPlane) {
+    let shared = Arc::downgrade(&plane.0);
+    drop(plane);
+    while shared.strong_count() > 0 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Attaches a task that may reach the outside.
+pub(super) async fn attach(plane: &DataPlane, facts: &Facts, task: &str) -> PathBuf {
+    let mut joining = facts.joining(task);
+    joining.outside = true;
+    plane.attach(&joining).await.unwrap()
 }
 
 /// A server in a container.

@@ -92,6 +92,7 @@ fn any_fact(chance: &mut Chance) -> Fact {
                 addresses: vec![address(place, if is_host { 100 + host } else { task + 2 })],
                 node: node.into(),
                 host: address_of_host(u8::try_from(host).unwrap()),
+                sends_from_host: true,
                 tunnel_key: (chance.below(2) == 0).then_some([u8::try_from(host).unwrap(); 32]),
                 serves: !is_host && chance.below(2) == 0,
             })

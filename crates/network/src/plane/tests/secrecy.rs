@@ -46,6 +46,10 @@ fn hears_secret(tap: &OwnedFd) -> bool {
 
 /// Sends a datagram for port 5000 of the container at 10.0.1.3 to a host, as if it came from another one.
 async fn intrude(from: &Host, to: &'static str) {
+    from.inside(intrusion(to)).await;
+}
+
+pub(super) fn intrusion(to: &'static str) -> impl FnOnce() -> usize + Send {
     let mut packet = vec![8, 0, 0, 0];
     packet.extend([0, 16, 1, 0]);
     packet.extend([2, 0x42, 10, 0, 1, 3, 2, 0x42, 10, 0, 1, 2, 8, 0]);
@@ -61,15 +65,14 @@ async fn intrude(from: &Host, to: &'static str) {
     packet.extend(header);
     packet.extend([19, 136, 19, 136, 0, 11, 0, 0]);
     packet.extend(b"bad");
-    let send = move || {
+    move || {
         let any = if to.starts_with('[') {
             "[::]:0"
         } else {
             "0.0.0.0:0"
         };
         UdpSocket::bind(any).unwrap().send_to(&packet, to).unwrap()
-    };
-    from.inside(send).await;
+    }
 }
 
 async fn is_intruded(container: &Path, intrude: impl AsyncFnOnce()) -> bool {
@@ -157,7 +160,9 @@ fn nobody_reads_or_writes_encrypted_networks() {
             tell(&a, &b).await;
             assert_eq!(hears_secret(&wire), !encrypted);
             for (address, reaches) in [("10.99.0.2:4789", !encrypted), ("[fd99::2]:4791", false)] {
-                let came = is_intruded(&b, async || intrude(&hosts[2], address).await).await;
+                // Only nodes reach the plain port.
+                let from = &hosts[if reaches { 0 } else { 2 }];
+                let came = is_intruded(&b, async || intrude(from, address).await).await;
                 assert_eq!(came, reaches, "{address}, encrypted: {encrypted}");
             }
             for (plane, task) in [(&one, "a"), (&two, "b")] {
@@ -197,5 +202,39 @@ fn a_new_daemon_breaks_no_encrypted_connection() {
         let mut heard = vec![0; SECRET.len()];
         client.read_exact(&mut heard).unwrap();
         assert_eq!(heard, SECRET);
+    });
+}
+
+#[test]
+fn a_firewall_that_drops_what_was_decrypted_is_seen() {
+    lab(async |lab: &Lab| {
+        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
+        let planes = [
+            hosts[0].open().await,
+            hosts[1].open().await,
+            hosts[2].open().await,
+        ];
+        let facts = Facts::encrypted("net1", "10.0.1.0/24", &keys([&planes[0], &planes[1]]))
+            .member("a", "10.0.1.2", 1)
+            .member("b", "10.0.1.3", 2);
+        join([&planes[0], &planes[1]], &facts).await;
+        hosts[1].run("nft add table inet f { chain i { type filter hook input priority 0 ; policy drop ; udp dport { 4789, 4790 } accept ; } ; }").await;
+        let each = planes.iter().enumerate().map(async |(place, plane)| {
+            let examination = Examination {
+                number: 1,
+                place,
+                hosts: [1, 2, 3].map(address_of_host).into(),
+                data_port: 4789,
+                encrypted: true,
+                connect: Vec::new(),
+            };
+            let found = plane.try_decrypted(&examination).await;
+            (found.peers, found.heard)
+        });
+        let found = futures_util::future::join_all(each).await;
+        assert_eq!(
+            found,
+            [(vec![1], vec![1]), (vec![0], vec![]), (vec![], vec![])]
+        );
     });
 }

@@ -4,7 +4,7 @@ use super::Networks;
 use crate::causes::told;
 use crate::glue::host::unix_nanos;
 use model::Timestamp;
-use model::doctor::{Examination, Symptoms};
+use model::doctor::{Decrypted, Examination, Symptoms};
 use network::doctor::connect;
 
 impl Networks {
@@ -12,11 +12,14 @@ impl Networks {
     pub(crate) async fn examine(&self, examination: &Examination) -> Symptoms {
         let encrypted = async {
             match examination.encrypted {
-                true => self.plane.try_encrypted(examination).await,
-                false => None,
+                true => tokio::join!(
+                    self.plane.try_encrypted(examination),
+                    self.plane.try_decrypted(examination)
+                ),
+                false => (None, Decrypted::default()),
             }
         };
-        let (tunnels, encrypted, connections, (resolvers, silent_resolvers)) = tokio::join!(
+        let (tunnels, (encrypted, decrypted), connections, (resolvers, silent_resolvers)) = tokio::join!(
             self.plane.try_tunnels(examination),
             encrypted,
             connect(&examination.connect),
@@ -29,6 +32,8 @@ impl Networks {
             connections,
             resolvers,
             silent_resolvers,
+            decrypted,
+            problems: None,
         }
     }
 }

@@ -1,8 +1,10 @@
-//! What the managers say of this host's containers that are no tasks.
+//! What the managers say of this host's networks and of its containers that are no tasks, for the engine.
 
 use super::{Done, Known, Networks, lock};
-use model::network::{Fact, FactKey, Guest};
-use model::{NetworkId, NodeId};
+use model::doctor::Problem;
+use model::network::{Attachment, Fact, FactKey, Guest};
+use model::{Network, NetworkId, NodeId};
+use network::Diagnostics;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
@@ -11,6 +13,7 @@ use tokio::sync::watch;
 pub(crate) struct Roster {
     known: Arc<Mutex<Known>>,
     done: watch::Receiver<Done>,
+    diagnostics: Diagnostics,
 }
 
 impl Networks {
@@ -18,11 +21,39 @@ impl Networks {
         Roster {
             known: Arc::clone(&self.known),
             done: self.done.clone(),
+            diagnostics: self.plane.diagnostics(),
         }
     }
 }
 
 impl Roster {
+    /// The networks that this host has to carry.
+    pub(crate) fn networks(&self) -> Vec<Arc<Network>> {
+        let known = lock(&self.known);
+        // Keys of networks come first.
+        let networks = known.facts.values().map_while(|fact| match fact {
+            Fact::Network(network) => Some(Arc::clone(network)),
+            _ => None,
+        });
+        networks.collect()
+    }
+
+    /// The network of published ports, if it is one of these.
+    pub(crate) fn ingress_among(&self, attachments: &[Attachment]) -> Option<NetworkId> {
+        let known = lock(&self.known);
+        let mut networks = attachments
+            .iter()
+            .filter_map(|on| known.network(&on.network));
+        networks
+            .find(|network| network.spec.ingress)
+            .map(|network| network.id.clone())
+    }
+
+    /// What is wrong with them on this host.
+    pub(crate) async fn problems(&self) -> Vec<Problem> {
+        self.diagnostics.problems().await
+    }
+
     /// Containers of `node`, each with a network on which it has addresses.
     pub(crate) fn guests_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
         let known = lock(&self.known);

@@ -1,0 +1,56 @@
+//! What hosts are told of a member of a network beside its addresses.
+
+use model::{Network, Node, Task};
+use notation::template::service::expand;
+
+/// The names that mean this task alone: the first is that of its addresses, the last that in SRV records. Between them are
+/// those that it calls itself by, and tells its peers.
+pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> {
+    let mut names = vec![task.name()];
+    if !network.spec.ingress {
+        let container = task.status.container.iter();
+        names.extend(container.map(|container| format!("{:.12}", container.id)));
+        // A name of the service leads only to tasks that serve, and has to stay so.
+        let attachments = task.spec.networks.iter();
+        let aliases = attachments
+            .filter(|on| on.target == network.id.as_str())
+            .flat_map(|on| &on.aliases);
+        let mut of_service = aliases.map(String::as_str).chain([&*task.service_name]);
+        names.extend(
+            hostname(task, node)
+                .filter(|own| !of_service.any(|name| name.eq_ignore_ascii_case(own))),
+        );
+        names.retain(|name| !name.is_empty());
+    }
+    names.push(format!("{}.{}", task.slot_key(), task.service_name));
+    names
+}
+
+/// As the task's node expands it. A template that fails there makes no container.
+fn hostname(task: &Task, node: &Node) -> Option<String> {
+    let template = &task.spec.container.hostname;
+    if !template.contains("{{") {
+        return Some(template.clone());
+    }
+    let description = node.description.as_ref()?;
+    let platform = &description.platform;
+    let context = serde_json::json!({
+        "Service": {"ID": task.service.as_str(), "Name": &*task.service_name, "Labels": *task.service_labels},
+        "Node": {
+            "ID": node.id.as_str(),
+            "Hostname": description.hostname,
+            "Platform": {"Architecture": platform.architecture, "OS": platform.os},
+        },
+        "Task": {"ID": task.id.as_str(), "Name": task.name(), "Slot": task.slot_key().to_string()},
+    });
+    expand(template, &context).ok()
+}
+
+/// Whether a node's packets of overlays come from the address at which it takes them. Without `--data-path-addr`, versions up
+/// to 0.2 send from the address of their route to any manager.
+pub(super) fn sends_from_host(node: &Node) -> bool {
+    node.description.as_ref().is_some_and(|description| {
+        let is = |release: &&str| description.engine_version.starts_with(release);
+        description.data_path.is_some() || !["0.1.", "0.2."].iter().any(is)
+    })
+}

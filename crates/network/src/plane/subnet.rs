@@ -1,0 +1,122 @@
+//! Which subnet the bridge gets by which tasks reach the outside. It follows the same settings as Docker's `docker_gwbridge`.
+
+use super::PlaneError;
+use super::outside::BRIDGE;
+use crate::dns::Upstreams;
+use crate::kernel::{KernelError, Links};
+use crate::local::{AddressPool, LocalNetworks, choose_subnet, subnets_in_use};
+use ipnet::{IpNet, Ipv4Net};
+use model::doctor::Problem;
+use std::net::Ipv4Addr;
+
+/// Operators name the subnet by making a network with this name.
+const NAMED_BY: &str = "docker_gwbridge";
+/// The first of Docker's pools is left to the default bridge.
+const DEFAULT_BRIDGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16);
+
+/// What the operator has said.
+#[derive(Default)]
+pub(super) struct SubnetRules {
+    named: Option<Ipv4Net>,
+    /// Of IPv4; Docker's when there are none.
+    pools: Vec<AddressPool>,
+    /// Those of this host's own networks, of which some have no device yet.
+    taken: Vec<IpNet>,
+}
+
+fn v4(subnet: IpNet) -> Option<Ipv4Net> {
+    match subnet {
+        IpNet::V4(subnet) => Some(subnet),
+        IpNet::V6(_) => None,
+    }
+}
+
+/// That of the bridge, if it is there.
+async fn present(links: &Links) -> Result<Option<Ipv4Net>, KernelError> {
+    let Some(bridge) = links.some([BRIDGE.to_owned()]).await?.remove(BRIDGE) else {
+        return Ok(None);
+    };
+    let addresses = links.addresses().await?.into_iter();
+    let mut own = addresses.filter(|owned| owned.device == bridge.index);
+    Ok(own.find_map(|owned| v4(owned.address.trunc())))
+}
+
+impl SubnetRules {
+    pub(super) fn of(local: &LocalNetworks) -> SubnetRules {
+        let named = local.named(NAMED_BY);
+        let mut named = named.iter().flat_map(|network| &network.pools);
+        let pools = local.address_pools().iter().copied();
+        SubnetRules {
+            named: named.find_map(|pool| v4(*pool.subnet)),
+            pools: pools.filter(|pool| pool.base.addr().is_ipv4()).collect(),
+            taken: local.subnets(),
+        }
+    }
+
+    fn allow(&self, subnet: Ipv4Net) -> bool {
+        let has_it = |pool: &AddressPool| pool.base.contains(&IpNet::V4(subnet));
+        match self.named {
+            Some(named) => named == subnet,
+            None => self.pools.is_empty() || self.pools.iter().any(has_it),
+        }
+    }
+
+    /// The subnet of the bridge if it may stay, else one that overlaps no `overlays` and nothing that this host uses.
+    pub(super) async fn choose(
+        &self,
+        links: &Links,
+        upstreams: &Upstreams,
+        overlays: Vec<IpNet>,
+    ) -> Result<Ipv4Net, PlaneError> {
+        self.remove_misplaced(links).await?;
+        if let Some(subnet) = present(links).await? {
+            return Ok(subnet);
+        }
+        if let Some(named) = self.named {
+            let mut addresses = links.addresses().await?.into_iter();
+            if !addresses.any(|owned| IpNet::V4(named).contains(&owned.address.addr())) {
+                return Ok(named);
+            }
+        }
+        let mut taken = subnets_in_use(links, upstreams).await?;
+        taken.extend(overlays.iter().chain(&self.taken));
+        taken.extend(self.pools.is_empty().then_some(IpNet::V4(DEFAULT_BRIDGE)));
+        let chosen = choose_subnet(&self.pools, true, &taken, 0);
+        chosen.and_then(v4).ok_or(PlaneError::NoSubnet)
+    }
+
+    /// Removes the bridge if it has a subnet that is not allowed, and no container.
+    pub(super) async fn remove_misplaced(&self, links: &Links) -> Result<(), KernelError> {
+        if present(links)
+            .await?
+            .is_none_or(|subnet| self.allow(subnet))
+        {
+            return Ok(());
+        }
+        let all = links.all().await?;
+        match all.get(BRIDGE) {
+            Some(bridge) if all.values().all(|link| link.bridge != Some(bridge.index)) => {
+                links.delete(bridge).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn misplaced(&self, links: &Links) -> Option<Problem> {
+        let subnet = present(links)
+            .await
+            .ok()?
+            .filter(|subnet| !self.allow(*subnet))?;
+        let wanted = match self.named {
+            Some(named) => {
+                format!("{named} of the network {NAMED_BY}, which must have no containers")
+            }
+            None => "one of default-address-pools".to_owned(),
+        };
+        Some(Problem::warning(
+            "addresses",
+            format!("the bridge {BRIDGE} has the subnet {subnet}, not {wanted}"),
+            "drain this node and restart its daemon, or reboot the host",
+        ))
+    }
+}
