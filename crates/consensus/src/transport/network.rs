@@ -12,6 +12,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend};
+use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
@@ -23,8 +24,9 @@ use crate::codec::{self, Missing};
 use crate::snapshot::SnapshotData;
 use crate::types::{LogId, MemberNode, Snapshot, TypeConfig, Vote, storage_error};
 
-/// How long one message with entries may take. openraft gives up after a heartbeat, but what is under way goes on and
-/// its result is taken by the next attempt: else a slow link or disk would send the same entries for ever.
+/// How long one message with entries may take, besides its time on the line. openraft gives up after a heartbeat, but what is
+/// under way goes on and its result is taken by the next attempt: else a slow link or disk would send the same
+/// entries for ever.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the line may take no further piece of a snapshot. A piece is small, so any line that is of use is quicker.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -183,6 +185,11 @@ impl RaftNetwork<TypeConfig> for Client {
     }
 }
 
+/// What times out is sent again whole, so a fixed limit would never let a large entry over a slow line.
+fn append_timeout(bytes: u64) -> Duration {
+    APPEND_TIMEOUT + Duration::from_secs(bytes / SLOWEST_LINE)
+}
+
 /// Sends one append request and notes the acknowledgement.
 pub(crate) async fn append(
     peer: &Peer,
@@ -201,7 +208,8 @@ pub(crate) async fn append(
         .await
         .map_err(|error| unreachable_error(&error))?;
     let sent = Instant::now();
-    let reply = match tokio::time::timeout(APPEND_TIMEOUT, client.append(request)).await {
+    let limit = append_timeout(request.encoded_len() as u64);
+    let reply = match tokio::time::timeout(limit, client.append(request)).await {
         Ok(Ok(reply)) => reply.into_inner(),
         Ok(Err(status)) => return Err(failed(peer, lane, &status).await),
         Err(elapsed) => {
@@ -342,4 +350,16 @@ async fn send_parts(
     let on_the_line = Duration::from_secs(stored.size.min(ON_THE_LINE) / SLOWEST_LINE);
     peer.note_taking(Some(RESTORE_TIMEOUT + on_the_line));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_entry_has_time_for_a_line_of_one_megabit() {
+        let bytes = crate::MAX_ENTRY_BYTES as u64;
+        assert!(append_timeout(bytes) > Duration::from_secs(bytes * 8 / 1_000_000));
+        assert_eq!(append_timeout(100), APPEND_TIMEOUT);
+    }
 }
