@@ -95,7 +95,14 @@ async fn count(
         .into_iter()
         .filter(|n| n.node.status.state == NodeState::Down);
     let down: BTreeSet<_> = down.map(|n| n.node.id.clone()).collect();
+    let wanted = tasks.tasks.iter().filter(|found| found.task.is_wanted());
+    let wanted: BTreeSet<_> = wanted.map(|found| &found.task.id).collect();
     for found in &tasks.tasks {
+        // A task that is prepared while its predecessor runs is no further replica.
+        let predecessor = found.task.predecessor.as_ref();
+        if predecessor.is_some_and(|id| wanted.contains(id)) {
+            continue;
+        }
         if let Some((service, count)) = counts.get_mut(&found.task.service) {
             let is_down = found.task.node.as_ref().is_some_and(|n| down.contains(n));
             count_task(service, &found.task, is_down, count);
