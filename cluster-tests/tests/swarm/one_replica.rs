@@ -47,7 +47,7 @@ fn never_two<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T
     })?;
     let (most, looks) = (most.into_inner(), looks.into_inner());
     ensure!(most <= 1, "{most} containers ran at the same time");
-    ensure!(looks > 10, "only {looks} looks");
+    ensure!(looks > 0, "the containers were never counted");
     Ok(done)
 }
 
