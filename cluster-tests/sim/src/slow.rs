@@ -30,8 +30,8 @@ pub(super) struct Load {
     stalled_until: Timestamp,
     /// Leaders reach the port of its supervisor.
     is_supervised: bool,
-    /// When it was declared down though it was only slow, and in which term.
-    mistakes: Vec<(Timestamp, u64)>,
+    /// When it was declared down though it was only slow, in which term, and as which node: a host that joins again is a new one.
+    mistakes: Vec<(Timestamp, u64, NodeId)>,
 }
 
 impl Load {
@@ -111,9 +111,11 @@ impl World {
             return;
         }
         self.summary.mistaken += 1;
-        let counts = |(at, of): &(Timestamp, u64)| *of == term && now.since(*at) < MISTAKES_WITHIN;
+        let counts = |(at, of, node): &(Timestamp, u64, NodeId)| {
+            *of == term && *node == new.id && now.since(*at) < MISTAKES_WITHIN
+        };
         load.mistakes.retain(counts);
-        load.mistakes.push((now, term));
+        load.mistakes.push((now, term, new.id.clone()));
         let count = load.mistakes.len();
         if load.is_supervised || count > MOST_MISTAKES {
             self.fail(|| format!("overload feeds itself: host {host} is only slow, and was declared down {count} times"));
