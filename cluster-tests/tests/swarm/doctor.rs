@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{SERVE_PAGES, Service, running, settled};
+use cluster_tests::hosts::visitors::ask;
 use cluster_tests::hosts::{Api, Cluster, Host, Story, eventually, exit_code};
 use serde_json::{Value, json};
 use test_support::{DEADLINE, expect_within};
@@ -32,6 +33,12 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
             )
             .create(&leader.api())?;
         settled(&leader.api(), "web", 1, DEADLINE)?;
+        for host in cluster.hosts() {
+            let port = (host.address(), PUBLISHED).into();
+            eventually("the port answers", DEADLINE, || {
+                leader.in_network(|| ask(port))
+            })?;
+        }
         healthy(leader)?;
         let said = leader.cli(&["swarm", "doctor"])?;
         ensure!(said.lines().count() == 1, "{said}");

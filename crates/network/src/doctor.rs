@@ -31,7 +31,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// A connection takes a round trip. The kernel sends a lost question again after a second.
 const CONNECT: Duration = Duration::from_millis(1200);
 /// The balancing leads each one to another task, one of which may just be ending.
-const ATTEMPTS: usize = 2;
+const ATTEMPTS: u32 = 2;
 
 /// Speaks with all other hosts that do the same now, through tunnels from this host's address `own`. It has heard of no host
 /// when it was too busy to speak soon after `start`, when the question came.
@@ -119,7 +119,10 @@ pub async fn connect(to: &[SocketAddr]) -> Vec<Reached> {
 
 async fn reach(addr: SocketAddr) -> Reached {
     let mut reached = Reached::Silent;
-    for _ in 0..ATTEMPTS {
+    let begin = tokio::time::Instant::now();
+    for attempt in 0..ATTEMPTS {
+        // Also after a refusal: a host that has just been told of a port opens it a moment later.
+        tokio::time::sleep_until(begin + CONNECT * attempt).await;
         reached = match timeout(CONNECT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => return Reached::Answered,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Reached::Refused,
