@@ -59,7 +59,7 @@ fn a_worker_with_a_second_address_and_a_foreign_vxlan_device() -> Result<()> {
  ensure!(running(&manager.api(), "db")?.len() == 2);
  Ok(())
 })?;
-        has(&sh(manager, "bridge fdb show")?, &["dst 192.168.50.2"])?;
+        eventually("the tunnel leads to the private address", DEADLINE, || has(&sh(manager, "bridge fdb show")?, &["dst 192.168.50.2"]))?;
         let (here, there) = (task(manager)?, task(worker)?);
         for name in ["db-w1", &there] {
             let script = format!("timeout 5 wget -qO- http://{name}/hosts");

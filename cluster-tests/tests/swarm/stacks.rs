@@ -522,7 +522,10 @@ services:
     };
     deploy("one", "--profile=debug")?;
     let page = || host.in_network(|| ask("127.0.0.1:8090".parse()?));
-    eventually("the port answers", DEADLINE, || says(page()?, &["one"]))?;
+    for manager in cluster.managers() {
+        let page = || manager.in_network(|| ask("127.0.0.1:8090".parse()?));
+        eventually("the port answers", DEADLINE, || says(page()?, &["one"]))?;
+    }
     let visitors = Visitors::start(cluster, cluster.managers(), 8090)?;
     deploy("two", "--prune")?;
     eventually("the new page is served", DEADLINE, || {
