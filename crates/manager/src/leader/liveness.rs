@@ -522,7 +522,8 @@ impl Leader {
             return;
         }
         self.liveness.postpone_if_late(step.now);
-        for id in self.liveness.hosts.whose_turn(step.now) {
+        for (id, late) in self.liveness.hosts.whose_turn(step.now) {
+            self.liveness.await_answer(&id, late, step.now);
             self.ask_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);

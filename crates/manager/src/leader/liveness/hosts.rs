@@ -91,12 +91,14 @@ impl Hosts {
         times.flatten().min()
     }
 
-    /// Those whose turn it is.
-    pub(super) fn whose_turn(&mut self, now: Timestamp) -> Vec<NodeId> {
+    /// Those whose turn it is, each with how late the question comes. A host is not silent while nobody asks it.
+    pub(super) fn whose_turn(&mut self, now: Timestamp) -> Vec<(NodeId, Duration)> {
         let due = self.asked.iter_mut().filter(|(_, asked)| asked.next <= now);
         let due = due.map(|(node, asked)| {
+            let late = now.since(asked.next);
             asked.next = now + PERIOD;
-            node.clone()
+            asked.silent_at = asked.silent_at.map(|at| at + late);
+            (node.clone(), late)
         });
         due.collect()
     }

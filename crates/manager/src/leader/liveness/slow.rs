@@ -89,6 +89,18 @@ impl Liveness {
         }
     }
 
+    /// A host that is asked late has the time to answer. The answer to the last question may be waiting, too: it comes as late
+    /// as the leader is.
+    pub(super) fn await_answer(&mut self, node: &NodeId, late: Duration, now: Timestamp) {
+        if let Some(deadline) = self.deadlines.get_mut(node)
+            && deadline.asked_from.is_some()
+            && late >= LATE
+            && now.since(deadline.since) < LONGEST_SILENCE
+        {
+            deadline.at = deadline.at.max(now + LOOK_AGAIN);
+        }
+    }
+
     /// Once for each wait, so that a leader that is always late still finds the dead.
     pub(super) fn postpone_if_late(&mut self, now: Timestamp) {
         if self.due().is_none_or(|due| now.since(due) < LATE) {

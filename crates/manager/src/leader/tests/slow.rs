@@ -86,6 +86,32 @@ fn a_leader_that_stood_still_reads_heartbeats_before_it_judges() {
 }
 
 #[test]
+fn a_leader_that_is_late_again_and_again_asks_a_host_before_it_judges() {
+    for has_session in [true, false] {
+        let mut lab = supervised();
+        lab.create(replicated("web", 4));
+        lab.settle();
+        set_silent(&mut lab, "a", true);
+        if !has_session {
+            let session = lab.agents.get_mut("a").and_then(|a| a.session.take());
+            let (node, session) = ("a".into(), session.expect("it is connected"));
+            lab.step(Input::SessionClosed { node, session });
+            lab.settle();
+        }
+        let stand_still = |lab: &mut Lab| {
+            lab.now = lab.now + seconds(3);
+            lab.step(Input::Tick);
+            lab.settle();
+            lab.state("a") == NodeState::Down
+        };
+        assert_eq!([(); 4].map(|()| stand_still(&mut lab)), [false; 4]);
+        // It still finds the dead.
+        lab.supervised.remove("a");
+        assert!((0..10).any(|_| stand_still(&mut lab)));
+    }
+}
+
+#[test]
 fn steps_on_the_way_to_running_share_an_entry_and_are_not_lost() {
     let mut lab = Lab::new(&["a"]);
     set_silent(&mut lab, "a", true);
