@@ -333,9 +333,10 @@ impl Leader {
                     step.out.push(Output::Left { node, session });
                 }
                 Some(_) => {}
-                // A status that was under way may also have brought the node's last address back.
+                // A status that was under way may also have brought the node's last address or limit back.
                 None if node.status.state == NodeState::Ready
-                    && node.status.addr == session.addr =>
+                    && node.status.addr == session.addr
+                    && node.status.absence_limit == session.absence_limit =>
                 {
                     changes.extend(self.liveness.reached(node));
                 }
@@ -344,7 +345,7 @@ impl Leader {
                         state: NodeState::Ready,
                         addr: session.addr.clone(),
                         since: step.now,
-                        absence_limit: node.status.absence_limit,
+                        absence_limit: session.absence_limit,
                         presence_port: node.status.presence_port,
                         ..NodeStatus::default()
                     };

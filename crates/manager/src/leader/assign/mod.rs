@@ -21,6 +21,8 @@ pub(super) struct Session {
     pub(super) id: SessionId,
     /// Where it came from.
     pub(super) addr: String,
+    /// How long its node lets tasks run without a daemon.
+    pub(super) absence_limit: Option<std::time::Duration>,
     told: BTreeMap<TaskId, DesiredState>,
     payloads: Payloads,
     /// Networks that its node knows.
@@ -44,6 +46,7 @@ impl Leader {
             Session {
                 id: session,
                 addr: here.addr.clone(),
+                absence_limit: here.absence_limit,
                 told: BTreeMap::new(),
                 payloads: Payloads::default(),
                 networks: BTreeSet::new(),

@@ -24,6 +24,14 @@ fn supervised() -> Lab {
 }
 
 #[test]
+fn an_early_answer_of_the_host_does_not_undo_its_absence_limit() {
+    let lab = supervised();
+    let status = &lab.store.node(&"a".into()).expect("there").status;
+    assert_eq!(status.absence_limit, Some(seconds(60)));
+    assert_eq!(status.presence_port, Some(7946));
+}
+
+#[test]
 fn a_silent_node_keeps_its_tasks_while_its_host_answers_but_not_for_ever() {
     let mut lab = supervised();
     let web = lab.create(replicated("web", 4));
