@@ -132,7 +132,8 @@ pub(super) enum Work {
 #[derive(Clone, Debug)]
 pub(super) enum UpMessage {
     Hello {
-        description: NodeDescription,
+        description: Box<NodeDescription>,
+        held: Option<model::assignment::HeldAssignments>,
     },
     Heartbeat,
     Report {

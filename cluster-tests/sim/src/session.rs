@@ -43,6 +43,8 @@ enum LeaderSide {
 impl World {
     /// A daemon opens a connection to a manager that reaches it.
     pub(super) fn open_session(&mut self, host: Id, manager: Id) -> usize {
+        let daemon = self.hosts[host].daemon.as_ref();
+        let held = daemon.and_then(|daemon| daemon.worker.held());
         let session = Session {
             host,
             host_life: self.hosts[host].life,
@@ -52,14 +54,14 @@ impl World {
             agent_open: true,
             leader: LeaderSide::Unknown,
             missed: 0,
-            payloads: BTreeSet::new(),
+            payloads: held.iter().flat_map(|held| held.payloads.clone()).collect(),
             up: VecDeque::new(),
             down: VecDeque::new(),
         };
         self.sessions.push(session);
         let session = self.sessions.len() - 1;
-        let description = self.hosts[host].description.clone();
-        self.send_up(session, UpMessage::Hello { description });
+        let description = Box::new(self.hosts[host].description.clone());
+        self.send_up(session, UpMessage::Hello { description, held });
         self.after(HEARTBEAT, Event::Heartbeat { session });
         session
     }
@@ -136,7 +138,7 @@ impl World {
         );
         let id = session_id(session);
         let input = match message {
-            UpMessage::Hello { description } => {
+            UpMessage::Hello { description, held } => {
                 if self.managers[manager].leading.is_none() {
                     self.sessions[session].leader = LeaderSide::Closed;
                     self.plan_broken(session, Side::Agent);
@@ -150,10 +152,11 @@ impl World {
                 Input::SessionOpened {
                     node,
                     session: id,
-                    description,
+                    description: *description,
                     addr,
                     absence_limit,
                     presence_port,
+                    held,
                 }
             }
             UpMessage::Heartbeat => Input::Heartbeat { node, session: id },

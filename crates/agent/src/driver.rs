@@ -7,7 +7,7 @@ use crate::actions::{Actions, STARTS_PER_CORE, now};
 use crate::executor::Executor;
 use crate::journal::Journal;
 use crate::link::Link;
-use crate::session::{Connector, message};
+use crate::session::{Connector, Resume, message};
 use crate::status::{AgentStatus, Leave};
 use crate::worker::{Action, Existing, Input, Outcome, Output, Worker};
 use blocked::Blocked;
@@ -16,7 +16,6 @@ use model::{NodeId, TaskId, TaskStatus};
 use plan::Plan;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -143,7 +142,7 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
     let leave = watch::Sender::new(Leave::No);
     let end = CancellationToken::new();
     let worker = Worker::new(records);
-    let last_index = Arc::new(AtomicU64::new(worker.index()));
+    let (resume, resumed) = watch::channel(Resume::of(&worker));
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let actions = Actions::new(
         Arc::clone(&config.executor),
@@ -154,7 +153,7 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
         worker,
         actions,
         journal: config.journal,
-        last_index: Arc::clone(&last_index),
+        resume,
         outbound: None,
         wake: None,
         blocked: Blocked::default(),
@@ -163,7 +162,7 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
     let link = Link {
         connector: config.connector,
         executor: Arc::clone(&config.executor),
-        last_index,
+        resume: resumed,
         status: status.clone(),
         leave: leave.subscribe(),
         events,
@@ -188,7 +187,7 @@ struct Driver {
     worker: Worker,
     actions: Actions,
     journal: Arc<dyn Journal>,
-    last_index: Arc<AtomicU64>,
+    resume: watch::Sender<Resume>,
     outbound: Option<mpsc::Sender<pb::ToManager>>,
     /// When the worker wants its next tick. Not by the wall's clock, which may be set back for hours.
     wake: Option<Instant>,
@@ -250,7 +249,10 @@ impl Driver {
                 self.step(Input::SessionDown, plan);
             }
             Event::Assignments(assignments) => match Assignments::try_from(assignments) {
-                Ok(assignments) => self.step(Input::Assignments(assignments), plan),
+                Ok(assignments) => {
+                    self.step(Input::Assignments(assignments), plan);
+                    self.resume.send_replace(Resume::of(&self.worker));
+                }
                 Err(error) => {
                     // A newer manager asks for what this version cannot do. The next message's digest will differ.
                     tracing::error!(%error, "assignments that cannot be understood");
@@ -292,8 +294,6 @@ impl Driver {
                 Output::WakeAt(at) => self.wake = Some(Instant::now() + at.since(now)),
             }
         }
-        self.last_index
-            .store(self.worker.index(), Ordering::Relaxed);
     }
 
     /// Everything durable comes first, for all steps of the round in one write. When it fails the plan stays as it is,

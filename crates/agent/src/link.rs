@@ -4,7 +4,7 @@ use crate::driver::Event;
 use crate::examining::Examining;
 use crate::executor::Executor;
 use crate::logs::Subscriptions;
-use crate::session::{self, Connector, Session, SessionError, message};
+use crate::session::{self, Connector, Resume, Session, SessionError, message};
 use crate::status::{AgentStatus, Leave};
 use crate::uplink::Uplink;
 use futures_util::StreamExt;
@@ -13,7 +13,6 @@ use futures_util::stream::FuturesUnordered;
 use model::network::Facts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use wire::facts::Summary;
@@ -38,8 +37,7 @@ const MAX_ATTEMPTS: usize = 16;
 pub(crate) struct Link {
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) executor: Arc<dyn Executor>,
-    /// Index of the newest assignments that the worker took.
-    pub(crate) last_index: Arc<AtomicU64>,
+    pub(crate) resume: watch::Receiver<Resume>,
     pub(crate) status: watch::Sender<AgentStatus>,
     /// What is about to end.
     pub(crate) leave: watch::Receiver<Leave>,
@@ -145,9 +143,9 @@ impl Link {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
             return;
         }
-        let index = self.last_index.load(Ordering::Relaxed);
+        let resume = self.resume.borrow().clone();
         let facts = facts.map(Summary::message);
-        let attempt = session::open(&*self.connector, &*self.executor, index, facts, addr);
+        let attempt = session::open(&*self.connector, &*self.executor, resume, facts, addr);
         attempts.push(Box::pin(attempt));
     }
 

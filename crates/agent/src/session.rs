@@ -1,7 +1,9 @@
 //! One session with one manager: the handshake.
 
 use crate::executor::Executor;
+use crate::worker::Worker;
 use async_trait::async_trait;
+use model::assignment::HeldAssignments;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,6 +59,22 @@ pub fn endpoint(addr: &str) -> Result<Endpoint, tonic::transport::Error> {
         .keep_alive_while_idle(true))
 }
 
+/// What the worker has when a session begins. If that is out of date, the digest of the first assignments shows it.
+#[derive(Clone)]
+pub(crate) struct Resume {
+    index: u64,
+    held: Option<HeldAssignments>,
+}
+
+impl Resume {
+    pub(crate) fn of(worker: &Worker) -> Resume {
+        Resume {
+            index: worker.index(),
+            held: worker.held(),
+        }
+    }
+}
+
 /// An open session.
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -97,11 +115,11 @@ pub(crate) fn client(channel: Channel) -> DispatcherClient<Channel> {
 pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
-    last_index: u64,
+    resume: Resume,
     facts: Option<pb::FactsSummary>,
     addr: String,
 ) -> Result<Session, SessionError> {
-    let attempt = handshake(connector, executor, last_index, facts, &addr);
+    let attempt = handshake(connector, executor, resume, facts, &addr);
     match tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
         Ok(result) => result,
         Err(_) => Err(SessionError::Timeout { addr }),
@@ -111,7 +129,7 @@ pub(crate) async fn open(
 async fn handshake(
     connector: &dyn Connector,
     executor: &dyn Executor,
-    last_index: u64,
+    resume: Resume,
     facts: Option<pb::FactsSummary>,
     addr: &str,
 ) -> Result<Session, SessionError> {
@@ -126,7 +144,8 @@ async fn handshake(
     let (outbound, requests) = mpsc::channel(OUTBOUND_QUEUE);
     let hello = message(ToManager::Hello(pb::Hello {
         description: Some((&executor.describe()).into()),
-        last_index,
+        last_index: resume.index,
+        held: resume.held.as_ref().map(Into::into),
         absence_limit: executor.absence_limit().map(Into::into),
         presence_port: executor.presence_port().map_or(0, u32::from),
         examines: true,

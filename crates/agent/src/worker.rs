@@ -28,6 +28,7 @@ pub use types::{
 };
 
 use entry::{Entry, Next, Told};
+use model::assignment::HeldAssignments;
 use model::{TaskId, TaskStatus, Timestamp};
 use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,8 @@ pub struct Worker {
     found: bool,
     /// A complete set was taken since this process started.
     synced: bool,
+    /// No assignments of the current session have been applied yet.
+    awaits_first: bool,
     /// A session is up.
     session: bool,
     outbox: Outbox,
@@ -81,6 +84,7 @@ impl Worker {
             strays: Strays::default(),
             found: false,
             synced: false,
+            awaits_first: false,
             session: false,
             outbox: Outbox::default(),
             ask_complete_at: None,
@@ -104,6 +108,16 @@ impl Worker {
     /// Log index of the newest assignments taken: what a session begins with.
     pub fn index(&self) -> u64 {
         self.index
+    }
+
+    /// What a new session need not send again. The journal lacks credentials and secrets, so after a restart that is nothing.
+    pub fn held(&self) -> Option<HeldAssignments> {
+        let entries = self.entries.iter();
+        let tasks = entries.filter_map(|(id, entry)| Some((id.clone(), entry.listed?)));
+        self.synced.then(|| HeldAssignments {
+            tasks: tasks.collect(),
+            payloads: self.payloads.keys().cloned().collect(),
+        })
     }
 
     /// Present status of every task that is known here.
@@ -167,6 +181,7 @@ impl Worker {
 
     fn session_up(&mut self) {
         self.session = true;
+        self.awaits_first = true;
         self.outbox.clear();
         self.ask_complete_at = None;
         // The new leader may never have seen what the old one acknowledged.

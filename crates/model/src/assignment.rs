@@ -65,6 +65,15 @@ pub struct Assignments {
     pub digest: u64,
 }
 
+/// The assignments that a node has in memory when it opens a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HeldAssignments {
+    /// Its tasks, with the desired state that it was last told.
+    pub tasks: BTreeMap<TaskId, DesiredState>,
+    /// Its secrets and configs.
+    pub payloads: BTreeSet<PayloadId>,
+}
+
 /// Digest of a set of assignments: FNV-1a over the tasks' ids and desired states in the order of the ids, then
 /// over the ids of the secrets and configs in their order.
 pub fn digest<'a>(

@@ -9,7 +9,7 @@ use crate::error::need;
 use crate::pb::dispatcher as pb;
 use crate::pb::dispatcher::assignment_change::Change as Kind;
 use crate::template::{Reader, Writer};
-use model::assignment::{AssignedTask, AssignmentChange, Assignments};
+use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments};
 use model::{Role, TaskId, TaskStatus};
 use std::sync::Arc;
 
@@ -98,6 +98,32 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
         Kind::PutPayload(payload) => AssignmentChange::PutPayload(Arc::new(payload.try_into()?)),
         Kind::RemovePayload(id) => AssignmentChange::RemovePayload(id.into()),
     })
+}
+
+impl From<&HeldAssignments> for pb::HeldAssignments {
+    fn from(held: &HeldAssignments) -> Self {
+        let tasks = held.tasks.iter().map(|(id, desired)| pb::SetDesired {
+            id: id.as_str().into(),
+            desired: desired.to_wire(),
+        });
+        pb::HeldAssignments {
+            tasks: tasks.collect(),
+            payloads: held.payloads.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::HeldAssignments> for HeldAssignments {
+    type Error = DecodeError;
+    fn try_from(held: pb::HeldAssignments) -> Result<Self, DecodeError> {
+        let task =
+            |task: pb::SetDesired| Ok((task.id.into(), Enumeration::from_wire(task.desired)?));
+        let tasks = held.tasks.into_iter().map(task);
+        Ok(HeldAssignments {
+            tasks: tasks.collect::<Result<_, DecodeError>>()?,
+            payloads: held.payloads.into_iter().map(Into::into).collect(),
+        })
+    }
 }
 
 /// The number of a role in [`pb::Welcome`] and [`pb::RoleChanged`].

@@ -89,6 +89,7 @@ impl World {
                 addr: format!("10.0.0.{}", number + 1),
                 absence_limit: None,
                 presence_port: None,
+                held: None,
             };
             let told = leader.step(self.now, opened, view, &mut self.ids);
             let told = told.into_iter().find_map(|output| match output {

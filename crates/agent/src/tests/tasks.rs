@@ -318,3 +318,17 @@ async fn tasks_wait_for_their_networks_with_a_reason_and_hold_up_nobody() {
     assert_eq!(session.reaches("w1", TaskState::Running).await.error, "");
     assert!(!node.host.called("start w0"));
 }
+
+#[tokio::test]
+async fn the_next_session_names_the_tasks_that_are_held() {
+    let manager = Manager::start(Answer::Lead).await;
+    let node = Node::default();
+    let _agent = node.start(&[&manager.addr]).await;
+    let mut session = begin(&manager).await;
+    session.assign(7, true, &[task("a", Running)]).await;
+    session.reaches("a", TaskState::Running).await;
+    drop(session);
+    let (_session, hello) = manager.session().await;
+    let held = model::assignment::HeldAssignments::try_from(hello.held.unwrap()).unwrap();
+    assert_eq!(held.tasks, [("a".into(), Running)].into());
+}

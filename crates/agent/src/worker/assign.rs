@@ -12,11 +12,12 @@ impl Worker {
         if assignments.index < self.index {
             // A leader that has yet to apply what we know. It sends what is missing when it has; if it has not
             // noticed by then, it is asked.
-            if assignments.complete {
+            if assignments.complete || self.awaits_first {
                 self.ask_complete_at = Some(now + COMPLETE_RETRY);
             }
             return;
         }
+        self.awaits_first = false;
         if assignments.index > self.index {
             self.index = assignments.index;
             self.index_unwritten = true;

@@ -8,6 +8,7 @@ use crate::leader::{Input, SessionId, silence};
 use crate::logs::LogBroker;
 use crate::machine::Machine;
 use consensus::Raft;
+use model::assignment::HeldAssignments;
 use model::node::Away;
 use model::{NodeDescription, NodeId};
 use std::sync::Arc;
@@ -74,6 +75,7 @@ impl Dispatcher for DispatcherService {
             examines,
             tunnels,
             facts,
+            held,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
             .map_err(|_| Status::deadline_exceeded("a session begins with Hello"))??;
@@ -113,6 +115,7 @@ impl Dispatcher for DispatcherService {
                 addr,
                 absence_limit,
                 presence_port,
+                held,
             })
             .await;
         tokio::spawn(self.clone().serve(node, id, incoming, closed));
@@ -168,6 +171,7 @@ struct Hello {
     examines: bool,
     tunnels: bool,
     facts: Option<FactsSummary>,
+    held: Option<HeldAssignments>,
 }
 
 async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
@@ -186,6 +190,8 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         examines: hello.examines,
         tunnels: hello.tunnels,
         facts: hello.facts,
+        // A newer agent may hold a state that this version does not know; it then gets the complete set.
+        held: hello.held.and_then(|held| held.try_into().ok()),
     })
 }
 

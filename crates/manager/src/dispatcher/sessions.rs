@@ -8,7 +8,7 @@ use model::{NodeId, Role};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -227,10 +227,13 @@ impl Inner {
         let Some(open) = self.open.get(&session) else {
             return false;
         };
-        if open.outbound.try_send(Ok(message(content))).is_ok() {
-            return true;
+        match open.outbound.try_send(Ok(message(content))) {
+            Ok(()) => return true,
+            Err(TrySendError::Full(_)) => {
+                tracing::warn!(node = %open.node, "an agent does not read what it is sent: closing its session");
+            }
+            Err(TrySendError::Closed(_)) => {}
         }
-        tracing::warn!(node = %open.node, "an agent does not read what it is sent: closing its session");
         self.close(session);
         false
     }

@@ -1,6 +1,6 @@
 //! Inputs and outputs of the leader, and its bounds.
 
-use model::assignment::Assignments;
+use model::assignment::{Assignments, HeldAssignments};
 use model::control::{ControlError, WriteRequest, Written};
 use model::network::Facts;
 use model::node::Away;
@@ -58,6 +58,8 @@ pub enum Input {
         absence_limit: Option<Duration>,
         /// Where it takes connections as long as tasks may run there.
         presence_port: Option<u16>,
+        /// What it need not be sent again.
+        held: Option<HeldAssignments>,
     },
     /// An agent says that its daemon or its host ends.
     Leaves {

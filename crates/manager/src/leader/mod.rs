@@ -140,6 +140,7 @@ impl Leader {
                 addr,
                 absence_limit,
                 presence_port,
+                held,
             } => {
                 let here = liveness::Here {
                     description,
@@ -147,7 +148,7 @@ impl Leader {
                     absence_limit,
                     presence_port,
                 };
-                self.open_session(step, node, session, here);
+                self.open_session(step, node, session, here, held);
             }
             Input::Leaves {
                 node,
@@ -178,7 +179,7 @@ impl Leader {
             }
             Input::NeedComplete { node, session } => {
                 self.heard(step, &node, session);
-                self.send_complete(step, &node, session);
+                self.send_complete(step, &node, session, None);
             }
             Input::Tick => {}
         }

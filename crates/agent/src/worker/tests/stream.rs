@@ -152,3 +152,22 @@ fn stops_come_before_new_work() {
         "{said}"
     );
 }
+
+#[test]
+fn an_older_first_message_of_a_session_is_asked_for_again() {
+    let mut b = Bench::new();
+    b.complete(9, "");
+    b.input(Input::SessionDown);
+    b.up();
+    assert_eq!(b.more(8, ""), "wake +1000ms");
+    assert!(b.wait(Duration::from_secs(1)).contains("need-complete"));
+}
+
+#[test]
+fn nothing_is_held_after_a_restart() {
+    let mut b = Bench::new();
+    b.complete(9, "+a");
+    let held = b.worker.held().expect("a complete set was taken");
+    assert_eq!(held.tasks, [("a".into(), DesiredState::Running)].into());
+    assert_eq!(b.crash().worker.held(), None);
+}

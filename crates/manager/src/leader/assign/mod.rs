@@ -1,12 +1,13 @@
 //! Sessions of agents and what they are told: all at first, then what changes.
 
 mod payloads;
+mod resume;
 
 use super::io::{Output, SessionId};
 use super::leaving::Leaving;
 use super::liveness::Here;
 use super::{Leader, Step};
-use model::assignment::{self, AssignedTask, AssignmentChange, Assignments};
+use model::assignment::{self, AssignedTask, AssignmentChange, Assignments, HeldAssignments};
 use model::{DesiredState, NetworkId, NodeId, PayloadId, Task, TaskId, TaskState};
 use payloads::{Payloads, weight};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ impl Leader {
         node: NodeId,
         session: SessionId,
         here: Here,
+        held: Option<HeldAssignments>,
     ) {
         if step.view.node(&node).is_none() {
             step.out.push(Output::CloseSession { node, session });
@@ -58,12 +60,18 @@ impl Leader {
             });
         }
         self.node_is_here(step, &node, here);
-        self.send_complete(step, &node, session);
+        self.send_complete(step, &node, session, held);
     }
 
     /// Tells a node all of its assignments. Secrets and configs that would make the message too large follow it:
-    /// the tasks that need them wait for them.
-    pub(super) fn send_complete(&mut self, step: &mut Step<'_>, node: &NodeId, session: SessionId) {
+    /// the tasks that need them wait for them. If all fits into one message, what the node already holds is left out.
+    pub(super) fn send_complete(
+        &mut self,
+        step: &mut Step<'_>,
+        node: &NodeId,
+        session: SessionId,
+        held: Option<HeldAssignments>,
+    ) {
         if self.sessions.get(node).is_none_or(|s| s.id != session) {
             return;
         }
@@ -73,13 +81,18 @@ impl Leader {
         };
         let index = step.view.index();
         let messages = state.tell_all(step.view, node, &self.leaving);
+        let mut held = held.filter(|_| messages.len() == 1);
         for (at, (changes, digest)) in messages.into_iter().enumerate() {
+            let (complete, changes) = match held.take() {
+                Some(held) => (false, resume::difference(step.view, held, changes)),
+                None => (at == 0, changes),
+            };
             step.out.push(Output::Assign {
                 node: node.clone(),
                 session,
                 assignments: Assignments {
                     index,
-                    complete: at == 0,
+                    complete,
                     changes,
                     digest,
                 },
@@ -129,7 +142,7 @@ impl Leader {
             let id = session.id;
             if changes.iter().map(weight).sum::<usize>() > MAX_PAYLOAD_BYTES {
                 // The complete set comes in several messages.
-                self.send_complete(step, &node, id);
+                self.send_complete(step, &node, id, None);
                 continue;
             }
             let assignments = Assignments {

@@ -114,3 +114,35 @@ fn credentials_are_those_that_the_service_has_now() {
         .collect();
     assert_eq!(all, BTreeSet::from([Some("second".to_owned())]));
 }
+
+/// Opens a session as an agent that was not restarted, and counts the changes that it is sent.
+fn resume(lab: &mut Lab) -> usize {
+    let agent = lab.agents.get_mut("a").expect("there");
+    let tasks = agent.tasks.iter().map(|(id, t)| (id.clone(), t.desired));
+    let held = HeldAssignments {
+        tasks: tasks.collect(),
+        payloads: agent.payloads.keys().cloned().collect(),
+    };
+    (agent.silent, agent.changes) = (false, 0);
+    lab.connect_holding(&"a".into(), Some(held));
+    lab.agents["a"].changes
+}
+
+#[test]
+fn a_new_session_carries_only_what_has_changed() {
+    let mut lab = Lab::new(&["a"]);
+    let (one, two) = (lab.secret("one", 10), lab.secret("two", 10));
+    let spec = |replicas| with_secret(&replicated("web", replicas), &one, "one");
+    let web = lab.create(spec(50));
+    lab.settle();
+    assert_eq!(resume(&mut lab), 0);
+
+    lab.agents.get_mut("a").expect("there").silent = true;
+    lab.update(&web, spec(49)).unwrap();
+    lab.create(with_secret(&replicated("db", 1), &two, "two"));
+    lab.settle();
+    // One task stops; one is new, with its secret. The agent checks the digest.
+    assert_eq!(resume(&mut lab), 3);
+    lab.settle();
+    assert_eq!(lab.running(&web).len(), 49);
+}

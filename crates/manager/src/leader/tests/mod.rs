@@ -12,7 +12,7 @@ mod slow;
 mod successors;
 
 use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, Witness};
-use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
+use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
 use model::control::{ControlError, Write, WriteRequest, Written};
@@ -69,12 +69,15 @@ struct Agent {
     lacks: Option<&'static str>,
     /// Messages that it got.
     messages: usize,
+    /// Changes in those messages.
+    changes: usize,
 }
 
 impl Agent {
     /// Takes assignments in as an agent does: a task that may run never comes before what it needs.
     fn assign(&mut self, assignments: Assignments, payloads_may_follow: bool) {
         self.messages += 1;
+        self.changes += assignments.changes.len();
         if assignments.complete {
             self.tasks.clear();
             self.payloads.clear();
@@ -389,6 +392,10 @@ impl Lab {
     }
 
     fn connect(&mut self, id: &NodeId) {
+        self.connect_holding(id, None);
+    }
+
+    fn connect_holding(&mut self, id: &NodeId, held: Option<HeldAssignments>) {
         self.last_session += 1;
         let session = SessionId(self.last_session);
         let agent = self.agents.entry(id.clone()).or_default();
@@ -400,6 +407,7 @@ impl Lab {
             addr: "127.0.0.1".into(),
             absence_limit: self.absence_limit,
             presence_port: self.presence_port,
+            held,
         });
     }
 
