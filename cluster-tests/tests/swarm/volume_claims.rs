@@ -190,3 +190,54 @@ fn claims_are_turned_on_later_and_a_missing_image_stops_nothing() -> Result<()> 
     })?;
     cluster.take_down()
 }
+
+#[test]
+fn a_host_keeps_claimed_volumes_without_a_manager_and_after_joining_again() -> Result<()> {
+    let story = Story::begin("volume claims, clean-up");
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
+    let keeps = |names: &str| {
+        worker.cli_words("volume prune -a -f", &[])?;
+        let left = worker.cli_words("volume ls -q", &[])?;
+        ensure!(left.split_whitespace().eq(names.split(' ')), "{left}");
+        Ok(())
+    };
+    story.step("a second replica on a claimed volume is warned of", || {
+        create(
+            manager,
+            "db",
+            "--mount source=data,target=/data --constraint node.role==worker",
+        )?;
+        let said = manager.try_cli(&["service", "update", "-d", "--replicas=2", "db"])?;
+        let warning = String::from_utf8_lossy(&said.stderr);
+        ensure!(warning.contains("all replicas run there"), "{said:?}");
+        manager.docker_words("service rm db", &[])?;
+        has_no_container(worker)
+    })?;
+    story.step("no manager answers", || {
+        worker.cli_words("volume create other", &[])?;
+        worker.cut()?;
+        keeps("data other")?;
+        let refusal = worker.docker_refuses("volume rm data", &[])?;
+        ensure!(refusal.contains("no manager answers"), "{refusal}");
+        eventually("the doctor names the volume", DEADLINE, || {
+            let findings = manager.api().get("/swarm/doctor")?["Findings"].to_string();
+            ensure!(
+                findings.contains("claimed on w1, which is down"),
+                "{findings}"
+            );
+            Ok(())
+        })?;
+        worker.heal()
+    })?;
+    story.step("the host has another node id", || {
+        worker.cli_words("swarm leave", &[])?;
+        let join = manager.cli_words("swarm join-token worker", &[])?;
+        let (_, flags) = join.split_once("swarm join ").context("no command")?;
+        worker.cli_words(&format!("swarm join {flags}"), &[])?;
+        eventually("only the claimed volume is left", DEADLINE, || {
+            keeps("data")
+        })
+    })?;
+    cluster.take_down()
+}

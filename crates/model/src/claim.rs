@@ -151,12 +151,26 @@ fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<Stri
     Some(name).filter(|name| !name.is_empty())
 }
 
+impl Service {
+    /// The volumes that it claims, or may claim once it has a replica again.
+    pub fn volumes_to_claim(&self) -> Vec<LocalVolume> {
+        let mut volumes = self.spec.local_volumes(&self.id);
+        let may_be_single =
+            self.is_idle() && self.spec.stopped.is_none_or(|replicas| replicas <= 1);
+        volumes.retain(|v| v.is_claimed_by(&self.spec) || (v.writable && may_be_single));
+        volumes
+    }
+
+    /// It is stopped or scaled to zero.
+    pub fn is_idle(&self) -> bool {
+        let is_replicated = matches!(self.spec.mode, Mode::Replicated { .. });
+        self.spec.stopped.is_some() || (is_replicated && self.spec.replicas() == 0)
+    }
+}
+
 /// Names of the services that would have claims, in order: without them they can start on an empty volume.
 pub fn at_risk<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<&'a str> {
-    let has_data = |service: &&Service| {
-        let volumes = service.spec.local_volumes(&service.id);
-        volumes.iter().any(|v| v.is_claimed_by(&service.spec))
-    };
+    let has_data = |service: &&Service| !service.volumes_to_claim().is_empty();
     let names = services.filter(has_data).map(|s| s.spec.name.as_str());
     let mut names: Vec<&str> = names.collect();
     names.sort_unstable();

@@ -13,6 +13,14 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
         return living.chain(view.services_with_tasks().cloned()).collect();
     }
     let mut services = dirty.services.clone();
+    if dirty.claims {
+        // Their tasks may run on other nodes than the claim's.
+        let readers = view.services().filter(|service| {
+            let volumes = service.spec.local_volumes(&service.id);
+            volumes.iter().any(|volume| !volume.writable)
+        });
+        services.extend(readers.map(|service| service.id.clone()));
+    }
     if !dirty.nodes.is_empty() {
         services.extend(view.global_services().map(|s| s.id.clone()));
     }

@@ -2,7 +2,9 @@
 
 use crate::suits::Needs;
 use model::task::{GenericResource, GenericValue, Resources};
-use model::{Availability, Change, Node, NodeId, NodeState, Service, Task, TaskId, TaskStatus};
+use model::{
+    Availability, Change, ClaimState, Node, NodeId, NodeState, Service, Task, TaskId, TaskStatus,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
@@ -29,7 +31,22 @@ pub(crate) fn is_unfit(
     if node.status.state == NodeState::Down || node.spec.availability != Availability::Active {
         return false;
     }
-    breaks_constraints(service, needs, task, node) || rooms.lack(view, task, node)
+    breaks_constraints(service, needs, task, node)
+        || reads_another_volume(view, task, node)
+        || rooms.lack(view, task, node)
+}
+
+/// The task was placed before the volume that it reads was claimed on another node. A writer stays: its own volume has data.
+fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
+    let is_elsewhere = |name: &str| {
+        let claim = view.claim(name);
+        claim.is_some_and(|claim| claim.state == ClaimState::Marked && claim.node != node.id)
+    };
+    if view.claims().len() == 0 {
+        return false;
+    }
+    let volumes = task.local_volumes();
+    volumes.iter().all(|v| !v.writable) && volumes.iter().any(|v| is_elsewhere(&v.name))
 }
 
 /// The node breaks the service's present constraints, and it is the node that has changed: it satisfied them when the

@@ -64,6 +64,11 @@ fn occupied(plan: &Plan<'_>) -> Vec<SlotKey> {
 
 /// Slots that do not run go first, then the highest copies on each node, then high slot numbers: swarmkit's order.
 fn least_needed(plan: &Plan<'_>, mut slots: Vec<SlotKey>, surplus: usize) -> Vec<SlotKey> {
+    // After a stop, or in a new service, slots are filled from 1 on: those must be the ones whose volumes were in use.
+    let volumes = plan.service.spec.local_volumes(&plan.service.id);
+    if plan.view.claims_are_on() && volumes.iter().any(|v| v.per_slot && v.writable) {
+        return slots.into_iter().rev().take(surplus).collect();
+    }
     let running = |slot: &SlotKey| {
         plan.slots[slot]
             .iter()

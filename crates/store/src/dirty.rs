@@ -20,6 +20,8 @@ pub struct Dirty {
     pub nodes: BTreeSet<NodeId>,
     /// Tasks that changed or were removed.
     pub tasks: BTreeSet<TaskId>,
+    /// A volume claim changed.
+    pub claims: bool,
     /// A task gave up its place on some node: a task that found no node may find one now.
     pub room: bool,
 }
@@ -47,6 +49,7 @@ impl Dirty {
     pub fn merge(&mut self, other: Dirty) {
         self.everything |= other.everything;
         self.cluster |= other.cluster;
+        self.claims |= other.claims;
         self.room |= other.room;
         self.services.extend(other.services);
         self.nodes.extend(other.nodes);
@@ -69,6 +72,7 @@ impl Dirty {
             Event::Network(_) => self.room = true,
             // It concerns the tasks on its node, and those that wait for one.
             Event::Claim(Changed { old, new, .. }) => {
+                self.claims = true;
                 let claims = old.iter().chain(new);
                 self.nodes.extend(claims.map(|claim| claim.node.clone()));
             }

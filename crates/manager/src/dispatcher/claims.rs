@@ -9,23 +9,24 @@ use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
 use wire::pb::dispatcher::{VolumeNames, WhichVolumes};
 
 pub(super) fn on_node(view: &Store, node: &NodeId) -> VolumeNames {
-    let claims = view.claims().filter(|claim| claim.node == *node);
+    let (own, others): (Vec<_>, Vec<_>) = view.claims().partition(|claim| claim.node == *node);
     VolumeNames {
-        names: claims.map(|claim| claim.volume.clone()).collect(),
+        names: own.iter().map(|claim| claim.volume.clone()).collect(),
+        marks: others.iter().map(|claim| claim.task.to_string()).collect(),
     }
 }
 
 impl Connector {
-    /// Names of the volumes that are claimed on this node.
+    /// The volumes that are claimed on this node, and the marks of all other claims.
     ///
     /// # Errors
     /// When the manager at `leader` cannot be reached or does not lead.
-    pub async fn claimed_volumes(&self, leader: &str) -> io::Result<Vec<String>> {
+    pub async fn claimed_volumes(&self, leader: &str) -> io::Result<VolumeNames> {
         let mut client = DispatcherClient::new(self.channel(leader).await?);
         match client.claimed_volumes(WhichVolumes {}).await {
-            Ok(answer) => Ok(answer.into_inner().names),
+            Ok(answer) => Ok(answer.into_inner()),
             // A cluster with so old a manager has no claims.
-            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Err(status) if status.code() == Code::Unimplemented => Ok(VolumeNames::default()),
             Err(status) => Err(io::Error::other(status)),
         }
     }

@@ -210,7 +210,11 @@ pub(crate) fn replace_slot(
     order: UpdateOrder,
     slot: &SlotKey,
 ) {
-    let start_first = order == UpdateOrder::StartFirst;
+    // A task on a silent node cannot be stopped once its successor runs.
+    let wanted = || plan.slots[slot].iter().filter(|m| m.is_wanted());
+    let is_silent = wanted().any(|m| m.place == Place::Silent)
+        && !wanted().any(|m| m.is_running() && m.place != Place::Silent);
+    let start_first = order == UpdateOrder::StartFirst && !is_silent;
     let start = Start {
         beside_the_old: start_first,
         ..start(ctx, plan, slot)

@@ -82,9 +82,8 @@ impl Volumes for EngineVolumes {
 
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
         let claims = Claims::ask(&self.1, &self.0).await;
-        let wanted = move |volume: &engine::Volume| {
-            wanted(&shown(volume)) && claims.objection(&volume.name).is_none()
-        };
+        let wanted =
+            move |volume: &engine::Volume| wanted(&shown(volume)) && claims.allow_pruning(volume);
         let pruned = self.0.prune_volumes(wanted).await;
         Ok(VolumePruneResponse {
             volumes_deleted: Some(pruned.names),

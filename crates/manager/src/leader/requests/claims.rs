@@ -31,6 +31,17 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
         }
         claims.entry(volume.clone()).or_insert(claim);
     }
+    for service in view.services().filter(|service| service.is_idle()) {
+        let placement = service.spec.task.placement.as_ref();
+        let is_constrained = placement.is_some_and(|p| !p.constraints.is_empty());
+        let mut volumes = service.volumes_to_claim().into_iter();
+        if !is_constrained && let Some(volume) = volumes.find(|v| !claims.contains_key(&v.name)) {
+            let (name, volume) = (&service.spec.name, volume.name);
+            return precondition(format!(
+                "service {name} has no task, so the host of its volume {volume} is unknown: name it with 'starling service update --constraint-add node.hostname==HOST {name}', or remove the service"
+            ));
+        }
+    }
     let create = |claim| Change::CreateClaim(Box::new(claim));
     Ok(claims.into_values().map(create).collect())
 }

@@ -3,7 +3,7 @@
 use super::*;
 use model::container::{Mount, MountKind};
 use model::node::DrainConfig;
-use model::service::{HostWait, UpdateOrder};
+use model::service::{HostWait, UpdateConfig, UpdateOrder};
 use model::task::Placement;
 use model::{Availability, ClaimState};
 
@@ -298,4 +298,65 @@ fn tasks_wait_for_a_silent_host_as_long_as_their_service_says() {
     lab.ask(Write::RemoveNode { id, force }).unwrap();
     lab.pass(LONG);
     assert_eq!(lab.places(&patient), "b:1");
+}
+
+#[test]
+fn a_reader_that_came_first_moves_to_the_claim() {
+    let mut lab = Lab::new(&["a", "b"]);
+    lab.turn_claims(true).unwrap();
+    let reader = lab.start(mounting(&replicated("backup", 1), "data", true));
+    assert_eq!(lab.places(&reader), "a:1");
+    lab.start(on(&db(1), "b"));
+    lab.pass(LONG);
+    assert_eq!(lab.places(&reader), "b:1");
+}
+
+#[test]
+fn claims_stay_off_while_the_host_of_an_idle_services_volume_is_unknown() {
+    let mut lab = Lab::new(&["a", "b"]);
+    let id = lab.start(db(0));
+    let services = lab.store.services().map(AsRef::as_ref);
+    assert_eq!(model::claim::at_risk(services), ["db"]);
+    let refusal = lab.turn_claims(true).unwrap_err().to_string();
+    assert!(refusal.contains("service db has no task"), "{refusal}");
+    lab.update(&id, on(&db(0), "b")).unwrap();
+    lab.turn_claims(true).unwrap();
+}
+
+#[test]
+fn scaling_down_keeps_the_lowest_slots_if_each_has_a_volume() {
+    let mut lab = Lab::new(&["a", "b"]);
+    lab.turn_claims(true).unwrap();
+    let queue = |replicas| mounting(&replicated("queue", replicas), "q{{.Task.Slot}}", false);
+    let id = lab.start(queue(2));
+    let first = lab.store.claim("q1").unwrap().node.clone();
+    lab.make_available(first.as_str(), Availability::Drain);
+    lab.update(&id, queue(1)).unwrap();
+    lab.settle();
+    lab.make_available(first.as_str(), Availability::Active);
+    assert_eq!(lab.places(&id), format!("{first}:1"));
+}
+
+#[test]
+fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
+    let mut lab = Lab::new(&["a", "b"]);
+    let writer = ServiceSpec {
+        host_wait: Some(HostWait::Forever),
+        update: Some(UpdateConfig {
+            order: UpdateOrder::StartFirst,
+            ..UpdateConfig::default()
+        }),
+        ..replicated("writer", 1)
+    };
+    let id = lab.start(writer.clone());
+    let before = lab.running(&id);
+    lab.cut_off("a");
+    lab.update(&id, changed(&writer, |task| task.force_update = 1))
+        .unwrap();
+    lab.pass(LONG);
+    assert!(!lab.places(&id).contains('b'), "{}", lab.places(&id));
+    lab.bring_back("a");
+    lab.pass(LONG);
+    let after = lab.running(&id);
+    assert!(after.len() == 1 && after != before, "{after:?}");
 }
