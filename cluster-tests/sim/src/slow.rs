@@ -20,6 +20,8 @@ const MISTAKES_WITHIN: Duration = Duration::from_secs(300);
 /// What a supervised host says of itself.
 const ABSENCE_LIMIT: Duration = Duration::from_secs(60);
 const PRESENCE_PORT: u16 = 7946;
+/// As in the dispatcher.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(450);
 
 /// How slow a host is.
 #[derive(Default)]
@@ -92,6 +94,9 @@ impl World {
             let delay = self.net.latency(&mut self.rng) * 2;
             let input = Box::new(Input::HostAnswers { node, witness });
             self.after(delay, Event::HostAnswers { manager, input });
+        } else {
+            let input = Box::new(Input::ProbeFailed { node, witness });
+            self.after(PROBE_TIMEOUT, Event::HostAnswers { manager, input });
         }
     }
 

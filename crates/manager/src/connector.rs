@@ -33,14 +33,25 @@ struct KeepAlive {
     timeout: Duration,
     /// Most bytes under way, if there is a bound; half of them as the kernel counts.
     buffer: Option<u32>,
+    /// The connection is also given up when the peer's kernel does not acknowledge data within this time.
+    unacknowledged: Option<Duration>,
 }
 
 /// A dead host is noticed after 1.3 s, and a peer that is merely busy has time. Pings are most of what an idle node
 /// sends, so the larger part of the time goes before them.
-const SESSION: KeepAlive = KeepAlive {
+const CALL: KeepAlive = KeepAlive {
     interval: Duration::from_millis(500),
     timeout: Duration::from_millis(800),
     buffer: None,
+    unacknowledged: None,
+};
+/// A dead host is noticed as early as for a call. The kernel of an overloaded leader still acknowledges pings, and it gets
+/// longer to answer them: otherwise all agents would reconnect just when it is slowest. A leader that hangs is left before its
+/// successor's grace of 4 s ends.
+const SESSION: KeepAlive = KeepAlive {
+    timeout: Duration::from_secs(3),
+    unacknowledged: Some(CALL.timeout),
+    ..CALL
 };
 /// Between managers heartbeats tell who is alive, within 0.3 to 0.6 s and under load up to 4.8 s; pings only clear away what a
 /// cut left.
@@ -48,18 +59,21 @@ const RAFT: KeepAlive = KeepAlive {
     interval: Duration::from_secs(1),
     timeout: Duration::from_secs(5),
     buffer: None,
+    unacknowledged: None,
 };
 /// Entries and snapshots may fill a slow line for as long as they like; what is dead is found by the heartbeats.
 const RAFT_BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(30),
     timeout: Duration::from_secs(60),
     buffer: None,
+    unacknowledged: None,
 };
 /// For what may take its time: a line that is full of it answers late.
 const BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(10),
     timeout: Duration::from_secs(20),
     buffer: Some(BULK_BUFFER),
+    unacknowledged: None,
 };
 /// Bytes of a bulk connection that the kernel may have under way; it takes twice of what it is told. On a line of 2 Mbit/s
 /// others wait half a second for them, which is less than the session's pings do.
@@ -117,6 +131,14 @@ impl Connector {
     /// # Errors
     /// When the peer cannot be reached within three seconds or is no manager of this cluster.
     pub async fn channel(&self, addr: &str) -> io::Result<Channel> {
+        self.open(addr, MANAGER_UNIT, CALL).await
+    }
+
+    /// As [`Connector::channel`], for an agent's session.
+    ///
+    /// # Errors
+    /// As [`Connector::channel`].
+    pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
         self.open(addr, MANAGER_UNIT, SESSION).await
     }
 
@@ -157,7 +179,7 @@ impl consensus::Connector for Connector {
 
 /// A channel without a certificate of our own to a manager whose root is known.
 pub(crate) async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<Channel> {
-    connect(addr, MANAGER_UNIT, SESSION, move || Arc::clone(&config)).await
+    connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await
 }
 
 async fn tcp(target: &str, buffer: Option<u32>) -> io::Result<TcpStream> {
@@ -205,6 +227,10 @@ async fn connect(
         async move {
             let tcp = tcp(&target, alive.buffer).await?;
             tcp.set_nodelay(true)?;
+            if let Some(limit) = alive.unacknowledged {
+                let millis = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
+                rustix::net::sockopt::set_tcp_user_timeout(&tcp, millis)?;
+            }
             let tls = TlsConnector::from(config).connect(name, tcp).await?;
             Ok::<_, io::Error>(TokioIo::new(tls))
         }

@@ -12,7 +12,7 @@ pub(crate) use handle::{DriverHandle, ProposalError};
 
 use crate::clock::Clock;
 use crate::dispatcher::{Sessions, ask_host};
-use crate::leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken, Witness};
+use crate::leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use crate::machine::{AppliedEntry, Machine};
 use crate::random::OsIds;
 use admission::Admission;
@@ -63,7 +63,7 @@ pub(crate) struct Driver {
     wake: Option<Timestamp>,
     finished: mpsc::Sender<(u64, ProposeError)>,
     /// Hosts that answer though their daemon does not.
-    answers: mpsc::Sender<(NodeId, Witness)>,
+    answers: mpsc::Sender<Input>,
     /// The format that was proposed last; entries behind that proposal may have it.
     raising: u32,
     /// Proposals of the leader that were not admitted, until it is told.
@@ -115,7 +115,7 @@ impl Driver {
         mut inbox: mpsc::Receiver<Command>,
         mut applied: mpsc::UnboundedReceiver<AppliedEntry>,
         mut failures: mpsc::Receiver<(u64, ProposeError)>,
-        mut answering: mpsc::Receiver<(NodeId, Witness)>,
+        mut answering: mpsc::Receiver<Input>,
         mut refusals: mpsc::UnboundedReceiver<(ProposalToken, Refusal)>,
     ) {
         let mut readable = self.raft.readable();
@@ -138,7 +138,7 @@ impl Driver {
                     None => return,
                 },
                 Some((batch, error)) = failures.recv() => self.failed(batch, &error).await,
-                Some((node, witness)) = answering.recv() => self.step(Input::HostAnswers { node, witness }),
+                Some(outcome) = answering.recv() => self.step(outcome),
                 changed = leadership.changed() => match changed {
                     Ok(()) => {}
                     Err(_) => return,
@@ -229,7 +229,10 @@ impl Driver {
     fn carry_out(&mut self, output: Output) {
         match output {
             Output::Propose { token, proposal } => match self.admit(&proposal) {
-                Ok(()) => self.batch.push(Origin::Leader(token), proposal),
+                Ok(()) => {
+                    log_lost_nodes(&proposal);
+                    self.batch.push(Origin::Leader(token), proposal);
+                }
                 Err(refusal) => self.refuse(token, refusal, proposal.request.is_some()),
             },
             Output::Reply { token, result } => {
@@ -484,6 +487,17 @@ impl Driver {
         };
         if !changes.is_empty() {
             self.propose(changes, None);
+        }
+    }
+}
+
+fn log_lost_nodes(proposal: &Proposal) {
+    for change in &proposal.changes {
+        if let Change::SetNodeStatus { id, status } = change
+            && status.state == model::NodeState::Down
+        {
+            let probed = status.presence_port.is_some();
+            tracing::warn!(node = %id, reason = %status.message, probed, "a node is down");
         }
     }
 }

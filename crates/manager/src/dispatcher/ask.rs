@@ -1,6 +1,6 @@
 //! Asks a host whether it is there while its daemon is not.
 
-use crate::leader::Witness;
+use crate::leader::{Input, Witness};
 use model::NodeId;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -12,13 +12,13 @@ use tokio::time::timeout;
 /// An answer that takes longer is none: the next question is under way by then.
 const PATIENCE: Duration = Duration::from_millis(450);
 
-/// Tells `answers` when the connection to `addr` is taken; it is closed at once. A kernel also answers by refusing it, as
+/// Tells `answers` whether the connection to `addr` is taken; it is closed at once. A kernel also answers by refusing it, as
 /// it does where nobody listens.
 pub(crate) fn ask_host(
     node: NodeId,
     addr: SocketAddr,
     witness: Witness,
-    answers: mpsc::Sender<(NodeId, Witness)>,
+    answers: mpsc::Sender<Input>,
 ) {
     tokio::spawn(async move {
         let there = match timeout(PATIENCE, TcpStream::connect(addr)).await {
@@ -28,10 +28,12 @@ pub(crate) fn ask_host(
             }
             Err(_) => false,
         };
-        if there {
-            // The manager may be ending.
-            let _ = answers.send((node, witness)).await;
-        }
+        let outcome = match there {
+            true => Input::HostAnswers { node, witness },
+            false => Input::ProbeFailed { node, witness },
+        };
+        // The manager may be ending.
+        let _ = answers.send(outcome).await;
     });
 }
 
@@ -39,24 +41,23 @@ pub(crate) fn ask_host(
 mod tests {
     use super::*;
 
+    async fn answers(addr: SocketAddr, witness: Witness) -> bool {
+        let (sender, mut outcomes) = mpsc::channel(1);
+        ask_host("a".into(), addr, witness, sender);
+        matches!(outcomes.recv().await.unwrap(), Input::HostAnswers { .. })
+    }
+
     #[tokio::test]
     async fn a_refusal_is_an_answer_of_the_kernel_only() {
-        let (sender, mut answers) = mpsc::channel(4);
-        let ask = |id: &str, addr, witness| ask_host(id.into(), addr, witness, sender.clone());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
-        for witness in [Witness::Kernel, Witness::Presence(addr.port())] {
-            ask("a", addr, witness);
-            assert_eq!(answers.recv().await, Some(("a".into(), witness)));
-        }
+        assert!(answers(addr, Witness::Kernel).await);
+        assert!(answers(addr, Witness::Presence(addr.port())).await);
         // Held by a socket that does not listen, so that nobody else can have taken it.
         let silent = tokio::net::TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let addr = silent.local_addr().unwrap();
-        ask("b", addr, Witness::Kernel);
-        assert_eq!(answers.recv().await, Some(("b".into(), Witness::Kernel)));
-        ask("c", addr, Witness::Presence(addr.port()));
-        drop(sender);
-        assert_eq!(answers.recv().await, None);
+        assert!(answers(addr, Witness::Kernel).await);
+        assert!(!answers(addr, Witness::Presence(addr.port())).await);
     }
 }

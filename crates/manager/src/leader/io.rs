@@ -77,6 +77,13 @@ pub enum Input {
         /// Who answered.
         witness: Witness,
     },
+    /// A node's host was asked whether it is there, and has refused the connection or not answered in time.
+    ProbeFailed {
+        /// Which.
+        node: NodeId,
+        /// Who was asked.
+        witness: Witness,
+    },
     /// A session ended with a sign: the connection was closed or reset. The host is not silent.
     SessionClosed {
         /// Who.
@@ -180,7 +187,7 @@ pub enum Output {
         /// On which session.
         session: SessionId,
     },
-    /// Ask a node's host whether it is there, apart from its daemon. An answer is an [`Input::HostAnswers`].
+    /// Ask a node's host whether it is there, apart from its daemon. The outcome is an [`Input::HostAnswers`] or an [`Input::ProbeFailed`].
     AskHost {
         /// Which.
         node: NodeId,

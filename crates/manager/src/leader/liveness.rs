@@ -31,6 +31,8 @@ const LEAST_SILENCE: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_secs(1);
 /// Messages come at least every half second: who is that close to being quiet has missed one.
 const AS_GOOD_AS_QUIET: Duration = Duration::from_millis(400);
+/// A presence port that does not answer at the start of a session is probed so many times more; then it counts as firewalled.
+const PRESENCE_RETRIES: u32 = 4;
 /// The grace of a task that says none, as in Docker.
 const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 
@@ -48,6 +50,8 @@ struct Presence {
     port: u16,
     /// This manager has reached it.
     reached: bool,
+    /// Probes that may still be sent if one fails.
+    retries: u32,
 }
 
 /// When each node will count as down unless something is heard of it.
@@ -478,8 +482,11 @@ impl Leader {
         let new = here.presence_port;
         let new = new.filter(|port| node.status.presence_port != Some(*port));
         let presence = new.map(|port| {
-            let reached = false;
-            let presence = Presence { port, reached };
+            let presence = Presence {
+                port,
+                reached: false,
+                retries: PRESENCE_RETRIES,
+            };
             self.liveness.presences.insert(node.id.clone(), presence);
             (SocketAddr::new(kernel.ip(), port), Witness::Presence(port))
         });
@@ -504,6 +511,23 @@ impl Leader {
         self.propose_status(step, change.into_iter().collect());
     }
 
+    pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, witness: Witness) {
+        self.liveness.hosts.probe_failed(id);
+        if let Some(presence) = self.liveness.presences.get_mut(id)
+            && witness == Witness::Presence(presence.port)
+            && presence.retries > 0
+            && let Some((node, session)) = step.view.node(id).zip(self.sessions.get(id))
+            && let Some(kernel) = hosts::kernel(node, &session.addr)
+        {
+            presence.retries -= 1;
+            step.out.push(Output::AskHost {
+                node: id.clone(),
+                addr: SocketAddr::new(kernel.ip(), presence.port),
+                witness,
+            });
+        }
+    }
+
     fn ask_host(&self, step: &mut Step<'_>, id: &NodeId) {
         let asked = step.view.node(id).and_then(|node| hosts::witness(node));
         if let Some((addr, witness)) = asked {
@@ -523,8 +547,7 @@ impl Leader {
             return;
         }
         self.liveness.postpone_if_late(step.now);
-        for (id, late) in self.liveness.hosts.whose_turn(step.now) {
-            self.liveness.await_answer(&id, late, step.now);
+        for id in self.liveness.hosts.whose_turn(step.now) {
             self.ask_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);

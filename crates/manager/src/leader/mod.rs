@@ -156,6 +156,7 @@ impl Leader {
                 away,
             } => self.node_leaves(step, &node, session, away),
             Input::HostAnswers { node, witness } => self.host_answers(step, &node, witness),
+            Input::ProbeFailed { node, witness } => self.probe_failed(step, &node, witness),
             Input::SessionClosed { node, session } => self.close_session(step, &node, session),
             Input::Heartbeat { node, session } => self.heard(step, &node, session),
             Input::Follows {

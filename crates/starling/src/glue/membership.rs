@@ -62,7 +62,7 @@ struct ManagerConnector {
 #[async_trait]
 impl Connector for ManagerConnector {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
-        Ok(self.connector.channel(addr).await?)
+        Ok(self.connector.session_channel(addr).await?)
     }
 
     async fn connect_for_bulk(&self, addr: &str) -> Result<Channel, ConnectError> {

@@ -14,6 +14,10 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// Where workers are asked: the port of cluster traffic, which firewalls between nodes let through if any.
 const PORT: u16 = 2377;
 
+/// Probes that must fail in a row before a host counts as silent. Time alone proves nothing: an overloaded leader sends probes
+/// and reads their answers late.
+const FAILURES: u32 = 2;
+
 /// What is known of hosts apart from their daemons.
 #[derive(Default)]
 pub(super) struct Hosts {
@@ -27,6 +31,8 @@ struct Asked {
     /// It counts as silent after this time without an answer; none while nothing follows from that.
     silence: Option<Duration>,
     silent_at: Option<Timestamp>,
+    /// Probes that have failed since the last answer.
+    failures: u32,
 }
 
 /// Where the host's kernel is asked; `addr` is what its session came from. None when that is not known.
@@ -53,6 +59,7 @@ impl Hosts {
             next,
             silence: None,
             silent_at: None,
+            failures: 0,
         };
         self.asked.insert(node.clone(), asked);
     }
@@ -65,6 +72,7 @@ impl Hosts {
             next: now,
             silence: Some(silence),
             silent_at: answers.then(|| now + silence),
+            failures: 0,
         };
         self.asked.insert(node.id.clone(), asked);
     }
@@ -78,7 +86,19 @@ impl Hosts {
         self.answered.insert(node.clone(), now);
         if let Some(asked) = self.asked.get_mut(node) {
             asked.silent_at = asked.silence.map(|silence| now + silence);
+            asked.failures = 0;
         }
+    }
+
+    pub(super) fn probe_failed(&mut self, node: &NodeId) {
+        if let Some(asked) = self.asked.get_mut(node) {
+            asked.failures = asked.failures.saturating_add(1);
+        }
+    }
+
+    pub(super) fn is_unreachable(&self, node: &NodeId) -> bool {
+        let asked = self.asked.get(node);
+        asked.is_none_or(|asked| asked.failures >= FAILURES)
     }
 
     pub(super) fn answered_since(&self, node: &NodeId, then: Timestamp) -> bool {
@@ -91,14 +111,12 @@ impl Hosts {
         times.flatten().min()
     }
 
-    /// Those whose turn it is, each with how late the question comes. A host is not silent while nobody asks it.
-    pub(super) fn whose_turn(&mut self, now: Timestamp) -> Vec<(NodeId, Duration)> {
+    /// Those whose turn it is.
+    pub(super) fn whose_turn(&mut self, now: Timestamp) -> Vec<NodeId> {
         let due = self.asked.iter_mut().filter(|(_, asked)| asked.next <= now);
         let due = due.map(|(node, asked)| {
-            let late = now.since(asked.next);
             asked.next = now + PERIOD;
-            asked.silent_at = asked.silent_at.map(|at| at + late);
-            (node.clone(), late)
+            node.clone()
         });
         due.collect()
     }
@@ -108,6 +126,10 @@ impl Hosts {
         let mut silent = Vec::new();
         for (node, asked) in &mut self.asked {
             if asked.silent_at.is_none_or(|at| at > now) {
+                continue;
+            }
+            if asked.failures < FAILURES {
+                asked.silent_at = Some(now + PERIOD);
                 continue;
             }
             asked.silent_at = asked.silence.map(|silence| now + silence);

@@ -83,21 +83,10 @@ impl Liveness {
             }
             let may_be_slow =
                 deadline.cause == Cause::Silence && now.since(deadline.since) < LONGEST_SILENCE;
-            if deadline.at <= now && may_be_slow && answered(silence) {
+            let may_be_there = answered(silence) || !self.hosts.is_unreachable(id);
+            if deadline.at <= now && may_be_slow && may_be_there {
                 deadline.at = now + LOOK_AGAIN;
             }
-        }
-    }
-
-    /// A host that is asked late has the time to answer. The answer to the last question may be waiting, too: it comes as late
-    /// as the leader is.
-    pub(super) fn await_answer(&mut self, node: &NodeId, late: Duration, now: Timestamp) {
-        if let Some(deadline) = self.deadlines.get_mut(node)
-            && deadline.asked_from.is_some()
-            && late >= LATE
-            && now.since(deadline.since) < LONGEST_SILENCE
-        {
-            deadline.at = deadline.at.max(now + LOOK_AGAIN);
         }
     }
 

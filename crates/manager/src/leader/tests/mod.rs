@@ -153,6 +153,8 @@ impl Agent {
 }
 
 struct Lab {
+    /// The outcomes of probes do not reach the leader.
+    probes_hang: bool,
     store: Store,
     leader: Leader,
     now: Timestamp,
@@ -286,6 +288,7 @@ impl Lab {
             last_request: 0,
             last_session: 0,
             payloads_may_follow: false,
+            probes_hang: false,
             absence_limit: None,
             answering: BTreeSet::new(),
             supervised: BTreeSet::new(),
@@ -381,9 +384,11 @@ impl Lab {
                         Witness::Kernel => &self.answering,
                         Witness::Presence(_) => &self.supervised,
                     };
-                    if lives.contains(&node) {
-                        answers.push(Input::HostAnswers { node, witness });
-                    }
+                    let outcome = match lives.contains(&node) {
+                        true => Input::HostAnswers { node, witness },
+                        false => Input::ProbeFailed { node, witness },
+                    };
+                    answers.extend(Some(outcome).filter(|_| !self.probes_hang));
                 }
                 Output::WakeAt(at) => self.wake = Some(at),
             }

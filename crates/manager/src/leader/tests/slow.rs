@@ -147,3 +147,32 @@ fn steps_on_the_way_to_running_share_an_entry_and_are_not_lost() {
     report(&mut lab, TaskState::Running);
     assert_eq!(task(&lab).status.state, TaskState::Running);
 }
+
+#[test]
+fn a_host_is_down_only_once_probes_of_it_have_failed() {
+    let mut lab = supervised();
+    set_silent(&mut lab, "a", true);
+    lab.probes_hang = true;
+    lab.pass(seconds(20));
+    assert_eq!(lab.state("a"), NodeState::Ready);
+    lab.supervised.remove("a");
+    lab.probes_hang = false;
+    lab.pass(seconds(2));
+    assert_eq!(lab.state("a"), NodeState::Down);
+}
+
+#[test]
+fn a_presence_port_is_probed_again_after_a_failure() {
+    let mut lab = Lab::new(&["a"]);
+    (lab.absence_limit, lab.presence_port) = (Some(seconds(60)), Some(7946));
+    lab.probes_hang = true;
+    lab.connect(&"a".into());
+    lab.settle();
+    lab.probes_hang = false;
+    lab.supervised.insert("a".into());
+    let (node, witness) = ("a".into(), Witness::Presence(7946));
+    lab.step(Input::ProbeFailed { node, witness });
+    lab.settle();
+    let status = &lab.store.node(&"a".into()).expect("there").status;
+    assert_eq!(status.presence_port, Some(7946));
+}
