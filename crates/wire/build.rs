@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.ca.IssueRequest",
             ".starling.objects.Cluster",
             ".starling.objects.LabelledToken",
-            ".starling.objects.PayloadSpec",
+            ".starling.objects.SecretOrConfigSpec",
             ".starling.objects.RegistryAuth",
             ".starling.objects.RootCa",
             ".starling.log.UpdateCluster",
@@ -68,7 +68,7 @@ const ROOTS: [(&str, &str); 6] = [
     ("CLUSTER_SPEC", "objects.ClusterSpec"),
     ("NETWORK_SPEC", "objects.NetworkSpec"),
     ("NODE_SPEC", "objects.NodeSpec"),
-    ("PAYLOAD_SPEC", "objects.PayloadSpec"),
+    ("SECRET_OR_CONFIG_SPEC", "objects.SecretOrConfigSpec"),
     ("SERVICE_SPEC", "objects.ServiceSpec"),
 ];
 

@@ -7,7 +7,7 @@ use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::node::Availability;
 use model::service::{ServiceSpec, UpdateConfig};
-use model::{Node, NodeSpec, payload};
+use model::{Node, NodeSpec, secret_or_config};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -225,7 +225,7 @@ fn sketch(spec: &ServiceSpec) -> String {
         restart.map(|r| (r.condition, r.max_attempts)),
         placement.map(|p| (&p.constraints, &p.preferences, p.max_replicas)),
         task.resources,
-        payload::used_by(&task.container),
+        secret_or_config::used_by(&task.container),
         spec.progress_deadline,
         spec.stopped,
         spec.auto_rebalance,

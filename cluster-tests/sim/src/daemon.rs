@@ -122,7 +122,7 @@ impl World {
                 self.sessions[session].agent_open = false;
             }
             self.hosts[host].life += 1;
-            self.hosts[host].payloads.clear();
+            self.hosts[host].secrets_and_configs.clear();
             if host < MANAGERS {
                 self.crash_manager(host);
             }
@@ -358,7 +358,7 @@ impl World {
         let DownMessage::Assignments(assignments) = message else {
             return false;
         };
-        self.note_payloads(host, assignments);
+        self.note_secrets_and_configs(host, assignments);
         let Some(daemon) = &mut self.hosts[host].daemon else {
             return false;
         };
@@ -371,22 +371,24 @@ impl World {
     }
 
     /// What the host holds after the message, if it follows it.
-    fn note_payloads(&mut self, host: Id, assignments: &Assignments) {
+    fn note_secrets_and_configs(&mut self, host: Id, assignments: &Assignments) {
         let state = &mut self.hosts[host];
         let known = state.daemon.as_ref().map(|d| d.worker.index());
         if known.is_none_or(|known| assignments.index < known) {
             return;
         }
         if assignments.complete {
-            state.payloads.clear();
+            state.secrets_and_configs.clear();
         }
         for change in &assignments.changes {
             match change {
-                AssignmentChange::PutPayload(payload) => {
-                    state.payloads.insert(payload.id.clone());
+                AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                    state
+                        .secrets_and_configs
+                        .insert(secret_or_config.id.clone());
                 }
-                AssignmentChange::RemovePayload(id) => {
-                    state.payloads.remove(id);
+                AssignmentChange::RemoveSecretOrConfig(id) => {
+                    state.secrets_and_configs.remove(id);
                 }
                 _ => {}
             }

@@ -3,10 +3,10 @@
 use super::events::{Event, Id, Work};
 use super::host::{Container, State};
 use super::world::World;
-use agent::worker::{Action, Exit, Failure, Health, Input, Outcome, Payloads};
+use agent::worker::{Action, Exit, Failure, Health, Input, Outcome, SecretsAndConfigs};
 use model::assignment::AssignedTask;
 use model::task::ContainerStatus;
-use model::{TaskId, Timestamp, payload};
+use model::{TaskId, Timestamp, secret_or_config};
 use std::time::Duration;
 
 /// Images whose pull fails now and then while faults last.
@@ -41,9 +41,9 @@ impl World {
             self.fail(|| format!("host {host} begins before it was told everything: {action:?}"));
         }
         let (task, what, time) = match action {
-            Action::Prepare(task, payloads) => {
+            Action::Prepare(task, secrets_and_configs) => {
                 let id = task.id.clone();
-                self.check_payloads(host, &task, &payloads);
+                self.check_secrets_and_configs(host, &task, &secrets_and_configs);
                 self.hosts[host].preparing.insert(id.clone(), *task);
                 (id, Work::Prepare, self.rng.millis(30, 1200))
             }
@@ -156,7 +156,8 @@ impl World {
             return permanent("the container was started before");
         }
         let spec = container.task.spec.clone();
-        let lacks = !payload::used_by(&spec.container).is_empty() && container.prepared_in != life;
+        let lacks =
+            !secret_or_config::used_by(&spec.container).is_empty() && container.prepared_in != life;
         container.state = State::Running { since: now };
         container.status.pid = pid;
         let status = container.status.clone();
@@ -246,10 +247,15 @@ impl World {
     }
 
     /// A task is prepared with all its secrets and configs, and with no others.
-    fn check_payloads(&mut self, host: Id, task: &AssignedTask, payloads: &Payloads) {
-        let used = payload::used_by(&task.spec.container);
-        if !payloads.keys().eq(used.iter()) {
-            let given: Vec<_> = payloads.keys().collect();
+    fn check_secrets_and_configs(
+        &mut self,
+        host: Id,
+        task: &AssignedTask,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) {
+        let used = secret_or_config::used_by(&task.spec.container);
+        if !secrets_and_configs.keys().eq(used.iter()) {
+            let given: Vec<_> = secrets_and_configs.keys().collect();
             self.fail(|| {
                 let id = &task.id;
                 format!("host {host} prepares {id}, which uses {used:?}, with {given:?}")

@@ -9,7 +9,8 @@ use model::assignment::AssignedTask;
 use model::network::{Fact, FactKey, Facts};
 use model::task::{ContainerStatus, GenericResource, GenericValue, Platform, Resources};
 use model::{
-    Change, IdSource, Labels, NodeDescription, NodeId, PayloadId, Proposal, TaskId, Timestamp,
+    Change, IdSource, Labels, NodeDescription, NodeId, Proposal, SecretOrConfigId, TaskId,
+    Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,7 @@ pub(super) struct Host {
     /// Tasks that a worker here has given up, ever.
     pub(super) given_up: BTreeSet<TaskId>,
     /// Secrets and configs that the daemon was sent and has not been told to forget.
-    pub(super) payloads: BTreeSet<PayloadId>,
+    pub(super) secrets_and_configs: BTreeSet<SecretOrConfigId>,
     /// What it knows of networks.
     pub(super) facts: BTreeMap<FactKey, Fact>,
     pub(super) load: Load,
@@ -129,7 +130,7 @@ impl Host {
             },
             started: BTreeSet::new(),
             given_up: BTreeSet::new(),
-            payloads: BTreeSet::new(),
+            secrets_and_configs: BTreeSet::new(),
             facts: BTreeMap::new(),
             load: Load::default(),
             next_pid: 100,

@@ -18,13 +18,13 @@ use super::world::World;
 use super::{Failure, TRACE_LINES};
 use model::control::Write;
 use model::node::{Availability, DrainConfig};
-use model::payload::{FileTarget, PayloadData, SecretRef};
+use model::secret_or_config::{FileTarget, SecretOrConfigData, SecretRef};
 use model::service::{FailureAction, Mode, Service, ServiceSpec, UpdateConfig, UpdateOrder};
 use model::task::{
     GenericResource, GenericValue, Placement, ResourceRequirements, Resources, RestartCondition,
     RestartPolicy, TaskSpec,
 };
-use model::{NodeSpec, PayloadKind, PayloadSpec, SlotKey, TaskState};
+use model::{NodeSpec, SecretOrConfigKind, SecretOrConfigSpec, SlotKey, TaskState};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,21 +126,21 @@ impl World {
                 self.ask(Write::RestartTasks(ids));
             }
             ["secret", name] => {
-                let spec = PayloadSpec {
+                let spec = SecretOrConfigSpec {
                     name: (*name).into(),
-                    data: PayloadData(name.as_bytes().into()),
+                    data: SecretOrConfigData(name.as_bytes().into()),
                     ..Default::default()
                 };
-                self.ask(Write::CreatePayload {
-                    kind: PayloadKind::Secret,
+                self.ask(Write::CreateSecretOrConfig {
+                    kind: SecretOrConfigKind::Secret,
                     spec: Arc::new(spec),
                 });
             }
             ["forget", name] => {
-                let kind = PayloadKind::Secret;
-                let payload = self.checker.reference.payload_by_name(kind, name);
-                let id = payload.ok_or("no such secret")?.id.clone();
-                self.ask(Write::RemovePayload { id, kind });
+                let kind = SecretOrConfigKind::Secret;
+                let secret_or_config = self.checker.reference.secret_or_config_by_name(kind, name);
+                let id = secret_or_config.ok_or("no such secret")?.id.clone();
+                self.ask(Write::RemoveSecretOrConfig { id, kind });
             }
             ["plan", write @ ..] => {
                 let write = self.write(write)?.ok_or("no write to plan")?;
@@ -288,9 +288,10 @@ impl World {
                 "started" => spec.stopped = None,
                 "no-secrets" => task.container.secrets.clear(),
                 "secret" => {
-                    let kind = PayloadKind::Secret;
-                    let payload = self.checker.reference.payload_by_name(kind, value);
-                    let payload = payload.ok_or("no such secret")?;
+                    let kind = SecretOrConfigKind::Secret;
+                    let secret_or_config =
+                        self.checker.reference.secret_or_config_by_name(kind, value);
+                    let secret_or_config = secret_or_config.ok_or("no such secret")?;
                     let file = FileTarget {
                         name: value.into(),
                         uid: "0".into(),
@@ -298,7 +299,7 @@ impl World {
                         mode: 0o444,
                     };
                     task.container.secrets.push(SecretRef {
-                        id: payload.id.clone(),
+                        id: secret_or_config.id.clone(),
                         name: value.into(),
                         file,
                     });

@@ -3,7 +3,7 @@
 use super::events::{DownMessage, Event, Id, Side, UpMessage, session_id};
 use super::world::World;
 use manager::leader::{Input, SessionId};
-use model::{NodeId, PayloadId, Timestamp};
+use model::{NodeId, SecretOrConfigId, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(super) struct Session {
     leader: LeaderSide,
     missed: u32,
     /// Secrets and configs that the leader has sent and not taken back.
-    pub(super) payloads: BTreeSet<PayloadId>,
+    pub(super) secrets_and_configs: BTreeSet<SecretOrConfigId>,
     up: VecDeque<(Timestamp, UpMessage)>,
     down: VecDeque<(Timestamp, DownMessage)>,
 }
@@ -54,7 +54,10 @@ impl World {
             agent_open: true,
             leader: LeaderSide::Unknown,
             missed: 0,
-            payloads: held.iter().flat_map(|held| held.payloads.clone()).collect(),
+            secrets_and_configs: held
+                .iter()
+                .flat_map(|held| held.secrets_and_configs.clone())
+                .collect(),
             up: VecDeque::new(),
             down: VecDeque::new(),
         };

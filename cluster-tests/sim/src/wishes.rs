@@ -5,7 +5,7 @@ use super::world::World;
 use model::control::Write;
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
 use model::node::{Availability, DrainConfig, Role};
-use model::payload::{ConfigRef, FileTarget, PayloadData, SecretEnv, SecretRef};
+use model::secret_or_config::{ConfigRef, FileTarget, SecretEnv, SecretOrConfigData, SecretRef};
 use model::service::{
     EndpointSpec, FailureAction, Mode, RegistryAuth, Service, ServiceSpec, UpdateConfig,
     UpdateOrder,
@@ -14,14 +14,17 @@ use model::task::{
     GenericResource, GenericValue, NetworkAttachment, Placement, ResourceRequirements, Resources,
     RestartCondition, RestartPolicy, TaskSpec,
 };
-use model::{Driver, Labels, NetworkSpec, Node, NodeSpec, Payload, PayloadKind, PayloadSpec};
+use model::{
+    Driver, Labels, NetworkSpec, Node, NodeSpec, SecretOrConfig, SecretOrConfigKind,
+    SecretOrConfigSpec,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Services that clients keep.
 const MAX_SERVICES: usize = 7;
 /// Secrets and configs that clients keep.
-const MAX_PAYLOADS: usize = 6;
+const MAX_SECRETS_AND_CONFIGS: usize = 6;
 /// Labelled join tokens that clients keep.
 const MAX_TOKENS: usize = 2;
 /// Names that clients give: few, so that they clash.
@@ -29,7 +32,7 @@ const NAMES: [&str; 9] = [
     "web", "db", "api", "job", "Web", "cache", "mail", "queue", "agent",
 ];
 /// Names of secrets and configs.
-const PAYLOAD_NAMES: [&str; 5] = ["key", "cert", "Key", "conf", "motd"];
+const SECRET_OR_CONFIG_NAMES: [&str; 5] = ["key", "cert", "Key", "conf", "motd"];
 /// The network that services join.
 const NETWORK: &str = "shop";
 /// Those that do, and the one whose port leads there from outside.
@@ -57,7 +60,7 @@ impl World {
             62..=66 => self.restart_tasks(&service),
             67..=68 => Some(self.rebalance(&services)),
             69..=71 => Some(Write::RemoveService(service.id.clone())),
-            72..=77 => Some(self.change_payloads()),
+            72..=77 => Some(self.change_secrets_and_configs()),
             78..=93 => {
                 let nodes: Vec<Arc<Node>> = self.checker.reference.nodes().cloned().collect();
                 let node = nodes[self.rng.below(nodes.len())].clone();
@@ -85,7 +88,7 @@ impl World {
             12 => task.placement = self.placement(),
             13 => task.restart = self.restart_policy(),
             14 => spec.progress_deadline = self.deadline(),
-            15 => self.use_payloads(&mut task),
+            15 => self.use_secrets_and_configs(&mut task),
             16 => spec.stopped = self.stop_or_start(&mut spec.mode, spec.stopped),
             17 => task.resources = self.resources(),
             18 => spec.auto_rebalance = !spec.auto_rebalance,
@@ -161,76 +164,83 @@ impl World {
         }
     }
 
-    fn change_payloads(&mut self) -> Write {
-        let payloads = self.payloads();
+    fn change_secrets_and_configs(&mut self) -> Write {
+        let secrets_and_configs = self.secrets_and_configs();
         let dice = self.rng.below(10);
-        if payloads.len() < 2 || (dice < 5 && payloads.len() < MAX_PAYLOADS) {
+        if secrets_and_configs.len() < 2
+            || (dice < 5 && secrets_and_configs.len() < MAX_SECRETS_AND_CONFIGS)
+        {
             let kind = if self.rng.chance(60) {
-                PayloadKind::Secret
+                SecretOrConfigKind::Secret
             } else {
-                PayloadKind::Config
+                SecretOrConfigKind::Config
             };
-            let spec = PayloadSpec {
-                name: (*self.rng.pick(&PAYLOAD_NAMES)).to_owned(),
-                data: PayloadData(self.rng.next().to_be_bytes().into()),
+            let spec = SecretOrConfigSpec {
+                name: (*self.rng.pick(&SECRET_OR_CONFIG_NAMES)).to_owned(),
+                data: SecretOrConfigData(self.rng.next().to_be_bytes().into()),
                 ..Default::default()
             };
             let spec = Arc::new(spec);
-            return Write::CreatePayload { kind, spec };
+            return Write::CreateSecretOrConfig { kind, spec };
         }
-        let payload = self.rng.pick(&payloads).clone();
-        let (id, kind) = (payload.id.clone(), payload.kind);
+        let secret_or_config = self.rng.pick(&secrets_and_configs).clone();
+        let (id, kind) = (secret_or_config.id.clone(), secret_or_config.kind);
         if dice < 8 {
-            return Write::RemovePayload { id, kind };
+            return Write::RemoveSecretOrConfig { id, kind };
         }
         let labels = Labels::from([("of".to_owned(), self.rng.below(3).to_string())]);
-        let spec = PayloadSpec {
+        let spec = SecretOrConfigSpec {
             labels,
-            ..PayloadSpec::clone(&payload.spec)
+            ..SecretOrConfigSpec::clone(&secret_or_config.spec)
         };
-        Write::UpdatePayload {
+        Write::UpdateSecretOrConfig {
             id,
             kind,
-            version: payload.meta.version,
+            version: secret_or_config.meta.version,
             spec: Arc::new(spec),
         }
     }
 
-    fn payloads(&self) -> Vec<Arc<Payload>> {
+    fn secrets_and_configs(&self) -> Vec<Arc<SecretOrConfig>> {
         let view = &self.checker.reference;
-        let kinds = [PayloadKind::Secret, PayloadKind::Config];
-        let all = kinds.into_iter().flat_map(|kind| view.payloads(kind));
+        let kinds = [SecretOrConfigKind::Secret, SecretOrConfigKind::Config];
+        let all = kinds
+            .into_iter()
+            .flat_map(|kind| view.secrets_and_configs(kind));
         all.cloned().collect()
     }
 
     /// Some secrets and configs, or none.
-    fn use_payloads(&mut self, task: &mut TaskSpec) {
+    fn use_secrets_and_configs(&mut self, task: &mut TaskSpec) {
         let container = &mut task.container;
         container.secrets.clear();
         container.configs.clear();
         container.secret_env.clear();
-        for payload in self.payloads() {
+        for secret_or_config in self.secrets_and_configs() {
             if !self.rng.chance(35) {
                 continue;
             }
-            let (id, name) = (payload.id.clone(), payload.spec.name.clone());
+            let (id, name) = (
+                secret_or_config.id.clone(),
+                secret_or_config.spec.name.clone(),
+            );
             let file = FileTarget {
                 name: name.clone(),
                 uid: "0".into(),
                 gid: "0".into(),
                 mode: 0o444,
             };
-            match payload.kind {
-                PayloadKind::Config => container.configs.push(ConfigRef {
+            match secret_or_config.kind {
+                SecretOrConfigKind::Config => container.configs.push(ConfigRef {
                     id,
                     name,
                     file: Some(file),
                 }),
-                PayloadKind::Secret if self.rng.chance(30) => {
+                SecretOrConfigKind::Secret if self.rng.chance(30) => {
                     let variable = format!("V_{name}");
                     container.secret_env.push(SecretEnv { id, name, variable });
                 }
-                PayloadKind::Secret => container.secrets.push(SecretRef { id, name, file }),
+                SecretOrConfigKind::Secret => container.secrets.push(SecretRef { id, name, file }),
             }
         }
     }
@@ -318,7 +328,7 @@ impl World {
         task.placement = self.placement();
         task.resources = self.resources();
         if self.rng.chance(40) {
-            self.use_payloads(&mut task);
+            self.use_secrets_and_configs(&mut task);
         }
         let mut spec = ServiceSpec {
             name,

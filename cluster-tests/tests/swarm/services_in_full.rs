@@ -4,7 +4,7 @@
 mod changes;
 mod containers;
 mod modes;
-mod payloads;
+mod secrets_and_configs;
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ fn services_do_what_dockers_do() -> Result<()> {
         ("a global job runs on each node", modes::global_job),
         (
             "secrets and configs in containers",
-            payloads::secrets_and_configs,
+            secrets_and_configs::secrets_and_configs,
         ),
         (
             "health gates an update, which is rolled back",

@@ -210,13 +210,15 @@ async fn carry_out(
     say: &Say,
 ) -> Outcome {
     match action {
-        Action::Prepare(task, payloads) => match executor.prepare(&task, &payloads, say).await {
-            Ok(()) => Outcome::Prepared,
-            Err(error) => {
-                tracing::warn!(task = %task.id, %error, "a task cannot be prepared");
-                Outcome::PrepareFailed(error.into())
+        Action::Prepare(task, secrets_and_configs) => {
+            match executor.prepare(&task, &secrets_and_configs, say).await {
+                Ok(()) => Outcome::Prepared,
+                Err(error) => {
+                    tracing::warn!(task = %task.id, %error, "a task cannot be prepared");
+                    Outcome::PrepareFailed(error.into())
+                }
             }
-        },
+        }
         Action::Start(id) => match executor.start(&id).await {
             Ok(Started { container, checked }) if checked => Outcome::Checked(container),
             Ok(Started { container, .. }) => Outcome::Started(container),

@@ -1,6 +1,6 @@
 //! What the agent needs from whoever makes containers.
 
-use crate::worker::{Existing, Exit, Failure, Health, Payloads};
+use crate::worker::{Existing, Exit, Failure, Health, SecretsAndConfigs};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
@@ -46,13 +46,13 @@ pub trait Executor: Send + Sync + 'static {
     async fn examine(&self, _examination: Examination) -> Option<Symptoms> {
         None
     }
-    /// Gets the image and makes the container with its secrets and configs, all of which are in `payloads`. A
+    /// Gets the image and makes the container with its secrets and configs, all of which are in `secrets_and_configs`. A
     /// container that is there already is no error: it was made by an earlier process, and gets what that one had in
     /// memory. Long waits are told to `say`.
     async fn prepare(
         &self,
         task: &AssignedTask,
-        payloads: &Payloads,
+        secrets_and_configs: &SecretsAndConfigs,
         say: &Say,
     ) -> Result<(), ExecError>;
     /// Returns when this node's networks are ready for the start of a prepared task, however long that takes. A long wait is

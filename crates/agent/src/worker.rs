@@ -24,7 +24,7 @@ mod types;
 
 pub use types::{
     Action, Existing, Exit, Failure, Health, Input, JournalRecord, JournalWrite, Outcome, Output,
-    Payloads, TaskRecord,
+    SecretsAndConfigs, TaskRecord,
 };
 
 use entry::{Entry, Next, Told};
@@ -48,7 +48,7 @@ pub struct Worker {
     index_unwritten: bool,
     entries: BTreeMap<TaskId, Entry>,
     /// Secrets and configs of this node's tasks: in memory only, never in the journal.
-    payloads: Payloads,
+    secrets_and_configs: SecretsAndConfigs,
     /// Tasks that wait for a secret or a config.
     lacking: BTreeSet<TaskId>,
     strays: Strays,
@@ -79,7 +79,7 @@ impl Worker {
             index: 0,
             index_unwritten: false,
             entries: BTreeMap::new(),
-            payloads: Payloads::new(),
+            secrets_and_configs: SecretsAndConfigs::new(),
             lacking: BTreeSet::new(),
             strays: Strays::default(),
             found: false,
@@ -116,7 +116,7 @@ impl Worker {
         let tasks = entries.filter_map(|(id, entry)| Some((id.clone(), entry.listed?)));
         self.synced.then(|| HeldAssignments {
             tasks: tasks.collect(),
-            payloads: self.payloads.keys().cloned().collect(),
+            secrets_and_configs: self.secrets_and_configs.keys().cloned().collect(),
         })
     }
 
@@ -267,8 +267,8 @@ impl Worker {
             let Some(entry) = self.entries.get_mut(id) else {
                 continue;
             };
-            let next = entry.next(now, self.synced, &self.payloads);
-            if entry.lacks_payload {
+            let next = entry.next(now, self.synced, &self.secrets_and_configs);
+            if entry.lacks_secret_or_config {
                 self.lacking.insert(id.clone());
             } else {
                 self.lacking.remove(id);

@@ -2,12 +2,12 @@
 #![forbid(unsafe_code)]
 
 mod address;
-mod guests;
 mod joining;
 mod networks;
+mod standalone_containers;
 
-pub use guests::guest_addresses;
 pub use networks::{NetworkError, network};
+pub use standalone_containers::standalone_container_addresses;
 
 pub use joining::Memory;
 

@@ -109,7 +109,7 @@ pub fn network(
         spec,
         subnets,
         hosts: Vec::new(),
-        guests: Default::default(),
+        standalone_containers: Default::default(),
     })
 }
 

@@ -21,7 +21,7 @@ pub mod image;
 pub mod life;
 pub mod mount;
 pub mod network;
-pub mod payload;
+pub mod secret_or_config;
 pub mod service;
 pub mod starling;
 pub mod swarm;

@@ -117,7 +117,7 @@ fn our_own_additions() {
 
 #[test]
 fn secrets_volumes_and_plans() {
-    use api_types::payload::{ConfigSpec, SecretSpec};
+    use api_types::secret_or_config::{ConfigSpec, SecretSpec};
     use api_types::starling::{Plan, RebalanceResponse, RestartRequest, Token};
     use api_types::volume::{Volume, VolumeCreateRequest, VolumeList};
     same::<SecretSpec>(r#"{"Name":"s","Labels":{},"Data":"aGk=","Templating":{"Name":"golang"}}"#);

@@ -8,15 +8,15 @@ use crate::routes::node_engine;
 use crate::routes::{
     attach, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
-    networks, nodes, payloads, service_actions, service_update, services, swarm, system, tasks,
-    volumes,
+    networks, nodes, secrets_and_configs, service_actions, service_update, services, swarm, system,
+    tasks, volumes,
 };
 use crate::version::{self, Version};
 use crate::{Api, ApiError, build, origin, query};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use model::PayloadKind;
+use model::SecretOrConfigKind;
 
 /// A request as handlers see it.
 pub(crate) struct Call {
@@ -75,7 +75,7 @@ pub(crate) async fn route(
     call.peer.admit(&call, &parts.method, &segments)?;
     match segments[0] {
         "services" => services(call, &parts.method, &segments).await,
-        "secrets" | "configs" => payloads(call, &parts.method, &segments).await,
+        "secrets" | "configs" => secrets_and_configs(call, &parts.method, &segments).await,
         "tasks" | "nodes" | "swarm" => cluster(call, &parts.method, &segments).await,
         "images" | "distribution" => pictures(call, &parts.method, &segments).await,
         _ => host(call, &parts.method, &segments).await,
@@ -121,18 +121,22 @@ async fn services(call: Call, method: &Method, path: &[&str]) -> Result<Response
     }
 }
 
-async fn payloads(call: Call, method: &Method, path: &[&str]) -> Result<Response<Body>, ApiError> {
+async fn secrets_and_configs(
+    call: Call,
+    method: &Method,
+    path: &[&str],
+) -> Result<Response<Body>, ApiError> {
     let kind = if path[0] == "secrets" {
-        PayloadKind::Secret
+        SecretOrConfigKind::Secret
     } else {
-        PayloadKind::Config
+        SecretOrConfigKind::Config
     };
     match (method.as_str(), &path[1..]) {
-        ("GET", []) => payloads::list(call, kind).await,
-        ("POST", ["create"]) => payloads::create(call, kind).await,
-        ("GET", [id]) => payloads::inspect(call, kind, id).await,
-        ("DELETE", [id]) => payloads::remove(call, kind, id).await,
-        ("POST", [id, "update"]) => payloads::update(call, kind, id).await,
+        ("GET", []) => secrets_and_configs::list(call, kind).await,
+        ("POST", ["create"]) => secrets_and_configs::create(call, kind).await,
+        ("GET", [id]) => secrets_and_configs::inspect(call, kind, id).await,
+        ("DELETE", [id]) => secrets_and_configs::remove(call, kind, id).await,
+        ("POST", [id, "update"]) => secrets_and_configs::update(call, kind, id).await,
         _ => missing::refuse(call, method, path).await,
     }
 }

@@ -22,7 +22,6 @@ pub mod manual;
 pub mod network;
 pub mod node;
 pub mod parse;
-pub mod payload;
 pub mod plan;
 pub mod pretty;
 pub mod program;
@@ -30,6 +29,7 @@ mod project;
 pub mod reference;
 pub mod registry;
 pub mod resolver;
+pub mod secret_or_config;
 pub mod service;
 pub mod session;
 pub mod stack;
@@ -159,13 +159,13 @@ pub enum TopCommand {
     Secret {
         /// The verb
         #[command(subcommand)]
-        command: payload::SecretCommand,
+        command: secret_or_config::SecretCommand,
     },
     /// Files for containers
     Config {
         /// The verb
         #[command(subcommand)]
-        command: payload::ConfigCommand,
+        command: secret_or_config::ConfigCommand,
     },
     /// Images
     Image {
@@ -468,8 +468,8 @@ async fn execute(
         TopCommand::Node { command } => node::run(session, command).await,
         TopCommand::Service { command } => service::run(session, command).await,
         TopCommand::Stack { command } => stack::run(session, command).await,
-        TopCommand::Secret { command } => payload::secret(session, command).await,
-        TopCommand::Config { command } => payload::config(session, command).await,
+        TopCommand::Secret { command } => secret_or_config::secret(session, command).await,
+        TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::Volume { command } => volume::run(session, command).await,
         TopCommand::Image { command } => image::run(session, command).await,
         TopCommand::Container { command } => container::run(session, command).await,

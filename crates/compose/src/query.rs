@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::problem::suggestion;
-use crate::{Condition, Error, Files, Payload, Project, Service};
+use crate::{Condition, Error, Files, Project, SecretOrConfig, Service};
 
 impl Project {
     /// An enabled service.
@@ -104,16 +104,16 @@ impl Project {
     pub fn content_of(
         &self,
         key: &str,
-        payload: &Payload,
+        secret_or_config: &SecretOrConfig,
         files: &dyn Files,
     ) -> Result<Vec<u8>, Error> {
-        let Payload {
+        let SecretOrConfig {
             name,
             file,
             environment,
             content,
             ..
-        } = payload;
+        } = secret_or_config;
         let bytes = if let Some(content) = content {
             Ok(content.clone().into_bytes())
         } else if !environment.is_empty() {

@@ -78,7 +78,7 @@ pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
-pub use networks::{ClusterNetworks, NetworkError, Seat, SeatRequest};
+pub use networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
 pub use places::Places;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;

@@ -2,16 +2,16 @@
 //! of them, and what its life means for them. Tasks come with a namespace of their own, and have no part in this.
 
 mod connect;
+mod leases;
 mod links;
 mod prepare;
 mod run;
-mod seats;
 
+pub use leases::{ClusterNetworks, LeaseRequest};
 pub use network::local::{
-    AddressPool, Binding, Cidr, ContainerPort, Driver, Endpoint, EndpointConfig, LocalNetworks,
-    Network, NetworkDefaults, NetworkError, NetworkEvent, Place, Pool, PortConfig, Seat,
+    AddressPool, Binding, Cidr, ContainerPort, Driver, Endpoint, EndpointConfig, Lease,
+    LocalNetworks, Network, NetworkDefaults, NetworkError, NetworkEvent, Place, Pool, PortConfig,
 };
-pub use seats::{ClusterNetworks, SeatRequest};
 
 use crate::config::EngineConfig;
 use crate::container::carried_through;

@@ -9,11 +9,11 @@ mod convert;
 mod image;
 mod mounts;
 pub mod outcome;
-mod payloads;
+mod secrets_and_configs;
 mod tasks;
 mod template;
 
-pub use agent::worker::Payloads;
+pub use agent::worker::SecretsAndConfigs;
 pub use convert::{NodeContext, container_config};
 pub use tasks::{TaskContainer, Tasks};
 

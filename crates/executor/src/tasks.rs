@@ -1,7 +1,9 @@
 //! Containers of a service's tasks: from an assignment to a container, and the life of the latter by task id.
 
 use crate::image::{Pulls, Wanted};
-use crate::{NodeContext, Payloads, TASK_ID_LABEL, container_config, outcome, payloads};
+use crate::{
+    NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome, secrets_and_configs,
+};
 use agent::worker::{Exit, Health};
 use agent::{ExecError, Say};
 use engine::logs::LogLine;
@@ -122,12 +124,12 @@ impl Tasks {
         &self,
         task: &AssignedTask,
         node: &NodeContext,
-        payloads: &Payloads,
+        secrets_and_configs: &SecretsAndConfigs,
         say: &Say,
     ) -> Result<(), ExecError> {
         let config = container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
-        let injected =
-            payloads::injected(task, node, payloads, &config.env).map_err(not_created)?;
+        let injected = secrets_and_configs::injected(task, node, secrets_and_configs, &config.env)
+            .map_err(not_created)?;
         if let Some(view) = self.find(&task.id) {
             self.engine.inject(&view.record.id, injected);
             return Ok(());

@@ -1,4 +1,4 @@
-//! Docker's placeholders in a service's host name, environment, mounts and payloads: what they see.
+//! Docker's placeholders in a service's host name, environment, mounts and secrets and configs: what they see.
 
 use crate::NodeContext;
 use model::assignment::AssignedTask;

@@ -12,7 +12,6 @@ mod dispatcher;
 mod doctor;
 mod driver;
 mod files;
-mod guests;
 pub mod leader;
 mod logs;
 mod machine;
@@ -21,6 +20,7 @@ mod membership;
 mod random;
 mod roles;
 mod server;
+mod standalone_containers;
 pub mod swarm;
 #[cfg(test)]
 mod tests;
@@ -28,9 +28,9 @@ mod tls;
 mod tunnel;
 
 pub use connector::Connector;
-pub use guests::GuestClient;
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::Manager;
 pub use random::OsIds;
+pub use standalone_containers::StandaloneContainerClient;
 pub use swarm::Swarm;

@@ -10,13 +10,13 @@ use crate::credentials::Credentials;
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
 use crate::driver::{Driver, ProposalError};
-use crate::guests::GuestService;
 use crate::leader::Limits;
 use crate::logs::{LogBroker, LogSource, LogStream, LogsService};
 use crate::machine::{EventBatch, EventReader, EventsGone, Machine};
 use crate::membership::MembershipService;
 use crate::roles;
 use crate::server::NodeServer;
+use crate::standalone_containers::StandaloneContainerService;
 use crate::tunnel::{self, Exchange};
 use consensus::{Halt, Leadership, Member, Raft};
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
@@ -194,7 +194,7 @@ impl Manager {
             leader: Arc::clone(&inner.leader),
             sessions: Arc::clone(&inner.sessions),
         };
-        let guests = GuestService {
+        let standalone_containers = StandaloneContainerService {
             gate: gate.clone(),
             here: inner.here.clone(),
             memory: Default::default(),
@@ -211,7 +211,7 @@ impl Manager {
             .add_service(CaServer::new(ca))
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
-            .add_service(GuestsServer::new(guests))
+            .add_service(GuestsServer::new(standalone_containers))
             .add_service(TunnelServer::from_arc(Arc::clone(&inner.tunnels)))
     }
 

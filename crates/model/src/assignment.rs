@@ -3,7 +3,7 @@
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
 use crate::task::{DesiredState, GenericResource, TaskSpec};
-use crate::{Claim, Labels, Payload, PayloadId, ServiceId, TaskId};
+use crate::{Claim, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -46,9 +46,9 @@ pub enum AssignmentChange {
     /// The manager has forgotten the task: stop it if it runs, remove what is left of it.
     Remove(TaskId),
     /// A secret or a config that a task of the node uses. It comes before that task, and is kept in memory only.
-    PutPayload(Arc<Payload>),
+    PutSecretOrConfig(Arc<SecretOrConfig>),
     /// No task of the node uses it any more.
-    RemovePayload(PayloadId),
+    RemoveSecretOrConfig(SecretOrConfigId),
 }
 
 /// A message of the assignment stream.
@@ -71,24 +71,24 @@ pub struct HeldAssignments {
     /// Its tasks, with the desired state that it was last told.
     pub tasks: BTreeMap<TaskId, DesiredState>,
     /// Its secrets and configs.
-    pub payloads: BTreeSet<PayloadId>,
+    pub secrets_and_configs: BTreeSet<SecretOrConfigId>,
 }
 
 /// Digest of a set of assignments: FNV-1a over the tasks' ids and desired states in the order of the ids, then
 /// over the ids of the secrets and configs in their order.
 pub fn digest<'a>(
     tasks: impl Iterator<Item = (&'a TaskId, DesiredState)>,
-    payloads: impl Iterator<Item = &'a PayloadId>,
+    secrets_and_configs: impl Iterator<Item = &'a SecretOrConfigId>,
 ) -> u64 {
     let ordered: BTreeMap<&TaskId, DesiredState> = tasks.collect();
-    let payloads: BTreeSet<&PayloadId> = payloads.collect();
+    let secrets_and_configs: BTreeSet<&SecretOrConfigId> = secrets_and_configs.collect();
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut eat = |byte: u8| hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     for (id, desired) in ordered {
         id.as_str().bytes().for_each(&mut eat);
         eat(desired as u8);
     }
-    for id in payloads {
+    for id in secrets_and_configs {
         id.as_str().bytes().for_each(&mut eat);
     }
     hash

@@ -5,13 +5,13 @@
 //! spec) is not carried along.
 
 use crate::cluster::{JoinSecret, LabelledToken};
-use crate::network::{Attachment, Endpoint, Guest, HostPlace};
+use crate::network::{Attachment, Endpoint, HostPlace, StandaloneContainer};
 use crate::node::{ManagerStatus, Role};
 use crate::service::{RevisionCause, ServiceSpec, UpdateStatus};
 use crate::task::{DesiredState, GenericResource, ReplaceReason, TaskStatus};
 use crate::{
     Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, Node, NodeDescription, NodeId,
-    NodeSpec, NodeStatus, Payload, PayloadId, ServiceId, TaskId, Timestamp,
+    NodeSpec, NodeStatus, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, Timestamp,
 };
 use std::sync::Arc;
 
@@ -209,20 +209,20 @@ pub enum Change {
         id: NodeId,
     },
     /// A secret or a config that did not exist. Refused when its kind has the name already.
-    CreatePayload(Box<Payload>),
+    CreateSecretOrConfig(Box<SecretOrConfig>),
     /// Replaces the labels of a secret or a config.
-    UpdatePayload {
+    UpdateSecretOrConfig {
         /// Which.
-        id: PayloadId,
+        id: SecretOrConfigId,
         /// Refused unless it has this version.
         if_version: u64,
         /// The new labels.
         labels: Labels,
     },
     /// Forgets a secret or a config. Refused while a service uses it.
-    RemovePayload {
+    RemoveSecretOrConfig {
         /// Which.
-        id: PayloadId,
+        id: SecretOrConfigId,
     },
     /// A network that did not exist. Refused when its name, its number or some of its addresses are taken.
     CreateNetwork(Box<Network>),
@@ -234,14 +234,14 @@ pub enum Change {
         hosts: Vec<HostPlace>,
     },
     /// A container that is no task joins a network, or has other names there.
-    PutGuest {
+    PutStandaloneContainer {
         /// Refused unless it is attachable.
         network: NetworkId,
         /// Refused when somebody else has one of its addresses, or another node a container with its id.
-        guest: Arc<Guest>,
+        standalone_container: Arc<StandaloneContainer>,
     },
     /// It leaves again, if it is there.
-    RemoveGuest {
+    RemoveStandaloneContainer {
         /// Which network.
         network: NetworkId,
         /// Its id.

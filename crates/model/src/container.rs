@@ -3,7 +3,7 @@
 //! `None` and an explicit default differ on purpose: a spec is echoed as it was sent, and the comparison
 //! that decides about a restart is structural.
 
-use crate::payload::{ConfigRef, SecretEnv, SecretRef};
+use crate::secret_or_config::{ConfigRef, SecretEnv, SecretRef};
 use crate::{Driver, Labels};
 use std::time::Duration;
 

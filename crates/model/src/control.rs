@@ -5,8 +5,8 @@ use crate::doctor::Diagnosis;
 use crate::plan::Plan;
 use crate::{
     Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId, NodeSpec,
-    Payload, PayloadId, PayloadKind, PayloadSpec, Role, Service, ServiceId, ServiceSpec, Task,
-    TaskId,
+    Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Service,
+    ServiceId, ServiceSpec, Task, TaskId,
 };
 use std::sync::Arc;
 
@@ -49,34 +49,34 @@ pub enum Write {
     /// Has tasks moved to nodes that suit better, under their services' update configuration; all replicated
     /// services when empty. Answers [`Written::Done`].
     Rebalance(Vec<ServiceId>),
-    /// Answers [`Written::Payload`].
-    CreatePayload {
+    /// Answers [`Written::SecretOrConfig`].
+    CreateSecretOrConfig {
         /// Which of the two.
-        kind: PayloadKind,
+        kind: SecretOrConfigKind,
         /// What.
-        spec: Arc<PayloadSpec>,
+        spec: Arc<SecretOrConfigSpec>,
     },
     /// Answers [`Written::Network`].
     CreateNetwork(Arc<NetworkSpec>),
     /// Answers [`Written::Done`].
     RemoveNetwork(NetworkId),
     /// Only labels may change. Answers [`Written::Done`].
-    UpdatePayload {
+    UpdateSecretOrConfig {
         /// Which.
-        id: PayloadId,
+        id: SecretOrConfigId,
         /// Which of the two.
-        kind: PayloadKind,
+        kind: SecretOrConfigKind,
         /// The version that the client read.
         version: u64,
         /// The whole spec as the client sent it; absent data is no change.
-        spec: Arc<PayloadSpec>,
+        spec: Arc<SecretOrConfigSpec>,
     },
     /// Answers [`Written::Done`].
-    RemovePayload {
+    RemoveSecretOrConfig {
         /// Which.
-        id: PayloadId,
+        id: SecretOrConfigId,
         /// Which of the two.
-        kind: PayloadKind,
+        kind: SecretOrConfigKind,
     },
     /// Answers [`Written::Done`].
     UpdateNode {
@@ -131,7 +131,7 @@ pub enum Written {
     /// The new service.
     Service(ServiceId),
     /// The new secret or config.
-    Payload(PayloadId),
+    SecretOrConfig(SecretOrConfigId),
     /// The new network.
     Network(NetworkId),
 }
@@ -148,7 +148,7 @@ pub enum Query {
     /// Tasks.
     Tasks(TaskSelector),
     /// Secrets or configs.
-    Payloads(PayloadKind, Selector<PayloadId>),
+    SecretsAndConfigs(SecretOrConfigKind, Selector<SecretOrConfigId>),
     /// Networks.
     Networks(Selector<NetworkId>),
     /// All volume claims, with those of their nodes that exist.
@@ -198,7 +198,7 @@ pub struct Found {
     /// Tasks, by id, each with whether it is of its service's current spec (Docker's `_up-to-date`).
     pub tasks: Vec<FoundTask>,
     /// Secrets or configs, by id.
-    pub payloads: Vec<Arc<Payload>>,
+    pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     /// Networks, by id.
     pub networks: Vec<Arc<Network>>,
     /// Claims, by volume.

@@ -87,7 +87,7 @@ ids! {
     /// A task: one attempt to run one replica.
     TaskId;
     /// A secret or a config.
-    PayloadId;
+    SecretOrConfigId;
     /// A network.
     NetworkId;
 }

@@ -31,12 +31,12 @@ pub struct Network {
     /// Written by the allocator.
     pub hosts: Vec<HostPlace>,
     /// Containers that are no tasks, by their ids. Written as their nodes ask; they go with their node.
-    pub guests: BTreeMap<String, Arc<Guest>>,
+    pub standalone_containers: BTreeMap<String, Arc<StandaloneContainer>>,
 }
 
 /// A container that is no task, on an attachable network.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Guest {
+pub struct StandaloneContainer {
     /// Its id.
     pub container: String,
     /// Where it runs.
@@ -297,8 +297,8 @@ pub struct MemberFact {
 }
 
 impl MemberFact {
-    /// A [`Guest`] has its container's id for that of a task and that of a service.
-    pub fn is_guest(&self) -> bool {
+    /// A [`StandaloneContainer`] has its container's id for that of a task and that of a service.
+    pub fn is_standalone_container(&self) -> bool {
         self.task.as_str() == self.service.as_str()
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::change::RequestId;
 use crate::control::Written;
-use crate::{Claim, Cluster, Network, Node, NodeId, Payload, Service, ServiceId, Task, Timestamp};
+use crate::{
+    Claim, Cluster, Network, Node, NodeId, SecretOrConfig, Service, ServiceId, Task, Timestamp,
+};
 use std::sync::Arc;
 
 /// The whole state. Objects are shared with the store, not copied.
@@ -19,7 +21,7 @@ pub struct Snapshot {
     /// By id.
     pub nodes: Vec<Arc<Node>>,
     /// Secrets and configs, by id.
-    pub payloads: Vec<Arc<Payload>>,
+    pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     /// By id.
     pub networks: Vec<Arc<Network>>,
     /// By volume.

@@ -211,7 +211,7 @@ fn network() -> Facts {
         vni: 4097,
         data_port: 4789,
         hosts: Vec::new(),
-        guests: Default::default(),
+        standalone_containers: Default::default(),
     };
     let fact = Fact::Network(Arc::new(network));
     [(fact.key(), fact)].into()

@@ -28,7 +28,7 @@ pub use error::NetworkError;
 pub(crate) use names::Overlay;
 pub use network::{Driver, Network};
 pub use place::{Binding, Endpoint, Place};
-pub use wish::{ContainerPort, EndpointConfig, Joining, PortConfig, Request, Seat};
+pub use wish::{ContainerPort, EndpointConfig, Joining, Lease, PortConfig, Request};
 
 use crate::dns::{Names, Upstreams};
 use crate::kernel::{Links, Namespace};

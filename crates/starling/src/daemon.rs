@@ -170,7 +170,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         busy,
         host_ends: Arc::clone(&host_ends),
         tunnels,
-        guests: Arc::default(),
+        standalone_containers: Arc::default(),
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));

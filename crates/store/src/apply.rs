@@ -4,7 +4,7 @@ mod claim;
 mod cluster;
 mod network;
 mod node;
-mod payload;
+mod secret_or_config;
 mod service;
 mod task;
 
@@ -78,7 +78,9 @@ impl Store {
                 .rev()
                 .find_map(|change| match change {
                     Change::CreateService { id, .. } => Some(Written::Service(id.clone())),
-                    Change::CreatePayload(payload) => Some(Written::Payload(payload.id.clone())),
+                    Change::CreateSecretOrConfig(secret_or_config) => {
+                        Some(Written::SecretOrConfig(secret_or_config.id.clone()))
+                    }
                     Change::CreateNetwork(network) => Some(Written::Network(network.id.clone())),
                     _ => None,
                 });
@@ -164,13 +166,13 @@ impl Run<'_> {
             | Change::SetNodeRole { .. }
             | Change::SetNodeManager { .. }
             | Change::RemoveNode { .. } => self.change_node(change),
-            Change::CreatePayload(_)
-            | Change::UpdatePayload { .. }
-            | Change::RemovePayload { .. } => self.change_payload(change),
+            Change::CreateSecretOrConfig(_)
+            | Change::UpdateSecretOrConfig { .. }
+            | Change::RemoveSecretOrConfig { .. } => self.change_secret_or_config(change),
             Change::CreateNetwork(_)
             | Change::SetNetworkHosts { .. }
-            | Change::PutGuest { .. }
-            | Change::RemoveGuest { .. }
+            | Change::PutStandaloneContainer { .. }
+            | Change::RemoveStandaloneContainer { .. }
             | Change::RemoveNetwork { .. } => self.change_network(change),
             Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
                 self.change_claim(change)

@@ -67,7 +67,7 @@ impl Dirty {
                 self.nodes.insert(id.clone());
             }
             // Services are checked for their secrets and configs when they are written; a loop needs none of them.
-            Event::Payload(_) => {}
+            Event::SecretOrConfig(_) => {}
             // Whoever waits for an address is tried again when one is free.
             Event::Network(_) => self.room = true,
             // It concerns the tasks on its node, and those that wait for one.

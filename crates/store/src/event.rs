@@ -1,7 +1,7 @@
 //! What an applied entry did to the objects.
 
 use crate::object::{Changed, Kind};
-use model::{Claim, Cluster, Network, Node, Payload, Service, Task};
+use model::{Claim, Cluster, Network, Node, SecretOrConfig, Service, Task};
 
 /// One change of one object.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,7 +15,7 @@ pub enum Event {
     /// A node.
     Node(Changed<Node>),
     /// A secret or a config: which of the two is in the object.
-    Payload(Changed<Payload>),
+    SecretOrConfig(Changed<SecretOrConfig>),
     /// A network.
     Network(Changed<Network>),
     /// A volume claim.
@@ -30,7 +30,7 @@ impl Event {
             Event::Service(changed) => changed.kind,
             Event::Task(changed) => changed.kind,
             Event::Node(changed) => changed.kind,
-            Event::Payload(changed) => changed.kind,
+            Event::SecretOrConfig(changed) => changed.kind,
             Event::Network(changed) => changed.kind,
             Event::Claim(changed) => changed.kind,
         }

@@ -1,7 +1,7 @@
 //! What a user writes for an object: a full id, else a full name, else a unique prefix of an id (Docker's rule).
 
 use crate::Store;
-use model::{Network, Node, Payload, PayloadKind, Service, Task};
+use model::{Network, Node, SecretOrConfig, SecretOrConfigKind, Service, Task};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,20 +59,20 @@ impl Store {
         find("network", reference, &self.tables.networks, |_| true, named)
     }
     /// The secret or config that `reference` names.
-    pub fn find_payload(
+    pub fn find_secret_or_config(
         &self,
-        kind: PayloadKind,
+        kind: SecretOrConfigKind,
         reference: &str,
-    ) -> Result<&Arc<Payload>, FindError> {
+    ) -> Result<&Arc<SecretOrConfig>, FindError> {
         let named = |_: &str| {
-            let named = self.payload_by_name(kind, reference);
+            let named = self.secret_or_config_by_name(kind, reference);
             named.into_iter().collect()
         };
-        let is_kind = |p: &Payload| p.kind == kind;
+        let is_kind = |p: &SecretOrConfig| p.kind == kind;
         find(
             kind.name(),
             reference,
-            &self.tables.payloads,
+            &self.tables.secrets_and_configs,
             is_kind,
             named,
         )

@@ -4,12 +4,13 @@ use crate::indexes::Holder;
 use crate::tables::Tables;
 use crate::usage::{covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
-use model::network::{Attachment, Guest, HostPlace, Port, PublishMode};
+use model::network::{Attachment, HostPlace, Port, PublishMode, StandaloneContainer};
 use model::node::{Availability, NodeState};
 use model::task::GenericResource;
 use model::{
-    Cluster, DesiredState, Network, NetworkId, NewTask, Node, NodeId, Payload, PayloadId, Refusal,
-    Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskState, payload,
+    Cluster, DesiredState, Network, NetworkId, NewTask, Node, NodeId, Refusal, SecretOrConfig,
+    SecretOrConfigId, Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskState,
+    secret_or_config,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,9 +84,12 @@ impl Tables {
         let node = self.nodes.get(id).cloned();
         node.ok_or_else(|| not_found("node", id.as_str()))
     }
-    pub(crate) fn known_payload(&self, id: &PayloadId) -> Result<Arc<Payload>, Refusal> {
-        let payload = self.payloads.get(id).cloned();
-        payload.ok_or_else(|| not_found("secret or config", id.as_str()))
+    pub(crate) fn known_secret_or_config(
+        &self,
+        id: &SecretOrConfigId,
+    ) -> Result<Arc<SecretOrConfig>, Refusal> {
+        let secret_or_config = self.secrets_and_configs.get(id).cloned();
+        secret_or_config.ok_or_else(|| not_found("secret or config", id.as_str()))
     }
 
     pub(crate) fn known_network(&self, id: &NetworkId) -> Result<Arc<Network>, Refusal> {
@@ -122,7 +126,7 @@ impl Tables {
         let ends = |holder: &Holder| match holder {
             Holder::Node(_) => true,
             // A node that is down cannot say that its containers have ended.
-            Holder::Guest(node, _) => self
+            Holder::StandaloneContainer(node, _) => self
                 .nodes
                 .get(node)
                 .is_none_or(|node| node.status.state == NodeState::Down),
@@ -186,22 +190,31 @@ impl Tables {
         })
     }
 
-    pub(crate) fn guest_may_join(&self, network: &Network, guest: &Guest) -> Result<(), Refusal> {
-        self.known_node(&guest.node)?;
+    pub(crate) fn standalone_container_may_join(
+        &self,
+        network: &Network,
+        standalone_container: &StandaloneContainer,
+    ) -> Result<(), Refusal> {
+        self.known_node(&standalone_container.node)?;
         ensure(
             network.spec.attachable,
             "only tasks join a network that is not attachable",
         )?;
-        let known = network.guests.get(&guest.container);
+        let known = network
+            .standalone_containers
+            .get(&standalone_container.container);
         ensure(
-            known.is_none_or(|known| known.node == guest.node),
+            known.is_none_or(|known| known.node == standalone_container.node),
             "another node has a container with this id on the network",
         )?;
         let attachment = Attachment {
             network: network.id.clone(),
-            addresses: guest.addresses.clone(),
+            addresses: standalone_container.addresses.clone(),
         };
-        let holder = Holder::Guest(guest.node.clone(), guest.container.clone());
+        let holder = Holder::StandaloneContainer(
+            standalone_container.node.clone(),
+            standalone_container.container.clone(),
+        );
         self.addresses_are_free(&[attachment], &holder)
     }
 
@@ -221,33 +234,36 @@ impl Tables {
         })
     }
 
-    pub(crate) fn payload_name_is_free(&self, payload: &Payload) -> Result<(), Refusal> {
-        let name = payload.spec.name.to_ascii_lowercase();
+    pub(crate) fn secret_or_config_name_is_free(
+        &self,
+        secret_or_config: &SecretOrConfig,
+    ) -> Result<(), Refusal> {
+        let name = secret_or_config.spec.name.to_ascii_lowercase();
         if self
             .indexes
-            .payload_names
-            .contains_key(&(payload.kind, name))
+            .secret_or_config_names
+            .contains_key(&(secret_or_config.kind, name))
         {
             return Err(Refusal::NameTaken {
-                kind: payload.kind.name(),
-                name: payload.spec.name.clone(),
+                kind: secret_or_config.kind.name(),
+                name: secret_or_config.spec.name.clone(),
             });
         }
         Ok(())
     }
 
     /// All secrets and configs that tasks of `spec` need exist.
-    pub(crate) fn payloads_are_there(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
-        let used = payload::used_by(&spec.task.container);
+    pub(crate) fn secrets_and_configs_are_there(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
+        let used = secret_or_config::used_by(&spec.task.container);
         used.iter().try_for_each(|id| {
-            self.known_payload(id)?;
+            self.known_secret_or_config(id)?;
             Ok(())
         })
     }
 
-    pub(crate) fn payload_is_unused(&self, id: &PayloadId) -> Result<(), Refusal> {
+    pub(crate) fn secret_or_config_is_unused(&self, id: &SecretOrConfigId) -> Result<(), Refusal> {
         ensure(
-            !self.indexes.payload_users.contains_key(id),
+            !self.indexes.secret_or_config_users.contains_key(id),
             "a secret or config that a service uses cannot be removed",
         )
     }

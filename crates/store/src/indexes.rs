@@ -3,8 +3,8 @@
 use crate::{GenericUse, Usage};
 use model::network::{Attachment, Endpoint, Protocol, PublishMode};
 use model::{
-    Network, NetworkId, NodeId, Payload, PayloadId, PayloadKind, Service, ServiceId, SlotKey, Task,
-    TaskId, TaskState, payload,
+    Network, NetworkId, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Service,
+    ServiceId, SlotKey, Task, TaskId, TaskState, secret_or_config,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,7 +19,7 @@ pub(crate) struct Indexes {
     /// Services that wait for their dependencies.
     pub(crate) held: BTreeSet<ServiceId>,
     /// Secrets and configs by lower-case name.
-    pub(crate) payload_names: BTreeMap<(PayloadKind, String), PayloadId>,
+    pub(crate) secret_or_config_names: BTreeMap<(SecretOrConfigKind, String), SecretOrConfigId>,
     /// Networks by name.
     pub(crate) network_names: BTreeMap<String, NetworkId>,
     /// Who has which address on a network.
@@ -27,7 +27,7 @@ pub(crate) struct Indexes {
     /// Ports that all hosts publish, with their service.
     pub(crate) ports: BTreeMap<(Protocol, u16), ServiceId>,
     /// Services whose present specification uses a secret or config; no entry is none.
-    pub(crate) payload_users: BTreeMap<PayloadId, BTreeSet<ServiceId>>,
+    pub(crate) secret_or_config_users: BTreeMap<SecretOrConfigId, BTreeSet<ServiceId>>,
     /// Tasks by service, also of services that are gone.
     pub(crate) services: BTreeMap<ServiceId, OfService>,
     /// Tasks by node, also of nodes that are gone.
@@ -48,7 +48,7 @@ pub enum Holder {
     /// A host itself.
     Node(NodeId),
     /// The container with this id on a node, which is no task.
-    Guest(NodeId, String),
+    StandaloneContainer(NodeId, String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -80,12 +80,19 @@ fn addresses(attachments: &[Attachment]) -> impl Iterator<Item = (NetworkId, IpA
 fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, Holder)> {
     let hosts = network.hosts.iter();
     let hosts = hosts.map(|place| (&place.addresses, Holder::Node(place.node.clone())));
-    let guests = network.guests.iter();
-    let guests = guests.map(|(id, g)| (&g.addresses, Holder::Guest(g.node.clone(), id.clone())));
-    hosts.chain(guests).flat_map(move |(addresses, holder)| {
-        let addresses = addresses.iter();
-        addresses.map(move |address| (network.id.clone(), address.addr(), holder.clone()))
-    })
+    let standalone_containers = network.standalone_containers.iter();
+    let standalone_containers = standalone_containers.map(|(id, g)| {
+        (
+            &g.addresses,
+            Holder::StandaloneContainer(g.node.clone(), id.clone()),
+        )
+    });
+    hosts
+        .chain(standalone_containers)
+        .flat_map(move |(addresses, holder)| {
+            let addresses = addresses.iter();
+            addresses.map(move |address| (network.id.clone(), address.addr(), holder.clone()))
+        })
 }
 
 /// What all hosts publish for a service.
@@ -150,11 +157,11 @@ impl Indexes {
             self.global.remove(&old.id);
             self.held.remove(&old.id);
             let specs = old.specs_in_use();
-            for id in specs.flat_map(|spec| payload::used_by(&spec.task.container)) {
-                if let Some(users) = self.payload_users.get_mut(&id) {
+            for id in specs.flat_map(|spec| secret_or_config::used_by(&spec.task.container)) {
+                if let Some(users) = self.secret_or_config_users.get_mut(&id) {
                     users.remove(&old.id);
                     if users.is_empty() {
-                        self.payload_users.remove(&id);
+                        self.secret_or_config_users.remove(&id);
                     }
                 }
             }
@@ -174,20 +181,25 @@ impl Indexes {
                 self.global.insert(new.id.clone());
             }
             let specs = new.specs_in_use();
-            for id in specs.flat_map(|spec| payload::used_by(&spec.task.container)) {
-                let users = self.payload_users.entry(id).or_default();
+            for id in specs.flat_map(|spec| secret_or_config::used_by(&spec.task.container)) {
+                let users = self.secret_or_config_users.entry(id).or_default();
                 users.insert(new.id.clone());
             }
         }
     }
 
-    pub(crate) fn payload_changed(&mut self, old: Option<&Payload>, new: Option<&Payload>) {
-        let name = |p: &Payload| (p.kind, p.spec.name.to_ascii_lowercase());
+    pub(crate) fn secret_or_config_changed(
+        &mut self,
+        old: Option<&SecretOrConfig>,
+        new: Option<&SecretOrConfig>,
+    ) {
+        let name = |p: &SecretOrConfig| (p.kind, p.spec.name.to_ascii_lowercase());
         if let Some(old) = old {
-            self.payload_names.remove(&name(old));
+            self.secret_or_config_names.remove(&name(old));
         }
         if let Some(new) = new {
-            self.payload_names.insert(name(new), new.id.clone());
+            self.secret_or_config_names
+                .insert(name(new), new.id.clone());
         }
     }
 

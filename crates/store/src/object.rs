@@ -3,8 +3,8 @@
 use crate::Event;
 use crate::tables::Tables;
 use model::{
-    Claim, Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
-    ServiceId, Task, TaskId,
+    Claim, Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, SecretOrConfig,
+    SecretOrConfigId, Service, ServiceId, Task, TaskId,
 };
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +44,7 @@ objects! {
     Service id ServiceId;
     Task id TaskId;
     Node id NodeId;
-    Payload id PayloadId;
+    SecretOrConfig id SecretOrConfigId;
     Network id NetworkId;
     Claim volume String;
 }

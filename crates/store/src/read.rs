@@ -4,8 +4,8 @@ use crate::{AppliedRequest, GenericUse, Holder, Store, Usage};
 use model::change::RequestId;
 use model::network::Protocol;
 use model::{
-    Cluster, Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKind, Service, ServiceId,
-    SlotKey, Task, TaskId, Timestamp,
+    Cluster, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
+    SecretOrConfigKind, Service, ServiceId, SlotKey, Task, TaskId, Timestamp,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -74,26 +74,33 @@ impl Store {
     }
 
     /// The secret or config with this id.
-    pub fn payload(&self, id: &PayloadId) -> Option<&Arc<Payload>> {
-        self.tables.payloads.get(id)
+    pub fn secret_or_config(&self, id: &SecretOrConfigId) -> Option<&Arc<SecretOrConfig>> {
+        self.tables.secrets_and_configs.get(id)
     }
     /// All secrets, or all configs, by id.
-    pub fn payloads(&self, kind: PayloadKind) -> impl Iterator<Item = &Arc<Payload>> {
-        let payloads = self.tables.payloads.values();
-        payloads.filter(move |p| p.kind == kind)
+    pub fn secrets_and_configs(
+        &self,
+        kind: SecretOrConfigKind,
+    ) -> impl Iterator<Item = &Arc<SecretOrConfig>> {
+        let secrets_and_configs = self.tables.secrets_and_configs.values();
+        secrets_and_configs.filter(move |p| p.kind == kind)
     }
     /// The secret or config with this name, compared without case.
-    pub fn payload_by_name(&self, kind: PayloadKind, name: &str) -> Option<&Arc<Payload>> {
+    pub fn secret_or_config_by_name(
+        &self,
+        kind: SecretOrConfigKind,
+        name: &str,
+    ) -> Option<&Arc<SecretOrConfig>> {
         let key = (kind, name.to_ascii_lowercase());
-        let id = self.tables.indexes.payload_names.get(&key)?;
-        self.tables.payloads.get(id)
+        let id = self.tables.indexes.secret_or_config_names.get(&key)?;
+        self.tables.secrets_and_configs.get(id)
     }
     /// Services whose present specification uses a secret or config, by id.
     pub fn services_using<'a>(
         &'a self,
-        id: &PayloadId,
+        id: &SecretOrConfigId,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
-        let users = self.tables.indexes.payload_users.get(id);
+        let users = self.tables.indexes.secret_or_config_users.get(id);
         let ids = users.into_iter().flatten();
         ids.filter_map(|id| self.tables.services.get(id))
     }

@@ -5,7 +5,7 @@
 //! that they will ever have is in it, names and all.
 
 use crate::{Changed, Event, Store};
-use model::{Change, Claim, Network, Node, Payload, Service, ServiceSpec, Task};
+use model::{Change, Claim, Network, Node, SecretOrConfig, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
@@ -77,8 +77,8 @@ fn both_services(old: Option<&Service>, new: Option<&Service>) -> (u64, u64) {
     (measure(left) + object(old), measure(added) + object(new))
 }
 
-fn payload(payload: &Payload) -> u64 {
-    OBJECT + length(&payload.spec) + payload.spec.data.0.len() as u64
+fn secret_or_config(secret_or_config: &SecretOrConfig) -> u64 {
+    OBJECT + length(&secret_or_config.spec) + secret_or_config.spec.data.0.len() as u64
 }
 
 fn task(task: &Task) -> u64 {
@@ -115,7 +115,9 @@ fn of_event(event: &Event) -> (u64, u64) {
         Event::Service(Changed { old, new, .. }) => both_services(old.as_deref(), new.as_deref()),
         Event::Task(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), task),
         Event::Node(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), node),
-        Event::Payload(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), payload),
+        Event::SecretOrConfig(Changed { old, new, .. }) => {
+            both(old.as_deref(), new.as_deref(), secret_or_config)
+        }
         Event::Network(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), network),
         Event::Claim(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), claim),
     }
@@ -148,8 +150,8 @@ impl Store {
                 }
                 spec(new) + tasks(new, old.spec.replicas())
             }
-            Change::CreatePayload(new) => payload(new),
-            Change::UpdatePayload { labels, .. } => length(labels),
+            Change::CreateSecretOrConfig(new) => secret_or_config(new),
+            Change::UpdateSecretOrConfig { labels, .. } => length(labels),
             Change::CreateNode(new) => node(new),
             Change::CreateNetwork(new) => network(new),
             Change::UpdateNodeSpec { spec, .. } => length(spec),
@@ -166,9 +168,14 @@ impl Store {
         let services: u64 = self.services().map(|s| service(s)).sum();
         let tasks: u64 = self.tables.tasks.values().map(|t| task(t)).sum();
         let nodes: u64 = self.nodes().map(|n| node(n)).sum();
-        let payloads: u64 = self.tables.payloads.values().map(|p| payload(p)).sum();
+        let secrets_and_configs: u64 = self
+            .tables
+            .secrets_and_configs
+            .values()
+            .map(|p| secret_or_config(p))
+            .sum();
         let networks: u64 = self.networks().map(|n| network(n)).sum();
         let claims: u64 = self.claims().map(|c| claim(c)).sum();
-        services + tasks + nodes + payloads + networks + claims
+        services + tasks + nodes + secrets_and_configs + networks + claims
     }
 }

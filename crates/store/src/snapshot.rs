@@ -15,7 +15,7 @@ impl Store {
             services: self.tables.services.values().cloned().collect(),
             tasks: self.tables.tasks.values().cloned().collect(),
             nodes: self.tables.nodes.values().cloned().collect(),
-            payloads: self.tables.payloads.values().cloned().collect(),
+            secrets_and_configs: self.tables.secrets_and_configs.values().cloned().collect(),
             networks: self.tables.networks.values().cloned().collect(),
             claims: self.tables.claims.values().cloned().collect(),
             requests: self.requests.iter().cloned().collect(),
@@ -47,8 +47,8 @@ impl Store {
         for node in snapshot.nodes {
             store.put(node);
         }
-        for payload in snapshot.payloads {
-            store.put(payload);
+        for secret_or_config in snapshot.secrets_and_configs {
+            store.put(secret_or_config);
         }
         for network in snapshot.networks {
             store.put(network);

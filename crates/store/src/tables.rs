@@ -4,8 +4,8 @@ use crate::Event;
 use crate::indexes::Indexes;
 use crate::object::{Stored, Table, replace};
 use model::{
-    Claim, Cluster, ClusterId, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
-    ServiceId, Task, TaskId,
+    Claim, Cluster, ClusterId, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
+    Service, ServiceId, Task, TaskId,
 };
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct Tables {
     pub(crate) services: Table<Service>,
     pub(crate) tasks: Table<Task>,
     pub(crate) nodes: Table<Node>,
-    pub(crate) payloads: Table<Payload>,
+    pub(crate) secrets_and_configs: Table<SecretOrConfig>,
     pub(crate) networks: Table<Network>,
     pub(crate) claims: Table<Claim>,
     pub(crate) indexes: Indexes,
@@ -52,12 +52,12 @@ impl Stored for Node {
     }
 }
 
-impl Stored for Payload {
-    fn set(tables: &mut Tables, id: PayloadId, new: Option<Arc<Self>>) -> Event {
-        let changed = replace(&mut tables.payloads, id, new);
+impl Stored for SecretOrConfig {
+    fn set(tables: &mut Tables, id: SecretOrConfigId, new: Option<Arc<Self>>) -> Event {
+        let changed = replace(&mut tables.secrets_and_configs, id, new);
         let (old, new) = (changed.old.as_deref(), changed.new.as_deref());
-        tables.indexes.payload_changed(old, new);
-        Event::Payload(changed)
+        tables.indexes.secret_or_config_changed(old, new);
+        Event::SecretOrConfig(changed)
     }
 }
 
@@ -88,7 +88,7 @@ impl Tables {
             Event::Service(changed) => Service::set(self, changed.id, changed.old),
             Event::Task(changed) => Task::set(self, changed.id, changed.old),
             Event::Node(changed) => Node::set(self, changed.id, changed.old),
-            Event::Payload(changed) => Payload::set(self, changed.id, changed.old),
+            Event::SecretOrConfig(changed) => SecretOrConfig::set(self, changed.id, changed.old),
             Event::Network(changed) => Network::set(self, changed.id, changed.old),
             Event::Claim(changed) => Claim::set(self, changed.id, changed.old),
         };

@@ -45,7 +45,7 @@ impl Touched {
             }
             Event::Cluster(_)
             | Event::Service(_)
-            | Event::Payload(_)
+            | Event::SecretOrConfig(_)
             | Event::Network(_)
             | Event::Claim(_) => {}
         }

@@ -57,27 +57,31 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
         Write::RemoveService(id) => Kind::RemoveService(id.as_str().into()),
         Write::RestartTasks(tasks) => Kind::RestartTasks(ids(tasks)),
         Write::Rebalance(services) => Kind::Rebalance(ids(services)),
-        Write::CreatePayload { kind, spec } => Kind::CreatePayload(pb::CreatePayload {
-            kind: kind.to_wire(),
-            spec: Some(spec.as_ref().into()),
-        }),
+        Write::CreateSecretOrConfig { kind, spec } => {
+            Kind::CreateSecretOrConfig(pb::CreateSecretOrConfig {
+                kind: kind.to_wire(),
+                spec: Some(spec.as_ref().into()),
+            })
+        }
         Write::CreateNetwork(spec) => Kind::CreateNetwork(spec.as_ref().into()),
         Write::RemoveNetwork(id) => Kind::RemoveNetwork(id.as_str().into()),
-        Write::UpdatePayload {
+        Write::UpdateSecretOrConfig {
             id,
             kind,
             version,
             spec,
-        } => Kind::UpdatePayload(pb::UpdatePayload {
+        } => Kind::UpdateSecretOrConfig(pb::UpdateSecretOrConfig {
             id: id.as_str().into(),
             kind: kind.to_wire(),
             version: *version,
             spec: Some(spec.as_ref().into()),
         }),
-        Write::RemovePayload { id, kind } => Kind::RemovePayload(pb::RemovePayload {
-            id: id.as_str().into(),
-            kind: kind.to_wire(),
-        }),
+        Write::RemoveSecretOrConfig { id, kind } => {
+            Kind::RemoveSecretOrConfig(pb::RemoveSecretOrConfig {
+                id: id.as_str().into(),
+                kind: kind.to_wire(),
+            })
+        }
         Write::UpdateNode { id, version, spec } => Kind::UpdateNode(pb::UpdateNode {
             id: id.as_str().into(),
             version: *version,
@@ -125,19 +129,19 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
         Kind::RemoveService(id) => Write::RemoveService(id.into()),
         Kind::RestartTasks(tasks) => Write::RestartTasks(read_ids(tasks)),
         Kind::Rebalance(services) => Write::Rebalance(read_ids(services)),
-        Kind::CreatePayload(create) => Write::CreatePayload {
+        Kind::CreateSecretOrConfig(create) => Write::CreateSecretOrConfig {
             kind: Enumeration::from_wire(create.kind)?,
             spec: Arc::new(need("the spec of a secret or config", create.spec)?.into()),
         },
         Kind::CreateNetwork(spec) => Write::CreateNetwork(Arc::new(spec.try_into()?)),
         Kind::RemoveNetwork(id) => Write::RemoveNetwork(id.into()),
-        Kind::UpdatePayload(update) => Write::UpdatePayload {
+        Kind::UpdateSecretOrConfig(update) => Write::UpdateSecretOrConfig {
             id: update.id.into(),
             kind: Enumeration::from_wire(update.kind)?,
             version: update.version,
             spec: Arc::new(need("the spec of a secret or config", update.spec)?.into()),
         },
-        Kind::RemovePayload(remove) => Write::RemovePayload {
+        Kind::RemoveSecretOrConfig(remove) => Write::RemoveSecretOrConfig {
             id: remove.id.into(),
             kind: Enumeration::from_wire(remove.kind)?,
         },
@@ -172,7 +176,7 @@ impl From<&Result<Written, ControlError>> for pb::WriteReply {
         let reply = match result {
             Ok(Written::Done) => Reply::Done(pb::Done {}),
             Ok(Written::Service(id)) => Reply::Service(id.as_str().into()),
-            Ok(Written::Payload(id)) => Reply::Payload(id.as_str().into()),
+            Ok(Written::SecretOrConfig(id)) => Reply::SecretOrConfig(id.as_str().into()),
             Ok(Written::Network(id)) => Reply::Network(id.as_str().into()),
             Err(error) => Reply::Error(error.into()),
         };
@@ -187,7 +191,7 @@ impl TryFrom<pb::WriteReply> for Result<Written, ControlError> {
         Ok(match need("the answer (or it is unknown)", reply.reply)? {
             Reply::Done(pb::Done {}) => Ok(Written::Done),
             Reply::Service(id) => Ok(Written::Service(id.into())),
-            Reply::Payload(id) => Ok(Written::Payload(id.into())),
+            Reply::SecretOrConfig(id) => Ok(Written::SecretOrConfig(id.into())),
             Reply::Network(id) => Ok(Written::Network(id.into())),
             Reply::Error(error) => Err(error.try_into()?),
         })

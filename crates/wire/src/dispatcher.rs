@@ -51,8 +51,12 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             desired: desired.to_wire(),
         }),
         AssignmentChange::Remove(id) => Kind::Remove(id.as_str().into()),
-        AssignmentChange::PutPayload(payload) => Kind::PutPayload(payload.as_ref().into()),
-        AssignmentChange::RemovePayload(id) => Kind::RemovePayload(id.as_str().into()),
+        AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+            Kind::PutSecretOrConfig(secret_or_config.as_ref().into())
+        }
+        AssignmentChange::RemoveSecretOrConfig(id) => {
+            Kind::RemoveSecretOrConfig(id.as_str().into())
+        }
     };
     pb::AssignmentChange { change: Some(kind) }
 }
@@ -95,8 +99,10 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
             AssignmentChange::SetDesired(set.id.into(), Enumeration::from_wire(set.desired)?)
         }
         Kind::Remove(id) => AssignmentChange::Remove(id.into()),
-        Kind::PutPayload(payload) => AssignmentChange::PutPayload(Arc::new(payload.try_into()?)),
-        Kind::RemovePayload(id) => AssignmentChange::RemovePayload(id.into()),
+        Kind::PutSecretOrConfig(secret_or_config) => {
+            AssignmentChange::PutSecretOrConfig(Arc::new(secret_or_config.try_into()?))
+        }
+        Kind::RemoveSecretOrConfig(id) => AssignmentChange::RemoveSecretOrConfig(id.into()),
     })
 }
 
@@ -108,7 +114,11 @@ impl From<&HeldAssignments> for pb::HeldAssignments {
         });
         pb::HeldAssignments {
             tasks: tasks.collect(),
-            payloads: held.payloads.iter().map(ToString::to_string).collect(),
+            secrets_and_configs: held
+                .secrets_and_configs
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         }
     }
 }
@@ -121,7 +131,11 @@ impl TryFrom<pb::HeldAssignments> for HeldAssignments {
         let tasks = held.tasks.into_iter().map(task);
         Ok(HeldAssignments {
             tasks: tasks.collect::<Result<_, DecodeError>>()?,
-            payloads: held.payloads.into_iter().map(Into::into).collect(),
+            secrets_and_configs: held
+                .secrets_and_configs
+                .into_iter()
+                .map(Into::into)
+                .collect(),
         })
     }
 }

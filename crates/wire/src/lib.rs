@@ -40,7 +40,7 @@ pub mod pb {
     pub mod dispatcher {
         tonic::include_proto!("starling.dispatcher");
     }
-    /// Plain containers on networks (`guests.proto`).
+    /// Plain containers on networks (`standalone_containers.proto`).
     pub mod guests {
         tonic::include_proto!("starling.guests");
     }

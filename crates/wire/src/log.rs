@@ -83,8 +83,8 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
         nodes: snapshot.nodes.iter().map(|n| n.as_ref().into()).collect(),
         templates: templates.finish(),
         tasks,
-        payloads: snapshot
-            .payloads
+        secrets_and_configs: snapshot
+            .secrets_and_configs
             .iter()
             .map(|p| p.as_ref().into())
             .collect(),
@@ -121,8 +121,9 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
     let tasks = tasks.map(|t| templates.task(t).map(Arc::new));
     let nodes = message.nodes.into_iter();
     let nodes = nodes.map(|n| model::Node::try_from(n).map(Arc::new));
-    let payloads = message.payloads.into_iter();
-    let payloads = payloads.map(|p| model::Payload::try_from(p).map(Arc::new));
+    let secrets_and_configs = message.secrets_and_configs.into_iter();
+    let secrets_and_configs =
+        secrets_and_configs.map(|p| model::SecretOrConfig::try_from(p).map(Arc::new));
     let networks = message.networks.into_iter();
     let networks = networks.map(|n| model::Network::try_from(n).map(Arc::new));
     Ok(Snapshot {
@@ -131,7 +132,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
         services,
         tasks: tasks.collect::<Result<_, _>>()?,
         nodes: nodes.collect::<Result<_, _>>()?,
-        payloads: payloads.collect::<Result<_, _>>()?,
+        secrets_and_configs: secrets_and_configs.collect::<Result<_, _>>()?,
         networks: networks.collect::<Result<_, _>>()?,
         claims: read_claims(message.claims)?,
         requests: each(message.requests)?,
@@ -150,7 +151,7 @@ impl From<&AppliedRequest> for pb::AppliedRequest {
             written: match &request.written {
                 Written::Done => None,
                 Written::Service(id) => Some(Kind::Service(id.as_str().into())),
-                Written::Payload(id) => Some(Kind::Payload(id.as_str().into())),
+                Written::SecretOrConfig(id) => Some(Kind::SecretOrConfig(id.as_str().into())),
                 Written::Network(id) => Some(Kind::Network(id.as_str().into())),
             },
         }
@@ -166,7 +167,7 @@ impl TryFrom<pb::AppliedRequest> for AppliedRequest {
             written: match request.written {
                 None => Written::Done,
                 Some(Kind::Service(id)) => Written::Service(id.into()),
-                Some(Kind::Payload(id)) => Written::Payload(id.into()),
+                Some(Kind::SecretOrConfig(id)) => Written::SecretOrConfig(id.into()),
                 Some(Kind::Network(id)) => Written::Network(id.into()),
             },
         })

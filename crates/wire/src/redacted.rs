@@ -77,9 +77,9 @@ impl Debug for objects::LabelledToken {
     }
 }
 
-impl Debug for objects::PayloadSpec {
+impl Debug for objects::SecretOrConfigSpec {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("PayloadSpec")
+        f.debug_struct("SecretOrConfigSpec")
             .field("name", &self.name)
             .field("labels", &self.labels)
             .finish_non_exhaustive()

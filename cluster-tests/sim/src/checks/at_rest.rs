@@ -3,15 +3,15 @@
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
 use super::balance;
-use super::payloads::needed;
 use super::placement::{copies, most_per_node, satisfies, takes};
+use super::secrets_and_configs::needed;
 use super::updates::{config_of, is_dirty};
 use manager::leader::{Input, Leader, Limits, Output, SessionId};
 use model::network::{Fact, FactKey};
 use model::node::NodeState;
 use model::service::{Mode, Service, UpdateOrder, UpdateState};
 use model::task::RestartCondition;
-use model::{DesiredState, Node, SlotKey, Task, TaskState, Timestamp, payload};
+use model::{DesiredState, Node, SlotKey, Task, TaskState, Timestamp, secret_or_config};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,17 +164,17 @@ impl World {
             let uses = needed(view, &state.node);
             let uses: BTreeSet<_> = uses
                 .into_iter()
-                .filter(|id| view.payload(id).is_some())
+                .filter(|id| view.secret_or_config(id).is_some())
                 .collect();
             if let Some(id) = state
-                .payloads
+                .secrets_and_configs
                 .iter()
                 .find(|id| !needed(view, &state.node).contains(*id))
             {
                 return Err(format!("host {host} keeps {id}, which no task of it uses"));
             }
-            if !uses.is_subset(&state.payloads) {
-                let has = &state.payloads;
+            if !uses.is_subset(&state.secrets_and_configs) {
+                let has = &state.secrets_and_configs;
                 return Err(format!("host {host} has {has:?} of {uses:?}"));
             }
             let known = |id: &&model::TaskId| view.task(id).is_some();
@@ -413,9 +413,9 @@ impl AtRest<'_> {
     ) -> Result<Rest, String> {
         let view = self.view;
         let waits = task.start_after.is_some_and(|at| at + SKEW > self.now);
-        let lacks = payload::used_by(&task.spec.container)
+        let lacks = secret_or_config::used_by(&task.spec.container)
             .iter()
-            .any(|id| view.payload(id).is_none());
+            .any(|id| view.secret_or_config(id).is_none());
         match task.status.state {
             TaskState::Running if self.is_up_to_date(task) || self.is_paused() => Ok(Rest::Runs),
             // Its successor has ended for good.

@@ -3,7 +3,7 @@
 use crate::session::{ConnectError, Connector, endpoint};
 use async_trait::async_trait;
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
-use model::{Payload, TaskId, TaskState, TaskStatus};
+use model::{SecretOrConfig, TaskId, TaskState, TaskStatus};
 use std::sync::Arc;
 use std::time::Duration;
 use test_support::in_time;
@@ -209,11 +209,16 @@ impl Session {
     }
 
     /// Sends a complete set of one task and one secret.
-    pub(super) async fn assign_with(&self, index: u64, task: &AssignedTask, secret: Arc<Payload>) {
+    pub(super) async fn assign_with(
+        &self,
+        index: u64,
+        task: &AssignedTask,
+        secret: Arc<SecretOrConfig>,
+    ) {
         let listed = [(&task.id, task.desired)].into_iter();
         let digest = digest(listed, std::iter::once(&secret.id));
         let changes = vec![
-            AssignmentChange::PutPayload(secret),
+            AssignmentChange::PutSecretOrConfig(secret),
             AssignmentChange::Put(task.clone()),
         ];
         let assignments = Assignments {

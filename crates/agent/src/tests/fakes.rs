@@ -1,7 +1,7 @@
 //! An executor and a journal in memory.
 
 use super::dispatcher::Plain;
-use crate::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, Payloads};
+use crate::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use crate::{AgentConfig, AgentHandle, ExecError, Executor, Journal, LogFrame, Say, Started};
 use async_trait::async_trait;
 use futures_util::StreamExt;
@@ -113,11 +113,11 @@ impl Executor for Host {
     async fn prepare(
         &self,
         task: &AssignedTask,
-        payloads: &Payloads,
+        secrets_and_configs: &SecretsAndConfigs,
         say: &Say,
     ) -> Result<(), ExecError> {
         self.call("prepare", &task.id);
-        for id in payloads.keys() {
+        for id in secrets_and_configs.keys() {
             self.call("give", &id.as_str().into());
         }
         if self.stuck.lock().unwrap().contains(&task.id) {

@@ -4,11 +4,11 @@ use super::dispatcher::{Answer, Manager, Session};
 use super::fakes::{Node, task};
 use crate::actions::STARTS_PER_CORE;
 use crate::worker::Health;
-use crate::worker::tests::bench::{payload, task_with};
+use crate::worker::tests::bench::{secret_or_config, task_with};
 use model::DesiredState::{Ready, Running, Shutdown};
-use model::payload::PayloadData;
+use model::secret_or_config::SecretOrConfigData;
 use model::service::RegistryAuth;
-use model::{Payload, PayloadSpec, TaskState};
+use model::{SecretOrConfig, SecretOrConfigSpec, TaskState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use test_support::eventually;
@@ -257,13 +257,13 @@ async fn secrets_reach_the_executor_and_not_the_journal() {
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let mut session = begin(&manager).await;
-    let secret = Payload {
-        spec: Arc::new(PayloadSpec {
+    let secret = SecretOrConfig {
+        spec: Arc::new(SecretOrConfigSpec {
             name: "password".into(),
-            data: PayloadData(Arc::from(*b"hunter2")),
-            ..PayloadSpec::default()
+            data: SecretOrConfigData(Arc::from(*b"hunter2")),
+            ..SecretOrConfigSpec::default()
         }),
-        ..(*payload("s")).clone()
+        ..(*secret_or_config("s")).clone()
     };
     let mut task = task_with("a", Running, &["s"]);
     task.registry_auth = Some(RegistryAuth("hunter3".into()));

@@ -3,7 +3,7 @@
 use super::entry::Entry;
 use super::{COMPLETE_RETRY, Worker};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
-use model::{DesiredState, PayloadId, TaskId, Timestamp};
+use model::{DesiredState, SecretOrConfigId, TaskId, Timestamp};
 use std::collections::BTreeSet;
 
 impl Worker {
@@ -24,7 +24,7 @@ impl Worker {
         }
         if assignments.complete {
             self.unlist_others(&assignments.changes);
-            self.forget_other_payloads(&assignments.changes);
+            self.forget_other_secrets_and_configs(&assignments.changes);
         }
         for change in assignments.changes {
             self.change(now, change);
@@ -42,7 +42,8 @@ impl Worker {
             .filter_map(|change| match change {
                 AssignmentChange::Put(task) => Some(&task.id),
                 AssignmentChange::SetDesired(id, _) | AssignmentChange::Remove(id) => Some(id),
-                AssignmentChange::PutPayload(_) | AssignmentChange::RemovePayload(_) => None,
+                AssignmentChange::PutSecretOrConfig(_)
+                | AssignmentChange::RemoveSecretOrConfig(_) => None,
             })
             .collect();
         for (id, entry) in &mut self.entries {
@@ -52,15 +53,15 @@ impl Worker {
         }
     }
 
-    fn forget_other_payloads(&mut self, changes: &[AssignmentChange]) {
-        let named: BTreeSet<&PayloadId> = changes
+    fn forget_other_secrets_and_configs(&mut self, changes: &[AssignmentChange]) {
+        let named: BTreeSet<&SecretOrConfigId> = changes
             .iter()
             .filter_map(|change| match change {
-                AssignmentChange::PutPayload(payload) => Some(&payload.id),
+                AssignmentChange::PutSecretOrConfig(secret_or_config) => Some(&secret_or_config.id),
                 _ => None,
             })
             .collect();
-        self.payloads.retain(|id, _| named.contains(id));
+        self.secrets_and_configs.retain(|id, _| named.contains(id));
     }
 
     fn change(&mut self, now: Timestamp, change: AssignmentChange) {
@@ -78,13 +79,14 @@ impl Worker {
                 }
                 id
             }
-            AssignmentChange::PutPayload(payload) => {
-                self.payloads.insert(payload.id.clone(), payload);
+            AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                self.secrets_and_configs
+                    .insert(secret_or_config.id.clone(), secret_or_config);
                 self.touched.extend(self.lacking.iter().cloned());
                 return;
             }
-            AssignmentChange::RemovePayload(id) => {
-                self.payloads.remove(&id);
+            AssignmentChange::RemoveSecretOrConfig(id) => {
+                self.secrets_and_configs.remove(&id);
                 return;
             }
         };
@@ -116,7 +118,7 @@ impl Worker {
     fn compare(&mut self, now: Timestamp, expected: u64, complete: bool) {
         let listed = self.entries.iter();
         let listed = listed.filter_map(|(id, entry)| Some((id, entry.listed?)));
-        if digest(listed, self.payloads.keys()) == expected {
+        if digest(listed, self.secrets_and_configs.keys()) == expected {
             self.ask_complete_at = None;
         } else if complete {
             self.ask_complete_at = Some(now + COMPLETE_RETRY);

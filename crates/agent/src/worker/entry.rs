@@ -1,10 +1,12 @@
 //! One task on this node: where it stands on the ladder, what its container is, what is being done for it.
 
-use super::types::{Action, Existing, Exit, Failure, Health, Outcome, Payloads, TaskRecord};
+use super::types::{
+    Action, Existing, Exit, Failure, Health, Outcome, SecretsAndConfigs, TaskRecord,
+};
 use model::assignment::AssignedTask;
-use model::payload::{self, PayloadKind};
+use model::secret_or_config::{self, SecretOrConfigKind};
 use model::task::ContainerStatus;
-use model::{DesiredState, PayloadId, TaskState, TaskStatus, Timestamp};
+use model::{DesiredState, SecretOrConfigId, TaskState, TaskStatus, Timestamp};
 use std::time::Duration;
 
 /// Pause before an action that failed is tried again, as in swarmkit's agent.
@@ -91,7 +93,7 @@ pub(super) struct Entry {
     /// How often in the present state it was tried in vain to go on.
     tries: u32,
     /// It waits for a secret or a config.
-    pub(super) lacks_payload: bool,
+    pub(super) lacks_secret_or_config: bool,
     pub(super) busy: Option<Busy>,
     pub(super) retry_at: Option<Timestamp>,
     pub(super) told: Told,
@@ -110,7 +112,7 @@ impl Entry {
             unhealthy: false,
             passing_reasons: 0,
             tries: 0,
-            lacks_payload: false,
+            lacks_secret_or_config: false,
             busy: None,
             retry_at: None,
             told: Told::Due,
@@ -128,7 +130,7 @@ impl Entry {
             unhealthy: false,
             passing_reasons: 0,
             tries: 0,
-            lacks_payload: false,
+            lacks_secret_or_config: false,
             busy: None,
             retry_at: None,
             told: Told::Due,
@@ -236,9 +238,9 @@ impl Entry {
     /// To start it, the executor has to know what no disk has: its secrets and configs, and its places on networks.
     fn needs_memory(&self) -> bool {
         let spec = &self.task.spec.container;
-        let uses_payloads =
+        let uses_secrets_and_configs =
             !(spec.secrets.is_empty() && spec.configs.is_empty() && spec.secret_env.is_empty());
-        uses_payloads || !self.task.spec.uses_host_network()
+        uses_secrets_and_configs || !self.task.spec.uses_host_network()
     }
 
     /// After a restart a task stands where its container is: that may be lower than what the last process told.
@@ -436,8 +438,13 @@ impl Entry {
 
     /// What has to be done now, and the step on the ladder that goes with it. `may_begin`: something new may be
     /// prepared or started.
-    pub(super) fn next(&mut self, now: Timestamp, may_begin: bool, payloads: &Payloads) -> Next {
-        self.lacks_payload = false;
+    pub(super) fn next(
+        &mut self,
+        now: Timestamp,
+        may_begin: bool,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Next {
+        self.lacks_secret_or_config = false;
         if self.retry_at.is_some_and(|at| at > now) {
             return Next::Wait;
         }
@@ -462,7 +469,7 @@ impl Entry {
             return Next::Wait;
         }
         match self.status.state {
-            TaskState::Accepted | TaskState::Preparing => self.prepare(now, payloads),
+            TaskState::Accepted | TaskState::Preparing => self.prepare(now, secrets_and_configs),
             TaskState::Ready if self.task.desired >= DesiredState::Running => self.start(now),
             // Only a start that failed for a time comes here without being busy.
             TaskState::Starting => self.start(now),
@@ -492,17 +499,17 @@ impl Entry {
         }
     }
 
-    fn prepare(&mut self, now: Timestamp, payloads: &Payloads) -> Next {
-        let mut own = Payloads::new();
-        for id in payload::used_by(&self.task.spec.container) {
-            let Some(payload) = payloads.get(&id) else {
-                self.lacks_payload = true;
+    fn prepare(&mut self, now: Timestamp, secrets_and_configs: &SecretsAndConfigs) -> Next {
+        let mut own = SecretsAndConfigs::new();
+        for id in secret_or_config::used_by(&self.task.spec.container) {
+            let Some(secret_or_config) = secrets_and_configs.get(&id) else {
+                self.lacks_secret_or_config = true;
                 let why = format!("waiting for {}", self.describe(&id));
                 self.reason(why.clone());
                 self.say(why);
                 return Next::Wait;
             };
-            own.insert(id, payload.clone());
+            own.insert(id, secret_or_config.clone());
         }
         self.container = Container::Made;
         self.climb(TaskState::Preparing, now, "preparing");
@@ -511,7 +518,7 @@ impl Entry {
     }
 
     /// `secret NAME`, as the task's specification has it.
-    fn describe(&self, id: &PayloadId) -> String {
+    fn describe(&self, id: &SecretOrConfigId) -> String {
         let spec = &self.task.spec.container;
         let files = spec.secrets.iter().map(|secret| (&secret.id, &secret.name));
         let variables = spec
@@ -519,9 +526,9 @@ impl Entry {
             .iter()
             .map(|secret| (&secret.id, &secret.name));
         let configs = spec.configs.iter().map(|config| (&config.id, &config.name));
-        let secret = PayloadKind::Secret.name();
+        let secret = SecretOrConfigKind::Secret.name();
         let secrets = files.chain(variables).map(|used| (secret, used));
-        let configs = configs.map(|used| (PayloadKind::Config.name(), used));
+        let configs = configs.map(|used| (SecretOrConfigKind::Config.name(), used));
         let found = secrets.chain(configs).find(|(_, (used, _))| *used == id);
         match found {
             Some((kind, (_, name))) => format!("{kind} {name}"),

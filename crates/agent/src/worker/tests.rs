@@ -1,7 +1,7 @@
 pub(crate) mod bench;
 mod health;
 mod ladder;
-mod payloads;
 mod random;
 mod restart;
+mod secrets_and_configs;
 mod stream;

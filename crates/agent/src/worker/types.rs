@@ -2,7 +2,7 @@
 
 use model::assignment::{AssignedTask, Assignments};
 use model::task::ContainerStatus;
-use model::{NodeId, Payload, PayloadId, TaskId, TaskStatus, Timestamp};
+use model::{NodeId, SecretOrConfig, SecretOrConfigId, TaskId, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ pub enum Output {
 pub enum Action {
     /// Get the image, make the container, with the secrets and configs of the task. Answered by `Prepared` or
     /// `PrepareFailed`, before that maybe by `Says`.
-    Prepare(Box<AssignedTask>, Payloads),
+    Prepare(Box<AssignedTask>, SecretsAndConfigs),
     /// Start the prepared container. Answered by `Started`, `Checked` or `StartFailed`; later by `Exited`.
     Start(TaskId),
     /// Signal, grace period, kill; nothing to do when nothing runs. Answered by `Stopped` or `StopFailed`.
@@ -99,7 +99,7 @@ pub enum Action {
 }
 
 /// Secrets and configs by their ids.
-pub type Payloads = BTreeMap<PayloadId, Arc<Payload>>;
+pub type SecretsAndConfigs = BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>;
 
 /// What came of an action, or of a container.
 #[derive(Clone, Debug, PartialEq)]

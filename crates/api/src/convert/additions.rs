@@ -6,10 +6,10 @@ use super::{duration, invalid, nanos, timestamp};
 use crate::ApiError;
 use api_types::starling as json;
 use api_types::starling::Change;
-use model::PayloadId;
+use model::SecretOrConfigId;
 use model::container::Device;
 use model::dependency::{Condition, Dependency};
-use model::payload::SecretEnv;
+use model::secret_or_config::SecretEnv;
 use model::service::{HostWait, Revision, RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
 
@@ -94,7 +94,7 @@ fn device(asked: json::Device) -> Device {
 
 fn variable(asked: json::SecretEnv) -> SecretEnv {
     SecretEnv {
-        id: PayloadId::from(asked.secret_id),
+        id: SecretOrConfigId::from(asked.secret_id),
         name: asked.secret_name,
         variable: asked.variable,
     }

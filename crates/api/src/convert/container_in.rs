@@ -6,12 +6,12 @@ use api_types::container as json_container;
 use api_types::task as json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::PayloadId;
+use model::SecretOrConfigId;
 use model::container::{
     AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompOption, SelinuxContext,
     Ulimit,
 };
-use model::payload::{ConfigRef, FileTarget, SecretRef};
+use model::secret_or_config::{ConfigRef, FileTarget, SecretRef};
 
 const FIELD: &str = "TaskTemplate.ContainerSpec";
 
@@ -102,7 +102,7 @@ fn secret(reference: json::SecretReference) -> Result<SecretRef, ApiError> {
         .file
         .ok_or_else(|| invalid("malformed secret reference, no target provided"))?;
     Ok(SecretRef {
-        id: PayloadId::from(reference.secret_id),
+        id: SecretOrConfigId::from(reference.secret_id),
         name: reference.secret_name,
         file: target(file),
     })
@@ -119,7 +119,7 @@ fn config(reference: json::ConfigReference) -> Result<ConfigRef, ApiError> {
         (Some(_), None) | (None, Some(_)) => {}
     }
     Ok(ConfigRef {
-        id: PayloadId::from(reference.config_id),
+        id: SecretOrConfigId::from(reference.config_id),
         name: reference.config_name,
         file: reference.file.map(target),
     })

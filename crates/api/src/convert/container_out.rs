@@ -6,7 +6,7 @@ use api_types::task as json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::container::{AppArmorMode, ContainerSpec, Healthcheck, Privileges, SeccompOption};
-use model::payload::FileTarget;
+use model::secret_or_config::FileTarget;
 
 pub(super) fn container_spec(spec: &ContainerSpec) -> json::ContainerSpec {
     json::ContainerSpec {
@@ -54,7 +54,7 @@ pub(super) fn container_spec(spec: &ContainerSpec) -> json::ContainerSpec {
 }
 
 fn references_to_secrets(spec: &ContainerSpec) -> Vec<json::SecretReference> {
-    let reference = |r: &model::payload::SecretRef| json::SecretReference {
+    let reference = |r: &model::secret_or_config::SecretRef| json::SecretReference {
         file: Some(target(&r.file)),
         secret_id: r.id.to_string(),
         secret_name: r.name.clone(),
@@ -63,7 +63,7 @@ fn references_to_secrets(spec: &ContainerSpec) -> Vec<json::SecretReference> {
 }
 
 fn references_to_configs(spec: &ContainerSpec) -> Vec<json::ConfigReference> {
-    let reference = |r: &model::payload::ConfigRef| json::ConfigReference {
+    let reference = |r: &model::secret_or_config::ConfigRef| json::ConfigReference {
         file: r.file.as_ref().map(target),
         runtime: r.file.is_none().then(Default::default),
         config_id: r.id.to_string(),

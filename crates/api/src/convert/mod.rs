@@ -10,8 +10,8 @@ mod mount;
 mod network;
 mod objects;
 mod order;
-mod payload;
 mod plan;
+mod secret_or_config;
 mod service_in;
 mod service_out;
 
@@ -24,8 +24,8 @@ pub(crate) use objects::{
     task,
 };
 pub(crate) use order::keep_order;
-pub(crate) use payload::{config, payload_spec, secret};
 pub(crate) use plan::{differences, moves, plan};
+pub(crate) use secret_or_config::{config, secret, secret_or_config_spec};
 pub(crate) use service_in::service_spec;
 pub(crate) use service_out::{ServiceCounts, service, service_spec as service_spec_out};
 

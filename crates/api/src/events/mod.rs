@@ -7,7 +7,7 @@ mod images;
 mod swarm;
 
 pub use images::of_removal;
-pub use swarm::{of_leader, of_network, of_node, of_payload, of_service, of_task};
+pub use swarm::{of_leader, of_network, of_node, of_secret_or_config, of_service, of_task};
 
 use api_types::StringMap;
 use api_types::events::{Actor, Event};

@@ -5,7 +5,7 @@ use api_types::StringMap;
 use api_types::events::Event;
 use api_types::starling::StarlingEvent;
 use model::service::Service;
-use model::{Network, Node, Payload, PayloadKind, Task};
+use model::{Network, Node, SecretOrConfig, SecretOrConfigKind, Task};
 
 fn indexed(
     kind: &str,
@@ -126,16 +126,16 @@ pub fn of_leader(node: &Node, leads: bool, now: i64) -> Event {
 }
 
 /// The event of a change of a secret or a config.
-pub fn of_payload(
-    old: Option<&Payload>,
-    new: Option<&Payload>,
+pub fn of_secret_or_config(
+    old: Option<&SecretOrConfig>,
+    new: Option<&SecretOrConfig>,
     index: u64,
     now: i64,
 ) -> Option<Event> {
     let subject = new.or(old)?;
     let kind = match subject.kind {
-        PayloadKind::Secret => "secret",
-        PayloadKind::Config => "config",
+        SecretOrConfigKind::Secret => "secret",
+        SecretOrConfigKind::Config => "config",
     };
     let attributes = StringMap::from([("name".into(), subject.spec.name.clone())]);
     let id = subject.id.as_str();

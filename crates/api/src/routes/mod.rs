@@ -21,7 +21,7 @@ mod network_members;
 pub(crate) mod networks;
 pub(crate) mod node_engine;
 pub(crate) mod nodes;
-pub(crate) mod payloads;
+pub(crate) mod secrets_and_configs;
 pub(crate) mod service_actions;
 pub(crate) mod service_update;
 pub(crate) mod services;

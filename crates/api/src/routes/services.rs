@@ -167,9 +167,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             };
             Ok(json_with(StatusCode::CREATED, &answer))
         }
-        Written::Done | Written::Payload(_) | Written::Network(_) => Err(ApiError::internal(
-            "the service was created but its id was not told",
-        )),
+        Written::Done | Written::SecretOrConfig(_) | Written::Network(_) => Err(
+            ApiError::internal("the service was created but its id was not told"),
+        ),
     }
 }
 

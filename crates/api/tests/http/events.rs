@@ -2,7 +2,7 @@
 
 use crate::fake::NOW;
 use crate::{Fake, start_with_events};
-use api::events::{event, of_leader, of_node, of_payload, of_service, of_task};
+use api::events::{event, of_leader, of_node, of_secret_or_config, of_service, of_task};
 use model::TaskState;
 use model::service::{UpdateState, UpdateStatus};
 use serde_json::{Value, json};
@@ -171,8 +171,8 @@ async fn tasks_nodes_secrets_and_configs() {
         .post("/secrets/create", json!({"Name": "s", "Data": "aGk="}))
         .await
         .expect(201);
-    let secret = fake.state().payloads[0].clone();
-    let made = of_payload(None, Some(&secret), 1, NOW).expect("an event");
+    let secret = fake.state().secrets_and_configs[0].clone();
+    let made = of_secret_or_config(None, Some(&secret), 1, NOW).expect("an event");
     assert_eq!(
         (made.kind.as_str(), made.action.as_str()),
         ("secret", "create")

@@ -25,8 +25,9 @@ use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
 use model::service::{JobStatus, Revision, RevisionCause};
 use model::task::{GenericResource, GenericValue, TaskStatus};
 use model::{
-    ClusterId, DesiredState, Meta, Network, NetworkId, Node, NodeId, NodeState, Payload, PayloadId,
-    Role, Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskState, Timestamp,
+    ClusterId, DesiredState, Meta, Network, NetworkId, Node, NodeId, NodeState, Role,
+    SecretOrConfig, SecretOrConfigId, Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId,
+    TaskState, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -42,7 +43,7 @@ pub(crate) struct Kept {
     pub(crate) nodes: Vec<FoundNode>,
     pub(crate) services: Vec<Arc<Service>>,
     pub(crate) tasks: Vec<FoundTask>,
-    pub(crate) payloads: Vec<Arc<Payload>>,
+    pub(crate) secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     pub(crate) networks: Vec<Arc<Network>>,
     pub(crate) writes: Vec<Write>,
     pub(crate) volumes: BTreeMap<String, Volume>,
@@ -293,16 +294,20 @@ impl Kept {
                 };
                 self.update_service(&id, version, spec, RevisionCause::Rollback(to.unwrap_or(0)))
             }
-            Write::CreatePayload { kind, spec } => {
-                let id = PayloadId::from(format!("{}{}", kind.name(), self.payloads.len() + 1));
+            Write::CreateSecretOrConfig { kind, spec } => {
+                let id = SecretOrConfigId::from(format!(
+                    "{}{}",
+                    kind.name(),
+                    self.secrets_and_configs.len() + 1
+                ));
                 let meta = meta(self.index);
-                self.payloads.push(Arc::new(Payload {
+                self.secrets_and_configs.push(Arc::new(SecretOrConfig {
                     id: id.clone(),
                     kind,
                     meta,
                     spec,
                 }));
-                Ok(Written::Payload(id))
+                Ok(Written::SecretOrConfig(id))
             }
             Write::CreateNetwork(spec) => {
                 let id = NetworkId::from(format!("net{}", self.index));
@@ -314,7 +319,7 @@ impl Kept {
                     vni: 4097,
                     data_port: 4789,
                     hosts: Vec::new(),
-                    guests: Default::default(),
+                    standalone_containers: Default::default(),
                 }));
                 Ok(Written::Network(id))
             }
@@ -322,8 +327,8 @@ impl Kept {
                 self.networks.retain(|network| network.id != id);
                 Ok(Written::Done)
             }
-            Write::RemovePayload { id, .. } => {
-                self.payloads.retain(|p| p.id != id);
+            Write::RemoveSecretOrConfig { id, .. } => {
+                self.secrets_and_configs.retain(|p| p.id != id);
                 Ok(Written::Done)
             }
             Write::CreateToken { name, role, labels } => {
@@ -394,14 +399,14 @@ impl Kept {
                         .collect(),
                 };
             }
-            Query::Payloads(kind, wanted) => {
+            Query::SecretsAndConfigs(kind, wanted) => {
                 let of_kind: Vec<_> = self
-                    .payloads
+                    .secrets_and_configs
                     .iter()
                     .filter(|p| p.kind == kind)
                     .cloned()
                     .collect();
-                found.payloads = select(
+                found.secrets_and_configs = select(
                     &of_kind,
                     &wanted,
                     |p| p.id.to_string(),

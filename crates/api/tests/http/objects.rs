@@ -57,7 +57,7 @@ async fn secrets_and_configs() {
             .await
             .expect(200);
         match fake.last_write() {
-            Write::UpdatePayload {
+            Write::UpdateSecretOrConfig {
                 id: of,
                 version,
                 spec,

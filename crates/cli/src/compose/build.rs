@@ -276,11 +276,11 @@ fn secret(project: &Project, used: FileUse, remarks: &mut Remarks<'_>) -> Result
             "uid, gid and mode are ignored: give them to RUN --mount=type=secret",
         );
     }
-    let payload = project.secrets.get(&source).filter(|it| !it.external);
-    let payload = payload
+    let secret_or_config = project.secrets.get(&source).filter(|it| !it.external);
+    let secret_or_config = secret_or_config
         .ok_or_else(|| remarks.error(&key, "a build takes secrets from file or environment"))?;
     Ok((
         if target.is_empty() { source } else { target },
-        Secret::Value(project.content_of(&key, payload, &Disk)?),
+        Secret::Value(project.content_of(&key, secret_or_config, &Disk)?),
     ))
 }

@@ -7,8 +7,8 @@ use super::spec;
 use crate::container::flags::SetupFlags;
 use crate::error::{Error, Result};
 use crate::parse::{lists, network};
-use crate::payload;
 use crate::plan::DRY_RUN;
+use crate::secret_or_config;
 use crate::session::Session;
 use api_types::container::HealthConfig;
 use api_types::network::NetworkAttachmentConfig;
@@ -254,13 +254,15 @@ pub(super) async fn attach_files(
     configs: &[lists::FileReference],
 ) -> Result<()> {
     for secret in secrets {
-        let id = payload::id_of(session, payload::SECRETS, &secret.source).await?;
+        let id =
+            secret_or_config::id_of(session, secret_or_config::SECRETS, &secret.source).await?;
         spec::container(spec)
             .secrets
             .push(secret.clone().into_secret(id));
     }
     for config in configs {
-        let id = payload::id_of(session, payload::CONFIGS, &config.source).await?;
+        let id =
+            secret_or_config::id_of(session, secret_or_config::CONFIGS, &config.source).await?;
         spec::container(spec)
             .configs
             .push(config.clone().into_config(id));

@@ -216,8 +216,12 @@ pub(super) async fn resolve_secret_env(session: &Session, spec: &mut ServiceSpec
         return Ok(());
     };
     for secret in list.iter_mut().filter(|secret| secret.secret_id.is_empty()) {
-        secret.secret_id =
-            crate::payload::id_of(session, crate::payload::SECRETS, &secret.secret_name).await?;
+        secret.secret_id = crate::secret_or_config::id_of(
+            session,
+            crate::secret_or_config::SECRETS,
+            &secret.secret_name,
+        )
+        .await?;
     }
     Ok(())
 }

@@ -53,7 +53,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             .map(|it| (it.name.as_str(), outcomes.contains_key(&it.name)));
         progress::wait_for_all(session, services, args.quiet).await?;
     }
-    survey.payloads.sweep(session, &stack.name).await
+    survey.secrets_and_configs.sweep(session, &stack.name).await
 }
 
 /// Makes networks, secrets and configs, and notes their ids.
@@ -69,7 +69,7 @@ async fn make_shared(session: &mut Session, survey: &mut Survey) -> Result<()> {
         let made: CreateResponse = made.map_err(about("network", &network.name))?;
         survey.found.networks.insert(network.name.clone(), made.id);
     }
-    for write in &survey.payloads.writes {
+    for write in &survey.secrets_and_configs.writes {
         let verb = if write.current.is_some() {
             "Updating"
         } else {
@@ -81,7 +81,7 @@ async fn make_shared(session: &mut Session, survey: &mut Survey) -> Result<()> {
         let version = (write.spec.name.clone(), write.send(session, &[]).await?);
         survey
             .found
-            .payloads
+            .secrets_and_configs
             .insert((write.kind, write.first.clone()), version);
     }
     Ok(())

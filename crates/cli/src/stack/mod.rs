@@ -3,9 +3,9 @@
 mod deploy;
 mod images;
 mod list;
-mod payloads;
 mod rebuilt;
 mod remove;
+mod secrets_and_configs;
 mod survey;
 mod trial;
 

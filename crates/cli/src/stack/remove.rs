@@ -1,12 +1,12 @@
 //! `stack rm`.
 
 use api_types::network::Network;
-use api_types::payload::Secret;
+use api_types::secret_or_config::Secret;
 use api_types::service::Service;
 use api_types::task::Task;
 use compose::stack::Kind;
 
-use super::{about, label, parts, payloads};
+use super::{about, label, parts, secrets_and_configs};
 use crate::error::{Error, Result};
 use crate::service::ended;
 use crate::session::{Session, object};
@@ -76,7 +76,7 @@ async fn contents(session: &Session, stack: &str) -> Result<Vec<(&'static str, S
             .map(|it| ("service", it.spec.name, it.id)),
     );
     for kind in Kind::ALL {
-        let found: Vec<Secret> = parts(session, &payloads::path(kind), stack).await?;
+        let found: Vec<Secret> = parts(session, &secrets_and_configs::path(kind), stack).await?;
         all.extend(
             found
                 .into_iter()

@@ -5,7 +5,7 @@ use api_types::service::Service;
 use api_types::system::VersionInfo;
 use compose::stack::{Found, Stack, is_predefined};
 
-use super::payloads::Payloads;
+use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, images, parts, rebuilt};
 use crate::error::{Error, Result};
 use crate::project;
@@ -16,7 +16,7 @@ pub(super) struct Survey {
     pub(super) found: Found,
     /// Those to make.
     pub(super) networks: Vec<CreateRequest>,
-    pub(super) payloads: Payloads,
+    pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
 pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) -> Result<Survey> {
@@ -37,13 +37,13 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
         }
     }
     let networks = networks(session, stack, &mut found).await?;
-    let payloads = Payloads::survey(session, stack, &mut found).await?;
+    let secrets_and_configs = SecretsAndConfigs::survey(session, stack, &mut found).await?;
     images::resolve(session, args, stack, &mut found).await?;
     rebuilt::notice(session, args, &mut found).await?;
     Ok(Survey {
         found,
         networks,
-        payloads,
+        secrets_and_configs,
     })
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn try_all(
             .await
             .map_err(about("network", &network.name))?;
     }
-    for write in &survey.payloads.writes {
+    for write in &survey.secrets_and_configs.writes {
         write.send(session, &[DRY_RUN]).await?;
     }
     let mut outcomes = Outcomes::new();
@@ -76,7 +76,7 @@ pub(super) async fn show(
     for network in &survey.networks {
         text += &format!("create network {}\n", network.name);
     }
-    for write in &survey.payloads.writes {
+    for write in &survey.secrets_and_configs.writes {
         let (kind, name) = (write.kind.name(), &write.spec.name);
         text += &match write.current {
             Some(_) => format!("update {kind} {name}: its labels have changed\n"),

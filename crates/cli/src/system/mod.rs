@@ -14,7 +14,7 @@ pub use version::{VersionArgs, version};
 
 use crate::error::{Error, Result};
 use crate::inspect::InspectFormat;
-use crate::payload::{CONFIGS, SECRETS};
+use crate::secret_or_config::{CONFIGS, SECRETS};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 
@@ -96,8 +96,8 @@ async fn find(session: &mut Session, name: &str, args: &InspectArgs) -> Result<b
             "container" => crate::container::inspect_one(session, name, args.size).await,
             "image" => crate::image::inspect_one(session, name).await,
             "volume" => crate::volume::inspect_one(session, name).await,
-            "secret" => crate::payload::inspect_one(session, SECRETS, name).await,
-            "config" => crate::payload::inspect_one(session, CONFIGS, name).await,
+            "secret" => crate::secret_or_config::inspect_one(session, SECRETS, name).await,
+            "config" => crate::secret_or_config::inspect_one(session, CONFIGS, name).await,
             "network" => crate::network::inspect_one(session, name).await,
             "service" => crate::service::inspect_one(session, name).await,
             "task" => {

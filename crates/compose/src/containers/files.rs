@@ -4,7 +4,7 @@ use api_types::container::HostConfig;
 use api_types::mount::Mount;
 
 use super::ONLY_STACKS;
-use crate::{Error, FileUse, Files, Payload, Project, Remarks, Service};
+use crate::{Error, FileUse, Files, Project, Remarks, SecretOrConfig, Service};
 
 /// As in a swarm.
 const DEFAULT_MODE: u32 = 0o444;
@@ -34,7 +34,7 @@ pub(super) fn apply(
     remarks: &mut Remarks<'_>,
 ) -> Result<Vec<File>, Error> {
     let mut files = Vec::new();
-    for (kind, directory, uses, payloads) in [
+    for (kind, directory, uses, secrets_and_configs) in [
         (
             "secrets",
             "/run/secrets",
@@ -52,26 +52,26 @@ pub(super) fn apply(
         } in uses
         {
             let key = format!("{kind}.{source}");
-            let payload = payloads
+            let secret_or_config = secrets_and_configs
                 .get(source)
                 .ok_or_else(|| remarks.error(&key, "it is not defined"))?;
-            check(&key, payload, remarks)?;
+            check(&key, secret_or_config, remarks)?;
             let target = below(directory, if target.is_empty() { source } else { target });
             let is_special = !uid.is_empty() || !gid.is_empty() || mode.is_some();
             let obstacle = obstacle(host, &target);
-            if !payload.file.is_empty() && (!is_special || obstacle.is_some()) {
+            if !secret_or_config.file.is_empty() && (!is_special || obstacle.is_some()) {
                 if let Some(why) = obstacle.filter(|_| is_special) {
                     remarks.warn(
                         &key,
                         format!(
                             "uid, gid and mode are ignored: {why}; set them on {}",
-                            payload.file
+                            secret_or_config.file
                         ),
                     );
                 }
                 host.mounts.push(Mount {
                     kind: "bind".to_owned(),
-                    source: payload.file.clone(),
+                    source: secret_or_config.file.clone(),
                     target,
                     read_only: true,
                     ..Mount::default()
@@ -94,7 +94,7 @@ pub(super) fn apply(
                 uid: id(uid)?,
                 gid: id(gid)?,
                 mode: mode.unwrap_or(DEFAULT_MODE),
-                content: project.content_of(&key, payload, disk)?,
+                content: project.content_of(&key, secret_or_config, disk)?,
                 key,
                 target,
             });
@@ -103,8 +103,12 @@ pub(super) fn apply(
     Ok(files)
 }
 
-fn check(key: &str, payload: &Payload, remarks: &mut Remarks<'_>) -> Result<(), Error> {
-    let Payload {
+fn check(
+    key: &str,
+    secret_or_config: &SecretOrConfig,
+    remarks: &mut Remarks<'_>,
+) -> Result<(), Error> {
+    let SecretOrConfig {
         name: _,
         file: _,
         environment: _,
@@ -114,7 +118,7 @@ fn check(key: &str, payload: &Payload, remarks: &mut Remarks<'_>) -> Result<(), 
         driver,
         driver_opts,
         template_driver,
-    } = payload;
+    } = secret_or_config;
     let why = "only a stack has this; on one host use file or environment";
     remarks.refuse(&format!("{key}.external"), external, why)?;
     remarks.refuse(&format!("{key}.driver"), driver, why)?;

@@ -66,12 +66,14 @@ pub(super) fn label(project: &Project, service: &Service) -> String {
     for mount in &mut service.volumes {
         mount.source = super::mounts::source(project, mount);
     }
-    for (uses, payloads) in [
+    for (uses, secrets_and_configs) in [
         (&mut service.secrets, &project.secrets),
         (&mut service.configs, &project.configs),
     ] {
         for used in uses {
-            let file = payloads.get(&used.source).map_or("", |it| &it.file);
+            let file = secrets_and_configs
+                .get(&used.source)
+                .map_or("", |it| &it.file);
             used.source = format!("{}:{file}", used.source);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::paths::join;
 use crate::problem::suggestion;
 use crate::yaml::Node;
-use crate::{Error, Payload, Project, Service};
+use crate::{Error, Project, SecretOrConfig, Service};
 
 /// The key below an entry, and what is wrong with it.
 type Verdict = Result<(), (&'static str, String)>;
@@ -96,7 +96,7 @@ fn forbid(is_wrong: bool, key: &'static str, why: &str) -> Verdict {
     }
 }
 
-fn source(it: &Payload, sources: &str) -> Verdict {
+fn source(it: &SecretOrConfig, sources: &str) -> Verdict {
     let given = [
         !it.file.is_empty(),
         !it.environment.is_empty(),

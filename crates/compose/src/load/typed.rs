@@ -45,14 +45,14 @@ impl Loader<'_> {
             .volumes
             .iter_mut()
             .map(|(key, it)| (key, &mut it.name, it.external));
-        let payloads = project
+        let secrets_and_configs = project
             .secrets
             .iter_mut()
             .chain(&mut project.configs)
             .map(|(key, it)| (key, &mut it.name, it.external));
         for (key, name, is_external) in networks
             .chain(volumes)
-            .chain(payloads)
+            .chain(secrets_and_configs)
             .filter(|it| it.1.is_empty() && !project.name.is_empty())
         {
             *name = if is_external {

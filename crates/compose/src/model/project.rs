@@ -29,9 +29,9 @@ pub struct Project {
     /// Likewise.
     pub volumes: BTreeMap<String, Volume>,
     /// Likewise.
-    pub secrets: BTreeMap<String, Payload>,
+    pub secrets: BTreeMap<String, SecretOrConfig>,
     /// Likewise.
-    pub configs: BTreeMap<String, Payload>,
+    pub configs: BTreeMap<String, SecretOrConfig>,
     /// Likewise.
     pub models: BTreeMap<String, Model>,
     /// Those of the top level.
@@ -71,7 +71,7 @@ record! {
     }
 
     /// One entry of `secrets` or `configs`. It has one source; [`Project::content_of`] reads it.
-    Payload {
+    SecretOrConfig {
         /// The daemon's name for it; never empty.
         name: String,
         /// Absolute.

@@ -7,13 +7,13 @@ mod container;
 mod deploy;
 mod mounts;
 mod networks;
-mod payloads;
 mod plan;
+mod secrets_and_configs;
 mod service;
 
 pub use networks::{WantedNetwork, is_predefined};
-pub use payloads::{Kind, WantedPayload};
 pub use plan::{Action, Found, Image, Plan, Step, plan};
+pub use secrets_and_configs::{Kind, WantedSecretOrConfig};
 pub use service::host_wait;
 
 use api_types::service::ServiceSpec;
@@ -34,7 +34,7 @@ pub struct Stack {
     /// Those that services use.
     pub networks: Vec<WantedNetwork>,
     /// Secrets and configs.
-    pub payloads: Vec<WantedPayload>,
+    pub secrets_and_configs: Vec<WantedSecretOrConfig>,
     /// Each after those that it depends on. They know networks, secrets and configs only by name.
     pub services: Vec<ServiceSpec>,
     /// The services that profiles leave out; they are not pruned.
@@ -60,7 +60,7 @@ pub fn convert(
         name: project.name.clone(),
         services: services.collect::<Result<_, _>>()?,
         networks: networks::convert(project, warnings)?,
-        payloads: payloads::convert(project, files, warnings)?,
+        secrets_and_configs: secrets_and_configs::convert(project, files, warnings)?,
         disabled: project
             .disabled
             .keys()

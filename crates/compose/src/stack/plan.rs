@@ -19,7 +19,7 @@ pub struct Found {
     /// The ids of the networks that are there, by name.
     pub networks: Texts,
     /// The name and the id of the version to use, by the name of the first. One that is still to be made has no id.
-    pub payloads: BTreeMap<(Kind, String), (String, String)>,
+    pub secrets_and_configs: BTreeMap<(Kind, String), (String, String)>,
     /// By the name of the service.
     pub images: BTreeMap<String, Image>,
     /// The services whose tasks are to be replaced because their image is another under the same name.
@@ -192,7 +192,7 @@ fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
         .iter_mut()
         .map(|it| (Kind::Config, &mut it.config_name, &mut it.config_id));
     for (kind, name, id) in secrets.chain(configs) {
-        if let Some(version) = found.payloads.get(&(kind, name.clone())) {
+        if let Some(version) = found.secrets_and_configs.get(&(kind, name.clone())) {
             (*name, *id) = version.clone();
         }
     }

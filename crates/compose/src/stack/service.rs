@@ -5,7 +5,9 @@ use api_types::service::ServiceSpec;
 use api_types::starling::{self, Change, StarlingServiceSpec};
 use api_types::task::{ContainerSpec, DnsConfig};
 
-use super::{IMAGE, container, deploy, full_name, given, labelled, mounts, networks, payloads};
+use super::{
+    IMAGE, container, deploy, full_name, given, labelled, mounts, networks, secrets_and_configs,
+};
 use crate::{Device, Error, Files, Logging, Project, Remarks, Service, Warning};
 
 /// The key of a service that stands for `service create --host-wait`.
@@ -136,11 +138,11 @@ pub(super) fn convert(
         }),
         secrets: secrets
             .iter()
-            .map(|it| payloads::secret(project, it))
+            .map(|it| secrets_and_configs::secret(project, it))
             .collect(),
         configs: configs
             .iter()
-            .map(|it| payloads::config(project, it))
+            .map(|it| secrets_and_configs::config(project, it))
             .collect(),
         isolation,
         sysctls,

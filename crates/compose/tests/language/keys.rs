@@ -127,7 +127,11 @@ fn the_table_is_true() {
         ),
         ("A network", Network::KEYS, "networks: {one: {@}}"),
         ("A volume", Volume::KEYS, "volumes: {one: {@}}"),
-        ("A config or a secret", Payload::KEYS, "configs: {one: {@}}"),
+        (
+            "A config or a secret",
+            SecretOrConfig::KEYS,
+            "configs: {one: {@}}",
+        ),
     ] {
         let section = section(title);
         wrong.extend(

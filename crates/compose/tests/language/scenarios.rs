@@ -117,15 +117,18 @@ pub(crate) fn wanted(stack: &stack::Stack) -> String {
             json!(it.request)
         )
     });
-    let payloads = stack
-        .payloads
+    let secrets_and_configs = stack
+        .secrets_and_configs
         .iter()
         .map(|it| format!("{}: {}\n", it.kind.name(), json!(it.spec)));
     let services = stack
         .services
         .iter()
         .map(|it| lines(&it.name, &json!(it), 3));
-    networks.chain(payloads).chain(services).collect()
+    networks
+        .chain(secrets_and_configs)
+        .chain(services)
+        .collect()
 }
 
 fn check(name: &str) {

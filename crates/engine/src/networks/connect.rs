@@ -101,10 +101,10 @@ impl Engine {
             )));
         }
         let joining = self.joining(record, config).await?;
-        let seat = joining.seat.clone();
+        let lease = joining.lease.clone();
         let new = self.networks().connect(&record.id, joining).await;
-        if let Some(seat) = seat {
-            self.give_up_seat(&record.id, &seat.id).await;
+        if let Some(lease) = lease {
+            self.give_up_lease(&record.id, &lease.id).await;
         }
         new.inspect(|new| self.follow_place(record, old, new))
     }
@@ -164,7 +164,7 @@ impl Engine {
         let new = self.networks().disconnect(&record.id, endpoint).await?;
         self.follow_place(record, old, &new);
         if endpoint.driver == Driver::Overlay {
-            self.give_up_seat(&record.id, &endpoint.network_id).await;
+            self.give_up_lease(&record.id, &endpoint.network_id).await;
         }
         Ok(())
     }

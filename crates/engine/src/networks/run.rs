@@ -83,8 +83,8 @@ impl Engine {
         };
         let place = place.await;
         for joining in networks {
-            if let Some(seat) = joining.seat {
-                self.give_up_seat(&record.id, &seat.id).await;
+            if let Some(lease) = joining.lease {
+                self.give_up_lease(&record.id, &lease.id).await;
             }
         }
         place
@@ -131,7 +131,7 @@ impl Engine {
         };
         for endpoint in place.endpoints() {
             if endpoint.driver == Driver::Overlay {
-                self.give_up_seat(container, &endpoint.network_id).await;
+                self.give_up_lease(container, &endpoint.network_id).await;
             }
         }
     }

@@ -97,7 +97,7 @@ impl Engine {
             stdin,
             over: Box::pin(async move { drop(states.wait_for(is_over).await) }),
             detached: self.emit_later(&container.id, ContainerAction::Detach),
-            seat: None,
+            lease: None,
         })
     }
 

@@ -87,19 +87,19 @@ impl Engine {
         let exec = self.0.execs.get(id)?;
         let container = self.enterable(&exec.container)?;
         let attaches = !detach && exec.config.wanted != Wanted::default();
-        let seat = Arc::clone(&exec.seat).try_lock_owned().ok();
+        let lease = Arc::clone(&exec.lease).try_lock_owned().ok();
         let phase = *exec.phase.borrow();
         let started = |how| Err(StreamError::Started(format!("exec command {id} {how}")));
         match phase {
-            ExecPhase::Created if seat.is_some() => {}
-            ExecPhase::Running { .. } if seat.is_some() && attaches => {}
+            ExecPhase::Created if lease.is_some() => {}
+            ExecPhase::Running { .. } if lease.is_some() && attaches => {}
             ExecPhase::Ended { .. } => return started("has already run"),
             _ => return started("is already running"),
         }
         let mut relay = Relay::default();
         if attaches {
             let live = self.attach_to_exec(&exec).await?;
-            relay.live = Some(Live { seat, ..live });
+            relay.live = Some(Live { lease, ..live });
         }
         if phase == ExecPhase::Created {
             exec.phase.send_replace(ExecPhase::Starting);
@@ -191,7 +191,7 @@ impl Engine {
             stdin,
             over: Box::pin(async move { drop(phases.wait_for(ExecPhase::has_ended).await) }),
             detached: self.emit_later(&exec.container, ContainerAction::ExecDetach { id }),
-            seat: None,
+            lease: None,
         })
     }
 

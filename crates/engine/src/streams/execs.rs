@@ -97,7 +97,7 @@ pub(super) struct Exec {
     pub(super) config: ExecConfig,
     pub(super) phase: watch::Sender<ExecPhase>,
     /// Held by its client.
-    pub(super) seat: Arc<tokio::sync::Mutex<()>>,
+    pub(super) lease: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// All of them; clones share them.
@@ -133,7 +133,7 @@ impl Execs {
             container: container.id.clone(),
             config,
             phase,
-            seat: Arc::default(),
+            lease: Arc::default(),
         });
         let mut table = self.table();
         table.by_id.insert(exec.id.clone(), Arc::clone(&exec));

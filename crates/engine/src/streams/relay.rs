@@ -32,7 +32,7 @@ pub(super) struct Live {
     /// Tells that the client has typed the detach keys.
     pub(super) detached: Box<dyn FnOnce() + Send>,
     /// Of a process that has room for one client.
-    pub(super) seat: Option<OwnedMutexGuard<()>>,
+    pub(super) lease: Option<OwnedMutexGuard<()>>,
 }
 
 /// What the client's input means.
@@ -91,7 +91,7 @@ impl Live {
             stdin,
             over,
             detached,
-            seat: _seat,
+            lease: _lease,
         } = self;
         let Attachment {
             mut input, output, ..

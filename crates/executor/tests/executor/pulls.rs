@@ -4,7 +4,7 @@ use crate::Host;
 use crate::support::IMAGE;
 use crate::tasks::{prepare_with, task};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use executor::Payloads;
+use executor::SecretsAndConfigs;
 use model::service::RegistryAuth;
 use std::sync::{Arc, Mutex};
 use test_support::in_time;
@@ -52,7 +52,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
     let mut task = task("t1", &format!("{addr}/private:1"), "true");
     let json = r#"{"username":"me","password":"hunter2"}"#;
     task.registry_auth = Some(RegistryAuth(BASE64_STANDARD.encode(json)));
-    let none = Payloads::new();
+    let none = SecretsAndConfigs::new();
     let prepared = prepare_with(host.tasks(), &task, &none);
     let error = in_time("a refusal", prepared).await.unwrap_err();
     assert!(error.permanent);
@@ -75,7 +75,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
     // Credentials that cannot be read are said without being shown.
     task.id = "t2".into();
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
-    let error = prepare_with(host.tasks(), &task, &Payloads::new())
+    let error = prepare_with(host.tasks(), &task, &SecretsAndConfigs::new())
         .await
         .unwrap_err();
     assert!(error.message.contains("credentials"), "{error}");
@@ -91,7 +91,7 @@ async fn a_tag_is_asked_for_once_for_each_spec() {
     let count = || asked.lock().unwrap().len();
     let prepare = async |id: &str, script: &str| {
         let task = task(id, &name, script);
-        let none = Payloads::new();
+        let none = SecretsAndConfigs::new();
         let prepared = prepare_with(host.tasks(), &task, &none);
         in_time("the preparation", prepared)
             .await

@@ -3,29 +3,29 @@
 use crate::Host;
 use crate::support::IMAGE;
 use crate::tasks::{prepare_with, task};
-use executor::Payloads;
+use executor::SecretsAndConfigs;
 use model::assignment::AssignedTask;
-use model::payload::{FileTarget, PayloadData, SecretEnv, SecretRef};
-use model::{Payload, PayloadKind, PayloadSpec};
+use model::secret_or_config::{FileTarget, SecretEnv, SecretOrConfigData, SecretRef};
+use model::{SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec};
 use std::sync::Arc;
 use std::time::Duration;
 use test_support::in_time;
 
-fn secret(id: &str, data: &str) -> Arc<Payload> {
-    Arc::new(Payload {
+fn secret(id: &str, data: &str) -> Arc<SecretOrConfig> {
+    Arc::new(SecretOrConfig {
         id: id.into(),
-        kind: PayloadKind::Secret,
+        kind: SecretOrConfigKind::Secret,
         meta: model::Meta::default(),
-        spec: Arc::new(PayloadSpec {
+        spec: Arc::new(SecretOrConfigSpec {
             name: id.into(),
-            data: PayloadData(Arc::from(data.as_bytes())),
-            ..PayloadSpec::default()
+            data: SecretOrConfigData(Arc::from(data.as_bytes())),
+            ..SecretOrConfigSpec::default()
         }),
     })
 }
 
 /// A task with a secret as a file and as a variable.
-fn with_secret(id: &str, script: &str) -> (AssignedTask, Payloads) {
+fn with_secret(id: &str, script: &str) -> (AssignedTask, SecretsAndConfigs) {
     let mut task = task(id, IMAGE, script);
     let mut spec = (*task.spec).clone();
     spec.container.secrets = vec![SecretRef {
@@ -62,14 +62,18 @@ async fn secrets_are_files_and_variables_and_nowhere_on_the_disk() {
     let mut host = Host::new().await;
     let script = "cat /run/secrets/password; echo; echo $PASSWORD | wc -c; \
         stat -c '%u %g %a' /run/secrets/password; sleep 1000";
-    let (task, payloads) = with_secret("t1", script);
-    prepare_with(host.tasks(), &task, &payloads).await.unwrap();
+    let (task, secrets_and_configs) = with_secret("t1", script);
+    prepare_with(host.tasks(), &task, &secrets_and_configs)
+        .await
+        .unwrap();
     // A new daemon has no secrets until the task is prepared again.
     host.close();
     host.open().await;
     let error = host.tasks().start(&task.id).await.unwrap_err();
     assert!(error.message.contains("prepared again"), "{error}");
-    prepare_with(host.tasks(), &task, &payloads).await.unwrap();
+    prepare_with(host.tasks(), &task, &secrets_and_configs)
+        .await
+        .unwrap();
     host.tasks().start(&task.id).await.unwrap();
     let id = host.tasks().find(&task.id).unwrap().record.id.clone();
     let expected = "hunter2\n8\n7 8 440\n";

@@ -2,7 +2,7 @@
 
 use crate::Host;
 use crate::support::IMAGE;
-use executor::{NodeContext, Payloads, TASK_ID_LABEL};
+use executor::{NodeContext, SecretsAndConfigs, TASK_ID_LABEL};
 use executor::{Tasks, outcome};
 use futures_util::StreamExt;
 use model::assignment::AssignedTask;
@@ -42,13 +42,13 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
 }
 
 async fn prepare(tasks: &Tasks, task: &AssignedTask) -> Result<(), agent::ExecError> {
-    prepare_with(tasks, task, &Payloads::new()).await
+    prepare_with(tasks, task, &SecretsAndConfigs::new()).await
 }
 
 pub(crate) async fn prepare_with(
     tasks: &Tasks,
     task: &AssignedTask,
-    payloads: &Payloads,
+    secrets_and_configs: &SecretsAndConfigs,
 ) -> Result<(), agent::ExecError> {
     let node = NodeContext {
         id: "node1".into(),
@@ -59,7 +59,9 @@ pub(crate) async fn prepare_with(
         networks: Default::default(),
         ingress: None,
     };
-    tasks.prepare(task, &node, payloads, &|_| {}).await
+    tasks
+        .prepare(task, &node, secrets_and_configs, &|_| {})
+        .await
 }
 
 #[tokio::test]

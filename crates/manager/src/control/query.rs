@@ -2,10 +2,10 @@
 
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
 use model::node::Away;
-use model::payload::PayloadData;
+use model::secret_or_config::SecretOrConfigData;
 use model::{
-    Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKind, PayloadSpec, Service,
-    ServiceId, Task, Timestamp,
+    Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,9 +43,12 @@ pub(crate) fn answer(
                 .map(|task| found_task(view, task, now))
                 .collect();
         }
-        Query::Payloads(kind, selector) => {
-            let payloads = select_payloads(view, *kind, selector)?;
-            found.payloads = payloads.into_iter().map(without_secret).collect();
+        Query::SecretsAndConfigs(kind, selector) => {
+            let secrets_and_configs = select_secrets_and_configs(view, *kind, selector)?;
+            found.secrets_and_configs = secrets_and_configs
+                .into_iter()
+                .map(without_secret)
+                .collect();
         }
         Query::Networks(selector) => found.networks = select_networks(view, selector)?,
         Query::Claims => {
@@ -97,17 +100,17 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
 }
 
 /// The content of a secret is never given back: it leaves the managers only for the nodes that need it.
-fn without_secret(payload: Arc<Payload>) -> Arc<Payload> {
-    if payload.kind != PayloadKind::Secret {
-        return payload;
+fn without_secret(secret_or_config: Arc<SecretOrConfig>) -> Arc<SecretOrConfig> {
+    if secret_or_config.kind != SecretOrConfigKind::Secret {
+        return secret_or_config;
     }
-    let spec = PayloadSpec {
-        data: PayloadData::default(),
-        ..PayloadSpec::clone(&payload.spec)
+    let spec = SecretOrConfigSpec {
+        data: SecretOrConfigData::default(),
+        ..SecretOrConfigSpec::clone(&secret_or_config.spec)
     };
-    Arc::new(Payload {
+    Arc::new(SecretOrConfig {
         spec: Arc::new(spec),
-        ..Payload::clone(&payload)
+        ..SecretOrConfig::clone(&secret_or_config)
     })
 }
 
@@ -157,20 +160,20 @@ fn select_networks(
     }
 }
 
-fn select_payloads(
+fn select_secrets_and_configs(
     view: &Store,
-    kind: PayloadKind,
-    selector: &Selector<PayloadId>,
-) -> Result<Vec<Arc<Payload>>, ControlError> {
+    kind: SecretOrConfigKind,
+    selector: &Selector<SecretOrConfigId>,
+) -> Result<Vec<Arc<SecretOrConfig>>, ControlError> {
     match selector {
-        Selector::All => Ok(view.payloads(kind).cloned().collect()),
+        Selector::All => Ok(view.secrets_and_configs(kind).cloned().collect()),
         Selector::Id(id) => {
-            let payload = view.payload(id).filter(|p| p.kind == kind);
-            Ok(payload.cloned().into_iter().collect())
+            let secret_or_config = view.secret_or_config(id).filter(|p| p.kind == kind);
+            Ok(secret_or_config.cloned().into_iter().collect())
         }
         Selector::Reference(text) => {
-            let payload = view.find_payload(kind, text).map_err(not_found)?;
-            Ok(vec![Arc::clone(payload)])
+            let secret_or_config = view.find_secret_or_config(kind, text).map_err(not_found)?;
+            Ok(vec![Arc::clone(secret_or_config)])
         }
     }
 }

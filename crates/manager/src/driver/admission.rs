@@ -86,19 +86,21 @@ pub(super) fn raised(proposal: &Proposal) -> Option<u32> {
 mod tests {
     use super::*;
     use model::change::RequestId;
-    use model::payload::{Payload, PayloadData, PayloadKind, PayloadSpec};
+    use model::secret_or_config::{
+        SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
+    };
     use model::{Meta, Timestamp};
     use std::sync::Arc;
 
     fn config(id: &str, bytes: usize) -> Change {
-        Change::CreatePayload(Box::new(Payload {
+        Change::CreateSecretOrConfig(Box::new(SecretOrConfig {
             id: id.into(),
-            kind: PayloadKind::Config,
+            kind: SecretOrConfigKind::Config,
             meta: Meta::default(),
-            spec: Arc::new(PayloadSpec {
+            spec: Arc::new(SecretOrConfigSpec {
                 name: id.into(),
-                data: PayloadData(vec![7; bytes].into()),
-                ..PayloadSpec::default()
+                data: SecretOrConfigData(vec![7; bytes].into()),
+                ..SecretOrConfigSpec::default()
             }),
         }))
     }
@@ -140,7 +142,7 @@ mod tests {
         assert!(refusal.contains("limit of 10 MiB: remove"), "{refusal}");
         let small = proposal(Some(99), vec![config("small", 100)]);
         assert_eq!(admit(&store, formats::NEWEST, &small), Ok(()));
-        let remove = Change::RemovePayload { id: "c1".into() };
+        let remove = Change::RemoveSecretOrConfig { id: "c1".into() };
         let remove = proposal(Some(100), vec![remove]);
         assert_eq!(admit(&store, formats::NEWEST, &remove), Ok(()));
         store.apply(100, &[remove]);

@@ -1,11 +1,12 @@
-//! What hosts have to know of networks: all at first, then what changes. A host knows the networks of its tasks and guests,
+//! What hosts have to know of networks: all at first, then what changes. A host knows the networks of its tasks and standalone containers,
 //! and that of published ports.
 
 use super::io::Output;
 use super::members::{names, sends_from_host};
 use super::{Leader, Step};
 use model::network::{
-    Fact, FactKey, Facts, Guest, HostPlace, MemberFact, PublishMode, ServiceFact, TunnelKey,
+    Fact, FactKey, Facts, HostPlace, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
+    TunnelKey,
 };
 use model::node::Away;
 use model::service::EndpointSpec;
@@ -136,7 +137,12 @@ impl Leader {
 
 /// The networks that a host has to know.
 pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
-    let visits = |network: &Network| network.guests.values().any(|guest| guest.node == *node);
+    let visits = |network: &Network| {
+        network
+            .standalone_containers
+            .values()
+            .any(|standalone_container| standalone_container.node == *node)
+    };
     let others = view.networks().filter(|n| n.spec.ingress || visits(n));
     let others = others.map(|network| network.id.clone());
     let tasks = view.tasks_on_node(node).filter(|task| task.may_run());
@@ -158,7 +164,7 @@ impl Seen<'_> {
         let services = view.services().filter_map(|s| service(view, s, id));
         let members = view.taken_on(id).filter_map(|(_, holder)| match holder {
             Holder::Task(task) => view.task(task),
-            Holder::Service(_) | Holder::Node(_) | Holder::Guest(..) => None,
+            Holder::Service(_) | Holder::Node(_) | Holder::StandaloneContainer(..) => None,
         });
         // A task with addresses of both families comes twice.
         let members: BTreeSet<&TaskId> = members.map(|task| &task.id).collect();
@@ -167,13 +173,13 @@ impl Seen<'_> {
             .filter_map(|task| self.member(view.task(task)?, id));
         let hosts = view.network(id).into_iter().flat_map(|network| {
             let places = network.hosts.iter();
-            let guests = network
-                .guests
+            let standalone_containers = network
+                .standalone_containers
                 .values()
-                .filter_map(|g| guest(view, network, g));
+                .filter_map(|g| standalone_container(view, network, g));
             places
                 .filter_map(|place| host(view, network, place))
-                .chain(guests)
+                .chain(standalone_containers)
         });
         let things = network.into_iter().chain(services).chain(members);
         things.chain(hosts).collect()
@@ -188,8 +194,8 @@ impl Seen<'_> {
                 Some(task) => self.member(task, network),
                 None => {
                     let network = view.network(network)?;
-                    if let Some(found) = network.guests.get(id.as_str()) {
-                        return guest(view, network, found);
+                    if let Some(found) = network.standalone_containers.get(id.as_str()) {
+                        return standalone_container(view, network, found);
                     }
                     let mut places = network.hosts.iter();
                     let place = places.find(|place| place.node.as_str() == id.as_str())?;
@@ -227,12 +233,12 @@ impl Seen<'_> {
     }
 }
 
-/// A network without what only managers need: its versions, and the addresses of hosts and guests, which are facts of their own.
+/// A network without what only managers need: its versions, and the addresses of hosts and standalone containers, which are facts of their own.
 fn itself(network: &Arc<Network>) -> Fact {
     Fact::Network(Arc::new(Network {
         meta: Meta::default(),
         hosts: Vec::new(),
-        guests: Default::default(),
+        standalone_containers: Default::default(),
         ..Network::clone(network)
     }))
 }
@@ -307,8 +313,14 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                 if old.as_ref().map(itself) != new.as_ref().map(itself) {
                     networks.push(FactKey::Network(id.clone()));
                 }
-                networks.extend(guests_only_in(old.as_deref(), new.as_deref()));
-                networks.extend(guests_only_in(new.as_deref(), old.as_deref()));
+                networks.extend(standalone_containers_only_in(
+                    old.as_deref(),
+                    new.as_deref(),
+                ));
+                networks.extend(standalone_containers_only_in(
+                    new.as_deref(),
+                    old.as_deref(),
+                ));
                 let places = |network: &Option<Arc<Network>>| {
                     let network = network.as_ref();
                     network.map(|n| n.hosts.clone()).unwrap_or_default()
@@ -338,12 +350,17 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     let ingress = view.networks().filter(|network| network.spec.ingress);
                     networks.extend(ingress.map(|network| host_key(&network.id, id)));
                     for network in view.networks() {
-                        let own = network.guests.values().filter(|guest| guest.node == *id);
-                        networks.extend(own.map(|guest| guest_key(network, guest)));
+                        let own = network
+                            .standalone_containers
+                            .values()
+                            .filter(|standalone_container| standalone_container.node == *id);
+                        networks.extend(own.map(|standalone_container| {
+                            standalone_container_key(network, standalone_container)
+                        }));
                     }
                 }
             }
-            Event::Cluster(_) | Event::Payload(_) | Event::Claim(_) => {}
+            Event::Cluster(_) | Event::SecretOrConfig(_) | Event::Claim(_) => {}
         }
     }
     touched.extend(networks);
@@ -375,30 +392,46 @@ fn host(view: &Store, network: &Network, place: &HostPlace) -> Option<Fact> {
     }))
 }
 
-fn guest_key(network: &Network, guest: &Guest) -> FactKey {
-    FactKey::Member(network.id.clone(), guest.container.as_str().into())
+fn standalone_container_key(
+    network: &Network,
+    standalone_container: &StandaloneContainer,
+) -> FactKey {
+    FactKey::Member(
+        network.id.clone(),
+        standalone_container.container.as_str().into(),
+    )
 }
 
 /// Guests that one version of a network has, and the other has not or otherwise.
-fn guests_only_in(one: Option<&Network>, other: Option<&Network>) -> Vec<FactKey> {
+fn standalone_containers_only_in(one: Option<&Network>, other: Option<&Network>) -> Vec<FactKey> {
     let Some(one) = one else { return Vec::new() };
-    let guests = one.guests.values();
-    let differing = guests.filter(|g| other.and_then(|n| n.guests.get(&g.container)) != Some(*g));
-    differing.map(|guest| guest_key(one, guest)).collect()
+    let standalone_containers = one.standalone_containers.values();
+    let differing = standalone_containers
+        .filter(|g| other.and_then(|n| n.standalone_containers.get(&g.container)) != Some(*g));
+    differing
+        .map(|standalone_container| standalone_container_key(one, standalone_container))
+        .collect()
 }
 
 /// On a node that is down it keeps its addresses, for it may still run; but no name leads there.
-fn guest(view: &Store, network: &Network, guest: &Guest) -> Option<Fact> {
-    let node = view.node(&guest.node)?;
+fn standalone_container(
+    view: &Store,
+    network: &Network,
+    standalone_container: &StandaloneContainer,
+) -> Option<Fact> {
+    let node = view.node(&standalone_container.node)?;
     Some(Fact::Member(MemberFact {
-        task: guest.container.as_str().into(),
+        task: standalone_container.container.as_str().into(),
         network: network.id.clone(),
-        service: guest.container.as_str().into(),
+        service: standalone_container.container.as_str().into(),
         names: match can_be_reached(node) {
-            true => guest.names.clone(),
+            true => standalone_container.names.clone(),
             false => Vec::new(),
         },
-        addresses: reachable(node, guest.addresses.iter().map(|a| a.addr())),
+        addresses: reachable(
+            node,
+            standalone_container.addresses.iter().map(|a| a.addr()),
+        ),
         node: node.id.clone(),
         host: data_path(node)?,
         sends_from_host: sends_from_host(node),

@@ -5,8 +5,8 @@ use crate::connector::Connector;
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
 use model::control::TaskSelector;
 use model::{
-    DesiredState, NodeDescription, NodeState, Payload, PayloadId, TaskId, TaskState, TaskStatus,
-    Timestamp,
+    DesiredState, NodeDescription, NodeState, SecretOrConfig, SecretOrConfigId, TaskId, TaskState,
+    TaskStatus, Timestamp,
 };
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
@@ -23,7 +23,7 @@ pub(super) struct FakeAgent {
     pub(super) outgoing: mpsc::Sender<pb::ToManager>,
     pub(super) incoming: Streaming<pb::ToAgent>,
     pub(super) tasks: BTreeMap<TaskId, AssignedTask>,
-    pub(super) payloads: BTreeMap<PayloadId, Arc<Payload>>,
+    pub(super) secrets_and_configs: BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>,
     pub(super) reported: u64,
     sequence: u64,
     beat: tokio::task::AbortHandle,
@@ -61,7 +61,7 @@ impl FakeAgent {
                 outgoing: outgoing.clone(),
                 incoming,
                 tasks: BTreeMap::new(),
-                payloads: BTreeMap::new(),
+                secrets_and_configs: BTreeMap::new(),
                 reported: 0,
                 sequence: 0,
                 beat: beat(outgoing.clone()),
@@ -117,7 +117,7 @@ impl FakeAgent {
     fn assign(&mut self, assignments: Assignments) {
         if assignments.complete {
             self.tasks.clear();
-            self.payloads.clear();
+            self.secrets_and_configs.clear();
         }
         for change in assignments.changes {
             match change {
@@ -126,14 +126,17 @@ impl FakeAgent {
                     self.tasks.get_mut(&id).unwrap().desired = desired;
                 }
                 AssignmentChange::Remove(id) => drop(self.tasks.remove(&id)),
-                AssignmentChange::PutPayload(payload) => {
-                    self.payloads.insert(payload.id.clone(), payload);
+                AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                    self.secrets_and_configs
+                        .insert(secret_or_config.id.clone(), secret_or_config);
                 }
-                AssignmentChange::RemovePayload(id) => drop(self.payloads.remove(&id)),
+                AssignmentChange::RemoveSecretOrConfig(id) => {
+                    drop(self.secrets_and_configs.remove(&id))
+                }
             }
         }
         let tasks = self.tasks.iter().map(|(id, task)| (id, task.desired));
-        let found = digest(tasks, self.payloads.keys());
+        let found = digest(tasks, self.secrets_and_configs.keys());
         assert_eq!(found, assignments.digest);
     }
 

@@ -4,21 +4,23 @@ use super::promotion::SmallDisk;
 use super::*;
 use crate::swarm::LocalState;
 use model::control::ControlError;
-use model::payload::PayloadData;
-use model::{PayloadKind, PayloadSpec};
+use model::secret_or_config::SecretOrConfigData;
+use model::{SecretOrConfigKind, SecretOrConfigSpec};
 
 /// Bytes of a config; a few of them fill a segment of the log.
 const CONFIG: usize = 900 << 10;
 
 async fn config(node: &TestNode, number: usize) -> Result<Written, ControlError> {
-    let spec = PayloadSpec {
+    let spec = SecretOrConfigSpec {
         name: format!("c{number}"),
-        data: PayloadData(vec![b'x'; CONFIG].into()),
-        ..PayloadSpec::default()
+        data: SecretOrConfigData(vec![b'x'; CONFIG].into()),
+        ..SecretOrConfigSpec::default()
     };
-    let kind = PayloadKind::Config;
+    let kind = SecretOrConfigKind::Config;
     let spec = Arc::new(spec);
-    node.swarm.write(Write::CreatePayload { kind, spec }).await
+    node.swarm
+        .write(Write::CreateSecretOrConfig { kind, spec })
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

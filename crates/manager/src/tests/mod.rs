@@ -5,13 +5,13 @@ mod certificates;
 mod cluster;
 mod failures;
 mod formats;
-mod guests;
 mod logs;
 mod place;
 mod promotion;
 mod recovery;
 mod roles;
 mod session;
+mod standalone_containers;
 mod tunnel;
 
 use crate::swarm::{Init, Join, Swarm, SwarmConfig, join_tokens};

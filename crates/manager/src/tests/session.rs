@@ -2,8 +2,8 @@
 
 use super::agent::FakeAgent;
 use super::*;
-use model::payload::PayloadData;
-use model::{NodeId, PayloadKind, PayloadSpec};
+use model::secret_or_config::SecretOrConfigData;
+use model::{NodeId, SecretOrConfigKind, SecretOrConfigSpec};
 use test_support::expect_within;
 use wire::pb::dispatcher::to_agent;
 
@@ -37,39 +37,46 @@ async fn an_agent_is_told_when_its_role_changes() {
     }
 }
 
-async fn payload(node: &TestNode, kind: PayloadKind, name: &str) {
-    let spec = PayloadSpec {
+async fn secret_or_config(node: &TestNode, kind: SecretOrConfigKind, name: &str) {
+    let spec = SecretOrConfigSpec {
         name: name.into(),
-        data: PayloadData(b"hunter2".as_slice().into()),
-        ..PayloadSpec::default()
+        data: SecretOrConfigData(b"hunter2".as_slice().into()),
+        ..SecretOrConfigSpec::default()
     };
     let spec = Arc::new(spec);
-    let written = node.swarm.write(Write::CreatePayload { kind, spec }).await;
-    assert!(matches!(written, Ok(Written::Payload(_))), "{written:?}");
+    let written = node
+        .swarm
+        .write(Write::CreateSecretOrConfig { kind, spec })
+        .await;
+    assert!(
+        matches!(written, Ok(Written::SecretOrConfig(_))),
+        "{written:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
     let leader = TestNode::founder().await;
     let follower = TestNode::joined(&leader, Role::Manager).await;
-    payload(&follower, PayloadKind::Secret, "key").await;
-    payload(&follower, PayloadKind::Config, "conf").await;
+    secret_or_config(&follower, SecretOrConfigKind::Secret, "key").await;
+    secret_or_config(&follower, SecretOrConfigKind::Config, "conf").await;
     for node in [&leader, &follower] {
         let bytes = |kind| async move {
-            let query = Query::Payloads(kind, Selector::All);
-            let found = node.swarm.query(query).await.unwrap().payloads;
+            let query = Query::SecretsAndConfigs(kind, Selector::All);
+            let found = node.swarm.query(query).await.unwrap().secrets_and_configs;
             found
                 .iter()
                 .map(|p| p.spec.data.0.to_vec())
                 .collect::<Vec<_>>()
         };
-        assert_eq!(bytes(PayloadKind::Secret).await, [b""]);
-        assert_eq!(bytes(PayloadKind::Config).await, [b"hunter2"]);
+        assert_eq!(bytes(SecretOrConfigKind::Secret).await, [b""]);
+        assert_eq!(bytes(SecretOrConfigKind::Config).await, [b"hunter2"]);
         let by_name = Selector::Reference("KEY".into());
-        let found = node
-            .swarm
-            .query(Query::Payloads(PayloadKind::Secret, by_name));
-        assert_eq!(found.await.unwrap().payloads[0].spec.name, "key");
+        let found = node.swarm.query(Query::SecretsAndConfigs(
+            SecretOrConfigKind::Secret,
+            by_name,
+        ));
+        assert_eq!(found.await.unwrap().secrets_and_configs[0].spec.name, "key");
 
         let create = Write::CreateService(Arc::new(service("planned", 2)));
         let plan = node.swarm.query(Query::Plan(Box::new(create)));

@@ -96,7 +96,7 @@ pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
 /// # Errors
 /// In words for the user.
 pub fn token(token: &str, token_labels: &Labels) -> Result<(), Invalid> {
-    name::payload_name(token).map_err(|e| Invalid(format!("join token: {e}")))?;
+    name::secret_or_config_name(token).map_err(|e| Invalid(format!("join token: {e}")))?;
     labels("the join token", token_labels)
 }
 

@@ -1,9 +1,9 @@
 //! Secrets and configs in a container (`swarmkit/controlapi/service.go`), and secrets as variables.
 
 use super::{Invalid, invalid};
-use crate::PayloadId;
+use crate::SecretOrConfigId;
 use crate::container::ContainerSpec;
-use crate::payload::FileTarget;
+use crate::secret_or_config::FileTarget;
 use std::collections::BTreeMap;
 
 /// The kinds of reference, with the directory that relative targets are in.
@@ -26,7 +26,7 @@ pub(super) fn references(spec: &ContainerSpec) -> Result<(), Invalid> {
 
 fn of_kind<'a>(
     (kind, directory): (&str, &str),
-    references: impl Iterator<Item = (&'a PayloadId, &'a str, Option<&'a FileTarget>)>,
+    references: impl Iterator<Item = (&'a SecretOrConfigId, &'a str, Option<&'a FileTarget>)>,
 ) -> Result<(), Invalid> {
     let mut targets: BTreeMap<String, &str> = BTreeMap::new();
     for (id, name, file) in references {

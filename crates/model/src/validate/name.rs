@@ -1,7 +1,7 @@
 //! Names of objects.
 
 use super::{Invalid, invalid};
-use crate::payload;
+use crate::secret_or_config;
 
 /// Longest service name: a DNS label.
 pub const MAX_NAME_LEN: usize = 63;
@@ -27,11 +27,11 @@ pub fn service_name(name: &str) -> Result<(), Invalid> {
 ///
 /// # Errors
 /// With Docker's text.
-pub fn payload_name(name: &str) -> Result<(), Invalid> {
+pub fn secret_or_config_name(name: &str) -> Result<(), Invalid> {
     if name.is_empty() {
         return invalid("name must be provided");
     }
-    if name.len() > payload::MAX_NAME_LEN || !is_framed(name, b"-_.") {
+    if name.len() > secret_or_config::MAX_NAME_LEN || !is_framed(name, b"-_.") {
         return invalid(
             "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
         );

@@ -23,7 +23,7 @@ pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
             spec.name
         ));
     }
-    name::payload_name(&spec.name)?;
+    name::secret_or_config_name(&spec.name)?;
     cluster::labels("the network", &spec.labels)?;
     if spec.driver.name != OVERLAY {
         return invalid(format!(

@@ -6,8 +6,8 @@ use super::network::WAY_OUT;
 use super::options::Options;
 use super::succession::Duty;
 use super::{
-    Cidr, Driver, Endpoint, EndpointConfig, Joining, LocalNetworks, Network, Place, Request,
-    Sandbox, Seat, State, addresses, store,
+    Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, Place, Request,
+    Sandbox, State, addresses, store,
 };
 use crate::kernel::{Link, Mac};
 use crate::plane::overlay_bridge;
@@ -111,12 +111,12 @@ impl LocalNetworks {
         let mut new = Vec::new();
         for Joining {
             config,
-            seat,
+            lease,
             reserved,
         } in networks
         {
-            let (endpoint, device) = match seat {
-                Some(seat) => self.on_overlay(seat, config).await?,
+            let (endpoint, device) = match lease {
+                Some(lease) => self.on_overlay(lease, config).await?,
                 None => {
                     self.on_local(state, &self.find(&config.network)?.id, config, reserved)
                         .await?
@@ -168,7 +168,7 @@ impl LocalNetworks {
         )?)
     }
 
-    async fn on_overlay(&self, seat: Seat, config: EndpointConfig) -> Result<(Endpoint, Link)> {
+    async fn on_overlay(&self, lease: Lease, config: EndpointConfig) -> Result<(Endpoint, Link)> {
         if !config.mac.is_empty() {
             return Err(NetworkError::NotBuilt(
                 "a fixed MAC address on an overlay network".into(),
@@ -177,14 +177,14 @@ impl LocalNetworks {
         let bridge = self
             .0
             .links
-            .named(&overlay_bridge(&seat.id.as_str().into()))
+            .named(&overlay_bridge(&lease.id.as_str().into()))
             .await?;
         let endpoint = Endpoint {
-            network_id: seat.id,
-            network: seat.name,
+            network_id: lease.id,
+            network: lease.name,
             driver: Driver::Overlay,
-            internal: seat.internal,
-            addresses: seat
+            internal: lease.internal,
+            addresses: lease
                 .addresses
                 .into_iter()
                 .map(Cidr)

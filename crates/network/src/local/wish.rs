@@ -180,7 +180,7 @@ impl EndpointConfig {
 
 /// What the managers gave a container on a network of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seat {
+pub struct Lease {
     /// The network's id.
     pub id: String,
     /// Its name.
@@ -197,7 +197,7 @@ pub struct Joining {
     /// What it wants there.
     pub config: EndpointConfig,
     /// What it was given, if the network is the cluster's.
-    pub seat: Option<Seat>,
+    pub lease: Option<Lease>,
     /// Fixed addresses of other containers there, running or not. It gets none of them unless it asks for one.
     pub reserved: BTreeSet<IpAddr>,
 }

@@ -4,7 +4,7 @@ use super::parser::{Base, Node, Operand, Pipeline};
 use super::{Dialect, Found, functions};
 use serde_json::Value;
 
-/// Bytes that a template may make: payloads are at most 1000 KiB, and what they quote is smaller still.
+/// Bytes that a template may make: secrets and configs are at most 1000 KiB, and what they quote is smaller still.
 const MAX_OUTPUT: usize = 16 << 20;
 
 pub(super) fn run(nodes: &[Node], data: &Value, dialect: &dyn Dialect) -> Result<String, String> {

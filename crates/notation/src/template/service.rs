@@ -5,7 +5,7 @@ use super::parser::{Base, Node, Operand, Pipeline};
 use super::{Template, Value};
 
 const FUNCTIONS: &[&str] = &["join"];
-const PAYLOAD_FUNCTIONS: &[&str] = &["join", "env", "secret", "config"];
+const SECRET_OR_CONFIG_FUNCTIONS: &[&str] = &["join", "env", "secret", "config"];
 
 /// What an error may quote of a text. The value of a variable or of a mount's option can be a password.
 pub fn quotable(text: &str) -> String {
@@ -22,7 +22,7 @@ pub fn expand(text: &str, dot: &Value) -> Result<String, String> {
 }
 
 /// As [`expand`], for a secret or a config. `look_up` gets `env`, `secret` or `config`, and the name that is asked for.
-pub fn expand_payload(
+pub fn expand_secret_or_config(
     text: &str,
     dot: &Value,
     look_up: impl Fn(&str, &str) -> Result<String, String>,
@@ -32,7 +32,7 @@ pub fn expand_payload(
         [Value::String(name)] => look_up(function, name).map(Value::from),
         _ => Err(format!("{function} wants one name")),
     };
-    Template::parse(text, PAYLOAD_FUNCTIONS)?.render(dot, &call)
+    Template::parse(text, SECRET_OR_CONFIG_FUNCTIONS)?.render(dot, &call)
 }
 
 /// Here the separator comes first, unlike in `--format`.
@@ -127,7 +127,7 @@ mod tests {
         let labels = serde_json::json!({"tier": "front", "zone": "a"});
         let dot =
             serde_json::json!({"Service": {"Name": "web", "Labels": labels}, "Task": {"Slot": 3}});
-        expand_payload(text, &dot, |function, name| match function {
+        expand_secret_or_config(text, &dot, |function, name| match function {
             "env" => Ok(format!("<{name}>")),
             _ => Err(format!("secret target {name} not found")),
         })

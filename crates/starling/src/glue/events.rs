@@ -1,7 +1,7 @@
 //! What happens to containers and to the cluster, as events of the API.
 
 use super::host::unix_nanos;
-use api::events::{EventHub, event, of_network, of_node, of_payload, of_service, of_task};
+use api::events::{EventHub, event, of_network, of_node, of_secret_or_config, of_service, of_task};
 use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
 use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
@@ -66,8 +66,8 @@ pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_type
         Event::Node(Changed { old, new, .. }) => {
             of_node(old.as_deref(), new.as_deref(), index, now)
         }
-        Event::Payload(Changed { old, new, .. }) => {
-            of_payload(old.as_deref(), new.as_deref(), index, now)
+        Event::SecretOrConfig(Changed { old, new, .. }) => {
+            of_secret_or_config(old.as_deref(), new.as_deref(), index, now)
         }
         Event::Task(Changed { old, new, .. }) => {
             of_task(old.as_deref(), new.as_deref(), index, now)

@@ -4,7 +4,7 @@ use crate::glue::host::Host;
 use crate::glue::networks::Networks;
 use crate::glue::problems;
 use crate::table::Table;
-use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, Payloads};
+use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use agent::{ExecError, Executor, Journal, LogFrame, Say, Started};
 use async_trait::async_trait;
 use engine::host;
@@ -95,7 +95,7 @@ impl Executor for EngineExecutor {
     async fn prepare(
         &self,
         task: &AssignedTask,
-        payloads: &Payloads,
+        secrets_and_configs: &SecretsAndConfigs,
         say: &Say,
     ) -> Result<(), ExecError> {
         let config = self.host.config();
@@ -109,7 +109,9 @@ impl Executor for EngineExecutor {
             ingress: self.networks.roster().ingress_among(&task.attachments),
         };
         self.networks.note(task, &config.defaults.dns.nameservers);
-        self.tasks.prepare(task, &context, payloads, say).await
+        self.tasks
+            .prepare(task, &context, secrets_and_configs, say)
+            .await
     }
 
     async fn networks_ready(&self, task: &TaskId, say: &Say) {

@@ -18,7 +18,7 @@ const LEAST_ROOM: usize = 64 << 10;
 pub(super) struct Known {
     pub(super) facts: BTreeMap<FactKey, Fact>,
     /// Those of them that are about containers that are no tasks.
-    pub(super) guests: BTreeSet<FactKey>,
+    pub(super) standalone_containers: BTreeSet<FactKey>,
     /// Messages that came.
     pub(super) came: u64,
     /// Log index of the last one.
@@ -34,8 +34,10 @@ impl Known {
         self.index = self.index.max(facts.index);
         for key in facts.update(&mut self.facts).into_keys() {
             match self.facts.get(&key) {
-                Some(Fact::Member(member)) if member.is_guest() => self.guests.insert(key),
-                _ => self.guests.remove(&key),
+                Some(Fact::Member(member)) if member.is_standalone_container() => {
+                    self.standalone_containers.insert(key)
+                }
+                _ => self.standalone_containers.remove(&key),
             };
         }
     }

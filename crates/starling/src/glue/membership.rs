@@ -4,10 +4,10 @@ use crate::causes::told;
 use crate::glue::events;
 use crate::glue::executor::{EngineExecutor, TableJournal};
 use crate::glue::garbage::Collector;
-use crate::glue::guests::{Guests, Link};
 use crate::glue::host::{Host, unix_nanos};
 use crate::glue::networks::{self, Networks};
 use crate::glue::presence;
+use crate::glue::standalone_containers::{Link, StandaloneContainers};
 use crate::table::Table;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use api::events::{EventHub, of_leader};
@@ -49,7 +49,7 @@ pub(crate) struct Parts {
     pub(crate) busy: watch::Sender<bool>,
     /// When this daemon stops: whether its host does, too.
     pub(crate) host_ends: Arc<AtomicBool>,
-    pub(crate) guests: Arc<Guests>,
+    pub(crate) standalone_containers: Arc<StandaloneContainers>,
     /// Where the API takes connections of managers.
     pub(crate) tunnels: mpsc::Sender<DuplexStream>,
 }
@@ -152,7 +152,7 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
         if let Some(running) = running.take() {
             let removed = now.is_none() && running.agent.status().borrow().refused;
             if now.is_none() {
-                parts.guests.send_away(&parts.engine).await;
+                parts.standalone_containers.send_away(&parts.engine).await;
                 hand_over(&parts, &running.agent).await;
             }
             running.stop().await;
@@ -213,7 +213,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
 }
 
 async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running> {
-    parts.guests.offer_to(&parts.engine);
+    parts.standalone_containers.offer_to(&parts.engine);
     let dir = parts.host.config().exec_root.join("networks");
     let networks = Networks::open(
         &dir,
@@ -260,7 +260,9 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         status: agent.status(),
         roster,
     };
-    watchers.push(tokio::spawn(Arc::clone(&parts.guests).serve(link)));
+    watchers.push(tokio::spawn(
+        Arc::clone(&parts.standalone_containers).serve(link),
+    ));
     if let Some(manager) = parts.swarm.manager() {
         watchers.push(tokio::spawn(watch_leader(
             manager.clone(),

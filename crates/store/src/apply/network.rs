@@ -1,4 +1,4 @@
-//! Changes of networks: only the addresses of hosts and guests change in the life of one.
+//! Changes of networks: only the addresses of hosts and standalone containers change in the life of one.
 
 use super::Run;
 use crate::guard::exists;
@@ -23,17 +23,24 @@ impl Run<'_> {
                 new.hosts.clone_from(hosts);
                 self.put(new);
             }
-            Change::PutGuest { network, guest } => {
+            Change::PutStandaloneContainer {
+                network,
+                standalone_container,
+            } => {
                 let old = self.tables.known_network(network)?;
-                self.tables.guest_may_join(&old, guest)?;
+                self.tables
+                    .standalone_container_may_join(&old, standalone_container)?;
                 let mut new = Network::clone(&old);
-                new.guests.insert(guest.container.clone(), guest.clone());
+                new.standalone_containers.insert(
+                    standalone_container.container.clone(),
+                    standalone_container.clone(),
+                );
                 self.put(new);
             }
-            Change::RemoveGuest { network, container } => {
+            Change::RemoveStandaloneContainer { network, container } => {
                 let old = self.tables.known_network(network)?;
                 let mut new = Network::clone(&old);
-                new.guests.remove(container);
+                new.standalone_containers.remove(container);
                 self.put(new);
             }
             Change::RemoveNetwork { id } => {
@@ -46,12 +53,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) fn remove_guests_of(&mut self, node: &NodeId) {
+    pub(super) fn remove_standalone_containers_of(&mut self, node: &NodeId) {
         let networks = self.tables.networks.values();
-        let visited = networks.filter(|n| n.guests.values().any(|guest| guest.node == *node));
+        let visited = networks.filter(|n| {
+            n.standalone_containers
+                .values()
+                .any(|standalone_container| standalone_container.node == *node)
+        });
         let visited: Vec<Network> = visited.map(|n| Network::clone(n)).collect();
         for mut network in visited {
-            network.guests.retain(|_, guest| guest.node != *node);
+            network
+                .standalone_containers
+                .retain(|_, standalone_container| standalone_container.node != *node);
             self.put(network);
         }
     }

@@ -41,7 +41,7 @@ impl Run<'_> {
             Change::RemoveNode { id } => {
                 let old = self.tables.known_node(id)?;
                 self.tables.node_may_be_removed(&old)?;
-                self.remove_guests_of(id);
+                self.remove_standalone_containers_of(id);
                 self.remove::<Node>(id);
                 Ok(())
             }

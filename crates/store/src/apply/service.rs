@@ -87,7 +87,7 @@ impl Run<'_> {
             return Err(exists("service", id.as_str()));
         }
         self.tables.name_is_free(spec)?;
-        self.tables.payloads_are_there(spec)?;
+        self.tables.secrets_and_configs_are_there(spec)?;
         let new = Service {
             id: id.clone(),
             meta: self.new_meta(),
@@ -121,7 +121,7 @@ impl Run<'_> {
         )?;
         // Nobody is there to ask when an update failed: tasks of the old specification wait for what is missing.
         if cause != RevisionCause::FailedUpdate {
-            self.tables.payloads_are_there(spec)?;
+            self.tables.secrets_and_configs_are_there(spec)?;
         }
         let mut new = Service::clone(old);
         // What has only waited is nothing to go back to.

@@ -1,7 +1,7 @@
 mod guards;
-mod payloads;
 mod random;
 mod reads;
 mod removed;
+mod secrets_and_configs;
 mod services;
 mod size;

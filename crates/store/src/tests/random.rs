@@ -5,12 +5,12 @@ use crate::testing::*;
 use crate::usage::Usage;
 use crate::{GenericUse, Store};
 use model::node::{Availability, NodeState, NodeStatus};
-use model::payload::SecretEnv;
+use model::secret_or_config::SecretEnv;
 use model::service::{Mode, RevisionCause};
 use model::task::{GenericResource, GenericValue, ReplaceReason};
 use model::{
-    Change, DesiredState, Labels, Meta, NewTask, Node, NodeSpec, Payload, PayloadKind, PayloadSpec,
-    Proposal, ServiceSpec, TaskState,
+    Change, DesiredState, Labels, Meta, NewTask, Node, NodeSpec, Proposal, SecretOrConfig,
+    SecretOrConfigKind, SecretOrConfigSpec, ServiceSpec, TaskState,
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -174,30 +174,30 @@ fn of_node() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn of_payload() -> impl Strategy<Value = Change> {
-    let payload = || text("p", 3);
+fn of_secret_or_config() -> impl Strategy<Value = Change> {
+    let secret_or_config = || text("p", 3);
     prop_oneof![
-        (payload(), text("key", 2), any::<bool>()).prop_map(|(id, name, secret)| {
-            Change::CreatePayload(Box::new(Payload {
+        (secret_or_config(), text("key", 2), any::<bool>()).prop_map(|(id, name, secret)| {
+            Change::CreateSecretOrConfig(Box::new(SecretOrConfig {
                 id: id.as_str().into(),
                 kind: if secret {
-                    PayloadKind::Secret
+                    SecretOrConfigKind::Secret
                 } else {
-                    PayloadKind::Config
+                    SecretOrConfigKind::Config
                 },
                 meta: Meta::default(),
-                spec: Arc::new(PayloadSpec {
+                spec: Arc::new(SecretOrConfigSpec {
                     name,
                     ..Default::default()
                 }),
             }))
         }),
-        (payload(), 1..6u64).prop_map(|(id, if_version)| Change::UpdatePayload {
+        (secret_or_config(), 1..6u64).prop_map(|(id, if_version)| Change::UpdateSecretOrConfig {
             id: id.as_str().into(),
             if_version,
             labels: Labels::from([("x".into(), "y".into())]),
         }),
-        payload().prop_map(|id| Change::RemovePayload {
+        secret_or_config().prop_map(|id| Change::RemoveSecretOrConfig {
             id: id.as_str().into()
         }),
     ]
@@ -208,7 +208,7 @@ fn change() -> impl Strategy<Value = Change> {
         24 => of_task(),
         4 => of_service(),
         4 => of_node(),
-        3 => of_payload(),
+        3 => of_secret_or_config(),
     ]
 }
 
@@ -258,9 +258,9 @@ fn check_slots_and_users(store: &Store) {
         slots.map(|(key, tasks)| ((service.clone(), key), tasks.len()))
     });
     assert_eq!(indexed.collect::<BTreeMap<_, _>>(), slots);
-    for id in ["p0", "p1", "p2"].map(model::PayloadId::from) {
+    for id in ["p0", "p1", "p2"].map(model::SecretOrConfigId::from) {
         let uses = |s: &&Arc<model::Service>| {
-            model::payload::used_by(&s.spec.task.container).contains(&id)
+            model::secret_or_config::used_by(&s.spec.task.container).contains(&id)
         };
         let users: Vec<_> = store.services().filter(uses).collect();
         assert_eq!(store.services_using(&id).collect::<Vec<_>>(), users);
@@ -274,9 +274,9 @@ fn check_slots_and_users(store: &Store) {
 /// Services, nodes and a secret to begin with.
 fn beginning() -> Store {
     let mut store = Store::new();
-    let secret = Payload {
+    let secret = SecretOrConfig {
         id: "p0".into(),
-        kind: PayloadKind::Secret,
+        kind: SecretOrConfigKind::Secret,
         meta: Meta::default(),
         spec: Arc::default(),
     };
@@ -285,7 +285,7 @@ fn beginning() -> Store {
         spec: service_spec(id, 1),
     });
     let nodes = ["n0", "n1"].map(|id| Change::CreateNode(Box::new(rich_node(id))));
-    let mut changes = vec![Change::CreatePayload(Box::new(secret))];
+    let mut changes = vec![Change::CreateSecretOrConfig(Box::new(secret))];
     changes.extend(services.into_iter().chain(nodes));
     let applied = store.apply(
         1,

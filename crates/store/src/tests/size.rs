@@ -2,19 +2,21 @@
 
 use crate::Store;
 use crate::testing::{Lab, new_task, spec};
-use model::payload::{Payload, PayloadData, PayloadKind, PayloadSpec};
+use model::secret_or_config::{
+    SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
+};
 use model::{Change, Meta, Mode, ServiceSpec, TaskState};
 use std::sync::Arc;
 
 fn config(id: &str, bytes: usize) -> Change {
-    Change::CreatePayload(Box::new(Payload {
+    Change::CreateSecretOrConfig(Box::new(SecretOrConfig {
         id: id.into(),
-        kind: PayloadKind::Config,
+        kind: SecretOrConfigKind::Config,
         meta: Meta::default(),
-        spec: Arc::new(PayloadSpec {
+        spec: Arc::new(SecretOrConfigSpec {
             name: id.into(),
-            data: PayloadData(vec![7; bytes].into()),
-            ..PayloadSpec::default()
+            data: SecretOrConfigData(vec![7; bytes].into()),
+            ..SecretOrConfigSpec::default()
         }),
     }))
 }
@@ -58,7 +60,7 @@ fn it_follows_each_change_and_takes_back_what_was_refused() {
         status: None,
     }]);
     is_exact(&lab.store);
-    lab.must([Change::RemovePayload { id: "c".into() }]);
+    lab.must([Change::RemoveSecretOrConfig { id: "c".into() }]);
     is_exact(&lab.store);
     assert!(lab.store.size() < 1 << 20);
 }

@@ -49,7 +49,11 @@ impl From<&Found> for pb::Found {
             cluster: found.cluster.as_deref().map(Into::into),
             nodes: found.nodes.iter().map(node).collect(),
             services: found.services.iter().map(|s| s.as_ref().into()).collect(),
-            payloads: found.payloads.iter().map(|p| p.as_ref().into()).collect(),
+            secrets_and_configs: found
+                .secrets_and_configs
+                .iter()
+                .map(|p| p.as_ref().into())
+                .collect(),
             networks: found.networks.iter().map(|n| n.as_ref().into()).collect(),
             claims: write_claims(&found.claims),
             plan: found.plan.as_ref().map(Into::into),
@@ -79,8 +83,8 @@ impl TryFrom<pb::Found> for Found {
         };
         let services = found.services.into_iter();
         let services = services.map(|s| s.try_into().map(Arc::new));
-        let payloads = found.payloads.into_iter();
-        let payloads = payloads.map(|p| p.try_into().map(Arc::new));
+        let secrets_and_configs = found.secrets_and_configs.into_iter();
+        let secrets_and_configs = secrets_and_configs.map(|p| p.try_into().map(Arc::new));
         let networks = found.networks.into_iter();
         let networks = networks.map(|n| n.try_into().map(Arc::new));
         Ok(Found {
@@ -91,7 +95,7 @@ impl TryFrom<pb::Found> for Found {
                 .map(node)
                 .collect::<Result<_, _>>()?,
             services: services.collect::<Result<_, DecodeError>>()?,
-            payloads: payloads.collect::<Result<_, DecodeError>>()?,
+            secrets_and_configs: secrets_and_configs.collect::<Result<_, DecodeError>>()?,
             networks: networks.collect::<Result<_, DecodeError>>()?,
             claims: read_claims(found.claims)?,
             plan: maybe(found.plan)?,

@@ -15,10 +15,12 @@ impl From<&Query> for pb::QueryRequest {
             Query::Nodes(selector) => Kind::Nodes(selector.into()),
             Query::Services(selector) => Kind::Services(selector.into()),
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
-            Query::Payloads(kind, selector) => Kind::Payloads(pb::PayloadQuery {
-                kind: kind.to_wire(),
-                selector: Some(selector.into()),
-            }),
+            Query::SecretsAndConfigs(kind, selector) => {
+                Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
+                    kind: kind.to_wire(),
+                    selector: Some(selector.into()),
+                })
+            }
             Query::Networks(selector) => Kind::Networks(selector.into()),
             Query::Claims => Kind::Claims(pb::All {}),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
@@ -41,7 +43,7 @@ impl TryFrom<pb::QueryRequest> for Query {
                 Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
                 Kind::Services(selector) => Query::Services(selector.try_into()?),
                 Kind::Tasks(selector) => Query::Tasks(selector.try_into()?),
-                Kind::Payloads(query) => Query::Payloads(
+                Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                     Enumeration::from_wire(query.kind)?,
                     need("the selector of secrets or configs", query.selector)?.try_into()?,
                 ),

@@ -5,7 +5,7 @@ use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
 use model::container::{Device, Healthcheck, Privileges, SeccompOption, SelinuxContext};
-use model::payload::{ConfigRef, FileTarget, SecretEnv, SecretRef};
+use model::secret_or_config::{ConfigRef, FileTarget, SecretEnv, SecretRef};
 
 impl From<&Healthcheck> for pb::Healthcheck {
     fn from(check: &Healthcheck) -> Self {

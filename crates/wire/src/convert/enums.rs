@@ -65,7 +65,7 @@ enumerations! {
     "the reason of a replacement": model::task::ReplaceReason, pb::ReplaceReason {
         Restart = Restart, Rebalance = Rebalance,
     }
-    "the kind of a payload": model::PayloadKind, pb::PayloadKind { Secret = Secret, Config = Config }
+    "the kind of a secret or config": model::SecretOrConfigKind, pb::SecretOrConfigKind { Secret = Secret, Config = Config }
     "the AppArmor mode": model::container::AppArmorMode, pb::AppArmorMode {
         Default = Default, Disabled = Disabled,
     }

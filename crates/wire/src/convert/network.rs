@@ -5,7 +5,9 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
-use model::network::{Attachment, Endpoint, Guest, HostPlace, Port, Subnet, SubnetSpec, TunnelKey};
+use model::network::{
+    Attachment, Endpoint, HostPlace, Port, StandaloneContainer, Subnet, SubnetSpec, TunnelKey,
+};
 use model::{Network, NetworkSpec};
 use prost::bytes::Bytes;
 use std::str::FromStr;
@@ -60,7 +62,11 @@ impl From<&Network> for pb::Network {
             vni: network.vni,
             data_port: network.data_port.into(),
             hosts: network.hosts.iter().map(Into::into).collect(),
-            guests: network.guests.values().map(|g| g.as_ref().into()).collect(),
+            standalone_containers: network
+                .standalone_containers
+                .values()
+                .map(|g| g.as_ref().into())
+                .collect(),
         }
     }
 }
@@ -68,7 +74,12 @@ impl From<&Network> for pb::Network {
 impl TryFrom<pb::Network> for Network {
     type Error = DecodeError;
     fn try_from(network: pb::Network) -> Result<Self, DecodeError> {
-        let by_id = |guest: Guest| (guest.container.clone(), Arc::new(guest));
+        let by_id = |standalone_container: StandaloneContainer| {
+            (
+                standalone_container.container.clone(),
+                Arc::new(standalone_container),
+            )
+        };
         Ok(Network {
             id: network.id.into(),
             meta: need("the meta data of a network", network.meta)?.into(),
@@ -77,31 +88,41 @@ impl TryFrom<pb::Network> for Network {
             vni: network.vni,
             data_port: port_number(network.data_port)?,
             hosts: each(network.hosts)?,
-            guests: each(network.guests)?.into_iter().map(by_id).collect(),
+            standalone_containers: each(network.standalone_containers)?
+                .into_iter()
+                .map(by_id)
+                .collect(),
         })
     }
 }
 
-impl From<&Guest> for pb::Guest {
-    fn from(guest: &Guest) -> Self {
-        pb::Guest {
-            container: guest.container.clone(),
-            node: guest.node.as_str().into(),
-            names: guest.names.clone(),
-            addresses: guest.addresses.iter().map(ToString::to_string).collect(),
+impl From<&StandaloneContainer> for pb::StandaloneContainer {
+    fn from(standalone_container: &StandaloneContainer) -> Self {
+        pb::StandaloneContainer {
+            container: standalone_container.container.clone(),
+            node: standalone_container.node.as_str().into(),
+            names: standalone_container.names.clone(),
+            addresses: standalone_container
+                .addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         }
     }
 }
 
-impl TryFrom<pb::Guest> for Guest {
+impl TryFrom<pb::StandaloneContainer> for StandaloneContainer {
     type Error = DecodeError;
-    fn try_from(guest: pb::Guest) -> Result<Self, DecodeError> {
-        let addresses = guest.addresses.iter().map(|a| parse("an address", a));
-        Ok(Guest {
+    fn try_from(standalone_container: pb::StandaloneContainer) -> Result<Self, DecodeError> {
+        let addresses = standalone_container
+            .addresses
+            .iter()
+            .map(|a| parse("an address", a));
+        Ok(StandaloneContainer {
             addresses: addresses.collect::<Result<_, _>>()?,
-            container: guest.container,
-            node: guest.node.into(),
-            names: guest.names,
+            container: standalone_container.container,
+            node: standalone_container.node.into(),
+            names: standalone_container.names,
         })
     }
 }

@@ -143,30 +143,37 @@ fn write(change: &Change) -> Kind {
             manager: manager.as_ref().map(Into::into),
         }),
         Change::RemoveNode { id } => Kind::RemoveNode(id.as_str().into()),
-        Change::CreatePayload(payload) => Kind::CreatePayload(payload.as_ref().into()),
-        Change::UpdatePayload {
+        Change::CreateSecretOrConfig(secret_or_config) => {
+            Kind::CreateSecretOrConfig(secret_or_config.as_ref().into())
+        }
+        Change::UpdateSecretOrConfig {
             id,
             if_version,
             labels,
-        } => Kind::UpdatePayload(pb::UpdatePayload {
+        } => Kind::UpdateSecretOrConfig(pb::UpdateSecretOrConfig {
             id: id.as_str().into(),
             if_version: *if_version,
             labels: labels.clone(),
         }),
-        Change::RemovePayload { id } => Kind::RemovePayload(id.as_str().into()),
+        Change::RemoveSecretOrConfig { id } => Kind::RemoveSecretOrConfig(id.as_str().into()),
         Change::CreateNetwork(network) => Kind::CreateNetwork(network.as_ref().into()),
         Change::SetNetworkHosts { id, hosts } => Kind::SetNetworkHosts(pb::SetNetworkHosts {
             id: id.as_str().into(),
             hosts: hosts.iter().map(Into::into).collect(),
         }),
-        Change::PutGuest { network, guest } => Kind::PutGuest(pb::PutGuest {
+        Change::PutStandaloneContainer {
+            network,
+            standalone_container,
+        } => Kind::PutStandaloneContainer(pb::PutStandaloneContainer {
             network: network.as_str().into(),
-            guest: Some(guest.as_ref().into()),
+            standalone_container: Some(standalone_container.as_ref().into()),
         }),
-        Change::RemoveGuest { network, container } => Kind::RemoveGuest(pb::RemoveGuest {
-            network: network.as_str().into(),
-            container: container.clone(),
-        }),
+        Change::RemoveStandaloneContainer { network, container } => {
+            Kind::RemoveStandaloneContainer(pb::RemoveStandaloneContainer {
+                network: network.as_str().into(),
+                container: container.clone(),
+            })
+        }
         Change::RemoveNetwork { id } => Kind::RemoveNetwork(id.as_str().into()),
         Change::SetPredecessor { id, predecessor } => Kind::SetPredecessor(pb::SetPredecessor {
             id: id.as_str().into(),
@@ -276,15 +283,15 @@ impl TryFrom<pb::Change> for Change {
                 manager: set.manager.map(Into::into),
             }),
             Kind::RemoveNode(id) => Ok(Change::RemoveNode { id: id.into() }),
-            Kind::CreatePayload(payload) => {
-                Ok(Change::CreatePayload(Box::new(payload.try_into()?)))
-            }
-            Kind::UpdatePayload(update) => Ok(Change::UpdatePayload {
+            Kind::CreateSecretOrConfig(secret_or_config) => Ok(Change::CreateSecretOrConfig(
+                Box::new(secret_or_config.try_into()?),
+            )),
+            Kind::UpdateSecretOrConfig(update) => Ok(Change::UpdateSecretOrConfig {
                 id: update.id.into(),
                 if_version: update.if_version,
                 labels: update.labels,
             }),
-            Kind::RemovePayload(id) => Ok(Change::RemovePayload { id: id.into() }),
+            Kind::RemoveSecretOrConfig(id) => Ok(Change::RemoveSecretOrConfig { id: id.into() }),
             Kind::CreateNetwork(network) => {
                 Ok(Change::CreateNetwork(Box::new(network.try_into()?)))
             }
@@ -292,11 +299,13 @@ impl TryFrom<pb::Change> for Change {
                 id: set.id.into(),
                 hosts: each(set.hosts)?,
             }),
-            Kind::PutGuest(put) => Ok(Change::PutGuest {
+            Kind::PutStandaloneContainer(put) => Ok(Change::PutStandaloneContainer {
                 network: put.network.into(),
-                guest: Arc::new(need("a guest", put.guest)?.try_into()?),
+                standalone_container: Arc::new(
+                    need("a standalone container", put.standalone_container)?.try_into()?,
+                ),
             }),
-            Kind::RemoveGuest(remove) => Ok(Change::RemoveGuest {
+            Kind::RemoveStandaloneContainer(remove) => Ok(Change::RemoveStandaloneContainer {
                 network: remove.network.into(),
                 container: remove.container,
             }),

@@ -75,8 +75,8 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         Request::UpdateService(it) => (SERVICE_SPEC, it.spec?.encode_to_vec()),
         Request::UpdateNode(it) => (NODE_SPEC, it.spec?.encode_to_vec()),
         Request::UpdateCluster(it) => (CLUSTER_SPEC, it.spec?.encode_to_vec()),
-        Request::CreatePayload(it) => (PAYLOAD_SPEC, it.spec?.encode_to_vec()),
-        Request::UpdatePayload(it) => (PAYLOAD_SPEC, it.spec?.encode_to_vec()),
+        Request::CreateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
+        Request::UpdateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
         Request::CreateNetwork(_) | Request::RemoveNetwork(_) if format < WITH_NETWORKS => {
             let (what, is_vital) = ("networks".into(), true);
             return Some(News { what, is_vital });
@@ -91,7 +91,7 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         | Request::RestartTasks(_)
         | Request::Rebalance(_)
         | Request::RemoveNode(_)
-        | Request::RemovePayload(_)
+        | Request::RemoveSecretOrConfig(_)
         | Request::CreateToken(_)
         | Request::RemoveToken(_)
         | Request::ReleaseClaim(_)

@@ -44,15 +44,15 @@ fn change() -> BoxedStrategy<Change> {
             .prop_map(|(if_version, tokens)| Change::SetTokens { if_version, tokens }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
         (id(), role()).prop_map(|(id, role)| Change::SetNodeRole { id, role }),
-        payload().prop_map(|p| Change::CreatePayload(Box::new(p))),
+        secret_or_config().prop_map(|p| Change::CreateSecretOrConfig(Box::new(p))),
         (id(), any::<u64>(), labels()).prop_map(|(id, if_version, labels)| {
-            Change::UpdatePayload {
+            Change::UpdateSecretOrConfig {
                 id,
                 if_version,
                 labels,
             }
         }),
-        id().prop_map(|id| Change::RemovePayload { id }),
+        id().prop_map(|id| Change::RemoveSecretOrConfig { id }),
         network().prop_map(|n| Change::CreateNetwork(Box::new(n))),
         id().prop_map(|id| Change::RemoveNetwork { id }),
         claim().prop_map(|claim| Change::CreateClaim(Box::new(claim))),
@@ -60,8 +60,16 @@ fn change() -> BoxedStrategy<Change> {
         text().prop_map(|volume| Change::RemoveClaim { volume }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
-        (id(), guest()).prop_map(|(network, guest)| Change::PutGuest { network, guest }),
-        (id(), text()).prop_map(|(network, container)| Change::RemoveGuest { network, container }),
+        (id(), standalone_container()).prop_map(|(network, standalone_container)| {
+            Change::PutStandaloneContainer {
+                network,
+                standalone_container,
+            }
+        }),
+        (id(), text()).prop_map(|(network, container)| Change::RemoveStandaloneContainer {
+            network,
+            container
+        }),
         (id(), any::<u64>(), endpoint_of_service()).prop_map(|(id, if_spec_version, endpoint)| {
             Change::SetEndpoint {
                 id,
@@ -186,7 +194,7 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
         vec(service().prop_map(Arc::new), 0..3),
         vec(task().prop_map(Arc::new), 0..3),
         vec(node().prop_map(Arc::new), 0..3),
-        vec(payload().prop_map(Arc::new), 0..3),
+        vec(secret_or_config().prop_map(Arc::new), 0..3),
         vec(request, 0..3),
         (
             vec(failures, 0..3),
@@ -198,7 +206,7 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
         ),
     )
         .prop_map(
-            |(index, cluster, services, tasks, nodes, payloads, requests, rest)| {
+            |(index, cluster, services, tasks, nodes, secrets_and_configs, requests, rest)| {
                 let (failures, removed, time, format, networks, claims) = rest;
                 Snapshot {
                     index,
@@ -206,7 +214,7 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
                     services,
                     tasks,
                     nodes,
-                    payloads,
+                    secrets_and_configs,
                     networks,
                     claims,
                     requests,
@@ -224,7 +232,7 @@ fn written() -> impl Strategy<Value = Written> {
     prop_oneof![
         Just(Written::Done),
         id().prop_map(Written::Service),
-        id().prop_map(Written::Payload),
+        id().prop_map(Written::SecretOrConfig),
         id().prop_map(Written::Network)
     ]
 }
@@ -235,19 +243,26 @@ fn write() -> BoxedStrategy<Write> {
             .prop_map(|(id, version, to)| { Write::RollbackService { id, version, to } }),
         vec(id(), 0..3).prop_map(Write::RestartTasks),
         vec(id(), 0..3).prop_map(Write::Rebalance),
-        (payload_kind(), payload_spec()).prop_map(|(kind, spec)| Write::CreatePayload {
-            kind,
-            spec: Arc::new(spec)
+        (secret_or_config_kind(), secret_or_config_spec()).prop_map(|(kind, spec)| {
+            Write::CreateSecretOrConfig {
+                kind,
+                spec: Arc::new(spec),
+            }
         }),
-        (id(), payload_kind(), any::<u64>(), payload_spec()).prop_map(
-            |(id, kind, version, spec)| Write::UpdatePayload {
+        (
+            id(),
+            secret_or_config_kind(),
+            any::<u64>(),
+            secret_or_config_spec()
+        )
+            .prop_map(|(id, kind, version, spec)| Write::UpdateSecretOrConfig {
                 id,
                 kind,
                 version,
                 spec: Arc::new(spec)
-            }
-        ),
-        (id(), payload_kind()).prop_map(|(id, kind)| Write::RemovePayload { id, kind }),
+            }),
+        (id(), secret_or_config_kind())
+            .prop_map(|(id, kind)| Write::RemoveSecretOrConfig { id, kind }),
         network_spec().prop_map(|s| Write::CreateNetwork(Arc::new(s))),
         id().prop_map(Write::RemoveNetwork),
         (text(), role(), labels()).prop_map(|(name, role, labels)| Write::CreateToken {
@@ -321,7 +336,8 @@ fn query() -> BoxedStrategy<Query> {
         selector().prop_map(Query::Nodes),
         selector().prop_map(Query::Services),
         tasks.prop_map(Query::Tasks),
-        (payload_kind(), selector()).prop_map(|(kind, which)| Query::Payloads(kind, which)),
+        (secret_or_config_kind(), selector())
+            .prop_map(|(kind, which)| Query::SecretsAndConfigs(kind, which)),
         selector().prop_map(Query::Networks),
         write().prop_map(|write| Query::Plan(Box::new(write))),
     ]
@@ -394,22 +410,24 @@ fn found() -> BoxedStrategy<Found> {
         vec(node, 0..3),
         vec(service().prop_map(Arc::new), 0..3),
         vec(task, 0..3),
-        vec(payload().prop_map(Arc::new), 0..3),
+        vec(secret_or_config().prop_map(Arc::new), 0..3),
         vec(network().prop_map(Arc::new), 0..3),
         of(plan()),
         vec(claim().prop_map(Arc::new), 0..3),
     )
         .prop_map(
-            |(cluster, nodes, services, tasks, payloads, networks, plan, claims)| Found {
-                claims,
-                networks,
-                cluster,
-                nodes,
-                services,
-                tasks,
-                payloads,
-                plan,
-                diagnosis: None,
+            |(cluster, nodes, services, tasks, secrets_and_configs, networks, plan, claims)| {
+                Found {
+                    claims,
+                    networks,
+                    cluster,
+                    nodes,
+                    services,
+                    tasks,
+                    secrets_and_configs,
+                    plan,
+                    diagnosis: None,
+                }
             },
         )
         .boxed()
@@ -441,8 +459,8 @@ fn assignments() -> BoxedStrategy<Assignments> {
         put,
         (id(), desired()).prop_map(|(id, desired)| AssignmentChange::SetDesired(id, desired)),
         id().prop_map(AssignmentChange::Remove),
-        payload().prop_map(|p| AssignmentChange::PutPayload(Arc::new(p))),
-        id().prop_map(AssignmentChange::RemovePayload),
+        secret_or_config().prop_map(|p| AssignmentChange::PutSecretOrConfig(Arc::new(p))),
+        id().prop_map(AssignmentChange::RemoveSecretOrConfig),
     ];
     (any::<u64>(), any::<bool>(), vec(change, 0..4), any::<u64>())
         .prop_map(|(index, complete, changes, digest)| Assignments {
@@ -631,11 +649,11 @@ fn secrets_are_not_printed() {
     use prost::bytes::Bytes;
     let text = "hunter2-hunter2";
     let secret = || text.to_owned();
-    let spec = pb::objects::PayloadSpec {
+    let spec = pb::objects::SecretOrConfigSpec {
         data: Bytes::from_static(text.as_bytes()),
         ..Default::default()
     };
-    let payload = pb::objects::Payload {
+    let secret_or_config = pb::objects::SecretOrConfig {
         spec: Some(spec.clone()),
         ..Default::default()
     };
@@ -660,9 +678,9 @@ fn secrets_are_not_printed() {
         ..Default::default()
     };
     let auth = pb::objects::RegistryAuth { value: secret() };
-    let malformed = model::Payload::try_from(payload.clone()).unwrap_err();
+    let malformed = model::SecretOrConfig::try_from(secret_or_config.clone()).unwrap_err();
     for shown in [
-        format!("{payload:?} {spec:?} {malformed:?} {malformed}"),
+        format!("{secret_or_config:?} {spec:?} {malformed:?} {malformed}"),
         format!("{token:?} {ca:?} {cluster:?} {update:?} {auth:?}"),
     ] {
         assert!(!shown.contains(text), "{shown}");

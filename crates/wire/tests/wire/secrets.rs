@@ -14,7 +14,7 @@ const CARRIERS: [(&str, &str); 11] = [
     ("objects", "Cluster.worker_token"),
     ("objects", "Cluster.manager_token"),
     ("objects", "LabelledToken.secret"),
-    ("objects", "PayloadSpec.data"),
+    ("objects", "SecretOrConfigSpec.data"),
     ("objects", "RootCa.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
@@ -43,8 +43,8 @@ fn text() -> String {
     SECRET.to_owned()
 }
 
-fn payload() -> objects::PayloadSpec {
-    objects::PayloadSpec {
+fn secret_or_config() -> objects::SecretOrConfigSpec {
+    objects::SecretOrConfigSpec {
         name: "a".into(),
         data: text().into(),
         ..Default::default()
@@ -84,9 +84,9 @@ fn cluster() -> objects::Cluster {
 
 #[test]
 fn objects_and_what_holds_them() {
-    keeps(&payload());
-    keeps(&objects::Payload {
-        spec: Some(payload()),
+    keeps(&secret_or_config());
+    keeps(&objects::SecretOrConfig {
+        spec: Some(secret_or_config()),
         ..Default::default()
     });
     keeps(&service());
@@ -107,12 +107,12 @@ fn requests_and_answers() {
         token: text(),
         ..Default::default()
     });
-    keeps(&control::CreatePayload {
-        spec: Some(payload()),
+    keeps(&control::CreateSecretOrConfig {
+        spec: Some(secret_or_config()),
         ..Default::default()
     });
-    keeps(&control::UpdatePayload {
-        spec: Some(payload()),
+    keeps(&control::UpdateSecretOrConfig {
+        spec: Some(secret_or_config()),
         ..Default::default()
     });
     keeps(&control::UpdateService {
@@ -141,8 +141,8 @@ fn the_log_and_its_way_to_other_managers() {
         ..Default::default()
     });
     keeps(&log::Snapshot {
-        payloads: vec![objects::Payload {
-            spec: Some(payload()),
+        secrets_and_configs: vec![objects::SecretOrConfig {
+            spec: Some(secret_or_config()),
             ..Default::default()
         }],
         ..Default::default()

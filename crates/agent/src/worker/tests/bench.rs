@@ -2,11 +2,11 @@
 
 use crate::worker::*;
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
-use model::payload::{FileTarget, SecretRef};
+use model::secret_or_config::{FileTarget, SecretRef};
 use model::task::ContainerStatus;
 use model::{
-    DesiredState, Meta, NodeId, Payload, PayloadId, PayloadKind, TaskId, TaskSpec, TaskState,
-    TaskStatus, Timestamp,
+    DesiredState, Meta, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, TaskId,
+    TaskSpec, TaskState, TaskStatus, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(super) struct Bench {
     pub(super) now: Timestamp,
     pub(super) journal: BTreeMap<String, JournalRecord>,
     listed: BTreeMap<TaskId, DesiredState>,
-    payloads: BTreeSet<PayloadId>,
+    secrets_and_configs: BTreeSet<SecretOrConfigId>,
 }
 
 pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
@@ -57,10 +57,10 @@ pub(crate) fn task_with(id: &str, desired: DesiredState, secrets: &[&str]) -> As
     }
 }
 
-pub(crate) fn payload(id: &str) -> Arc<Payload> {
-    Arc::new(Payload {
+pub(crate) fn secret_or_config(id: &str) -> Arc<SecretOrConfig> {
+    Arc::new(SecretOrConfig {
         id: id.into(),
-        kind: PayloadKind::Secret,
+        kind: SecretOrConfigKind::Secret,
         meta: Meta::default(),
         spec: Arc::default(),
     })
@@ -91,10 +91,10 @@ fn desired(word: &str) -> DesiredState {
 /// `$s` a secret, `-$s` forgotten.
 fn change(word: &str) -> AssignmentChange {
     if let Some(id) = word.strip_prefix("-$") {
-        return AssignmentChange::RemovePayload(id.into());
+        return AssignmentChange::RemoveSecretOrConfig(id.into());
     }
     if let Some(id) = word.strip_prefix('$') {
-        return AssignmentChange::PutPayload(payload(id));
+        return AssignmentChange::PutSecretOrConfig(secret_or_config(id));
     }
     if let Some(id) = word.strip_prefix('-') {
         return AssignmentChange::Remove(id.into());
@@ -140,8 +140,11 @@ fn text(output: &Output, now: Timestamp) -> String {
         Output::Journal(writes) => {
             format!("journal {}", words(writes.iter().map(write_text).collect()))
         }
-        Output::Do(Action::Prepare(task, payloads)) => {
-            let with: String = payloads.keys().map(|id| format!(" ${id}")).collect();
+        Output::Do(Action::Prepare(task, secrets_and_configs)) => {
+            let with: String = secrets_and_configs
+                .keys()
+                .map(|id| format!(" ${id}"))
+                .collect();
             format!("prepare {}{with}", task.id)
         }
         Output::Do(Action::Start(id)) => format!("start {id}"),
@@ -171,7 +174,7 @@ impl Bench {
             now: Timestamp(1_000_000_000),
             journal,
             listed: BTreeMap::new(),
-            payloads: BTreeSet::new(),
+            secrets_and_configs: BTreeSet::new(),
         }
     }
 
@@ -180,7 +183,7 @@ impl Bench {
         let mut bench = Bench::restarted(self.journal);
         bench.now = self.now;
         bench.listed = self.listed;
-        bench.payloads = self.payloads;
+        bench.secrets_and_configs = self.secrets_and_configs;
         bench
     }
 
@@ -216,7 +219,7 @@ impl Bench {
 
     pub(super) fn complete(&mut self, index: u64, changes: &str) -> String {
         self.listed.clear();
-        self.payloads.clear();
+        self.secrets_and_configs.clear();
         self.assign(index, true, changes)
     }
 
@@ -237,16 +240,16 @@ impl Bench {
                 AssignmentChange::Remove(id) => {
                     self.listed.remove(id);
                 }
-                AssignmentChange::PutPayload(payload) => {
-                    self.payloads.insert(payload.id.clone());
+                AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                    self.secrets_and_configs.insert(secret_or_config.id.clone());
                 }
-                AssignmentChange::RemovePayload(id) => {
-                    self.payloads.remove(id);
+                AssignmentChange::RemoveSecretOrConfig(id) => {
+                    self.secrets_and_configs.remove(id);
                 }
             }
         }
         let listed = self.listed.iter().map(|(id, desired)| (id, *desired));
-        let digest = digest(listed, self.payloads.iter());
+        let digest = digest(listed, self.secrets_and_configs.iter());
         self.raw(index, complete, changes, digest)
     }
 

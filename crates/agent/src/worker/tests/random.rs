@@ -1,10 +1,10 @@
 //! Random lives of a worker against a manager, an executor and a disk of this file; what must hold at each step
 //! and what must come about when the faults end.
 
-use super::bench::{key, payload, running, task, task_with};
+use super::bench::{key, running, secret_or_config, task, task_with};
 use crate::worker::*;
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
-use model::{DesiredState, PayloadId, TaskId, TaskState, Timestamp};
+use model::{DesiredState, SecretOrConfigId, TaskId, TaskState, Timestamp};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -163,9 +163,12 @@ impl World {
 
     fn ask(&mut self, action: Action) {
         let id = match &action {
-            Action::Prepare(task, payloads) => {
-                let own = secret_of(&task.id).map(PayloadId::from);
-                assert!(payloads.keys().eq(own.as_ref()), "{payloads:?}");
+            Action::Prepare(task, secrets_and_configs) => {
+                let own = secret_of(&task.id).map(SecretOrConfigId::from);
+                assert!(
+                    secrets_and_configs.keys().eq(own.as_ref()),
+                    "{secrets_and_configs:?}"
+                );
                 task.id.clone()
             }
             Action::Start(id) | Action::Stop(id) | Action::Remove(id) => id.clone(),
@@ -211,9 +214,9 @@ impl World {
     }
 
     /// Secrets that this node has to know.
-    fn payloads(&self) -> BTreeSet<PayloadId> {
+    fn secrets_and_configs(&self) -> BTreeSet<SecretOrConfigId> {
         let secrets = self.wanted.keys().filter_map(secret_of);
-        secrets.map(PayloadId::from).collect()
+        secrets.map(SecretOrConfigId::from).collect()
     }
 
     fn assignments(&self, complete: bool, changes: Vec<AssignmentChange>) -> Assignments {
@@ -223,16 +226,19 @@ impl World {
             changes,
             digest: digest(
                 self.wanted.iter().map(|(id, wish)| (id, *wish)),
-                self.payloads().iter(),
+                self.secrets_and_configs().iter(),
             ),
         }
     }
 
     fn complete(&mut self) {
         let put = |(id, wish): (&TaskId, &DesiredState)| AssignmentChange::Put(assigned(id, *wish));
-        let payloads = self.payloads().into_iter();
-        let payloads = payloads.map(|id| AssignmentChange::PutPayload(payload(id.as_str())));
-        let changes = payloads.chain(self.wanted.iter().map(put)).collect();
+        let secrets_and_configs = self.secrets_and_configs().into_iter();
+        let secrets_and_configs = secrets_and_configs
+            .map(|id| AssignmentChange::PutSecretOrConfig(secret_or_config(id.as_str())));
+        let changes = secrets_and_configs
+            .chain(self.wanted.iter().map(put))
+            .collect();
         let message = self.assignments(true, changes);
         self.needs_complete = false;
         for id in self.host.keys().chain(self.told.keys()) {
@@ -249,7 +255,7 @@ impl World {
 
     fn wish(&mut self, pick: u8, lost: bool) {
         self.index += 1;
-        let before = self.payloads();
+        let before = self.secrets_and_configs();
         let ids: Vec<TaskId> = self.wanted.keys().cloned().collect();
         let change = if ids.len() < 3 || pick < 60 {
             self.next_task += 1;
@@ -288,21 +294,21 @@ impl World {
             AssignmentChange::Put(task) => (task.id.clone(), false),
             AssignmentChange::SetDesired(id, wish) => (id.clone(), *wish >= DesiredState::Shutdown),
             AssignmentChange::Remove(id) => (id.clone(), true),
-            AssignmentChange::PutPayload(_) | AssignmentChange::RemovePayload(_) => {
+            AssignmentChange::PutSecretOrConfig(_) | AssignmentChange::RemoveSecretOrConfig(_) => {
                 unreachable!("wishes are about tasks")
             }
         };
         if gone {
             self.given_up.insert(id);
         }
-        let after = self.payloads();
+        let after = self.secrets_and_configs();
         let new = after.difference(&before);
         let mut changes: Vec<_> = new
-            .map(|id| AssignmentChange::PutPayload(payload(id.as_str())))
+            .map(|id| AssignmentChange::PutSecretOrConfig(secret_or_config(id.as_str())))
             .collect();
         changes.push(change);
         let gone = before.difference(&after).cloned();
-        changes.extend(gone.map(AssignmentChange::RemovePayload));
+        changes.extend(gone.map(AssignmentChange::RemoveSecretOrConfig));
         let message = self.assignments(false, changes);
         self.input(Input::Assignments(message));
     }

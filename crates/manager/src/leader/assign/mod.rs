@@ -1,21 +1,21 @@
 //! Sessions of agents and what they are told: all at first, then what changes.
 
-mod payloads;
 mod resume;
+mod secrets_and_configs;
 
 use super::io::{Output, SessionId};
 use super::leaving::Leaving;
 use super::liveness::Here;
 use super::{Leader, Step};
 use model::assignment::{self, AssignedTask, AssignmentChange, Assignments, HeldAssignments};
-use model::{DesiredState, NetworkId, NodeId, PayloadId, Task, TaskId, TaskState};
-use payloads::{Payloads, weight};
+use model::{DesiredState, NetworkId, NodeId, SecretOrConfigId, Task, TaskId, TaskState};
+use secrets_and_configs::{SecretsAndConfigs, weight};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
 
 /// Bytes of secrets and configs in one message: a message has 64 MiB at most, and other nodes wait while it is made.
-const MAX_PAYLOAD_BYTES: usize = 8 << 20;
+const MAX_SECRET_OR_CONFIG_BYTES: usize = 8 << 20;
 
 /// A session of an agent, and what its node has been told.
 pub(super) struct Session {
@@ -25,7 +25,7 @@ pub(super) struct Session {
     /// How long its node lets tasks run without a daemon.
     pub(super) absence_limit: Option<std::time::Duration>,
     told: BTreeMap<TaskId, DesiredState>,
-    payloads: Payloads,
+    secrets_and_configs: SecretsAndConfigs,
     /// Networks that its node knows.
     pub(super) networks: BTreeSet<NetworkId>,
 }
@@ -50,7 +50,7 @@ impl Leader {
                 addr: here.addr.clone(),
                 absence_limit: here.absence_limit,
                 told: BTreeMap::new(),
-                payloads: Payloads::default(),
+                secrets_and_configs: SecretsAndConfigs::default(),
                 networks: BTreeSet::new(),
             },
         ) {
@@ -140,7 +140,7 @@ impl Leader {
         for (node, changes) in news {
             let session = &self.sessions[&node];
             let id = session.id;
-            if changes.iter().map(weight).sum::<usize>() > MAX_PAYLOAD_BYTES {
+            if changes.iter().map(weight).sum::<usize>() > MAX_SECRET_OR_CONFIG_BYTES {
                 // The complete set comes in several messages.
                 self.send_complete(step, &node, id, None);
                 continue;
@@ -149,7 +149,7 @@ impl Leader {
                 index,
                 complete: false,
                 changes,
-                digest: session.digest(session.payloads.ids()),
+                digest: session.digest(session.secrets_and_configs.ids()),
             };
             step.out.push(Output::Assign {
                 node,
@@ -161,9 +161,12 @@ impl Leader {
 }
 
 impl Session {
-    fn digest<'a>(&'a self, payloads: impl Iterator<Item = &'a PayloadId>) -> u64 {
+    fn digest<'a>(
+        &'a self,
+        secrets_and_configs: impl Iterator<Item = &'a SecretOrConfigId>,
+    ) -> u64 {
         let tasks = self.told.iter().map(|(id, desired)| (id, *desired));
-        assignment::digest(tasks, payloads)
+        assignment::digest(tasks, secrets_and_configs)
     }
 
     /// Everything from the beginning: the changes of each message with the digest after it.
@@ -174,23 +177,23 @@ impl Session {
         leaving: &Leaving,
     ) -> Vec<(Vec<AssignmentChange>, u64)> {
         self.told.clear();
-        self.payloads.clear();
-        let (mut payloads, mut tasks) = (Vec::new(), Vec::new());
+        self.secrets_and_configs.clear();
+        let (mut secrets_and_configs, mut tasks) = (Vec::new(), Vec::new());
         for task in view.tasks_on_node(node).filter(|t| concerns_its_node(t)) {
             let desired = leaving.desired(task);
             self.told.insert(task.id.clone(), desired);
             if task.may_run() {
-                payloads.extend(self.payloads.take(view, task));
+                secrets_and_configs.extend(self.secrets_and_configs.take(view, task));
             }
             tasks.push(AssignmentChange::Put(assigned(view, task, desired)));
         }
         let mut messages: Vec<Vec<AssignmentChange>> = vec![Vec::new()];
-        let mut sent: Vec<BTreeSet<PayloadId>> = vec![BTreeSet::new()];
+        let mut sent: Vec<BTreeSet<SecretOrConfigId>> = vec![BTreeSet::new()];
         let mut bytes = 0;
-        for payload in payloads {
-            let put = AssignmentChange::PutPayload(Arc::clone(&payload));
+        for secret_or_config in secrets_and_configs {
+            let put = AssignmentChange::PutSecretOrConfig(Arc::clone(&secret_or_config));
             bytes += weight(&put);
-            if bytes > MAX_PAYLOAD_BYTES {
+            if bytes > MAX_SECRET_OR_CONFIG_BYTES {
                 bytes = weight(&put);
                 let so_far = sent.last().cloned().unwrap_or_default();
                 sent.push(so_far);
@@ -198,10 +201,12 @@ impl Session {
             }
             let last = messages.len() - 1;
             messages[last].push(put);
-            sent[last].insert(payload.id.clone());
+            sent[last].insert(secret_or_config.id.clone());
         }
         messages[0].extend(tasks);
-        let digests = sent.iter().map(|payloads| self.digest(payloads.iter()));
+        let digests = sent
+            .iter()
+            .map(|secrets_and_configs| self.digest(secrets_and_configs.iter()));
         let digests: Vec<u64> = digests.collect();
         messages.into_iter().zip(digests).collect()
     }
@@ -218,8 +223,8 @@ impl Session {
         let told = self.told.get(&task.id).copied();
         let concerns = exists && concerns_its_node(task);
         if concerns && task.may_run() && told.is_none() {
-            let payloads = self.payloads.take(view, task).into_iter();
-            changes.extend(payloads.map(AssignmentChange::PutPayload));
+            let secrets_and_configs = self.secrets_and_configs.take(view, task).into_iter();
+            changes.extend(secrets_and_configs.map(AssignmentChange::PutSecretOrConfig));
         }
         let id = || task.id.clone();
         match (concerns, told) {
@@ -239,8 +244,8 @@ impl Session {
             (true, Some(_)) => {}
         }
         if !concerns || !task.may_run() {
-            let unused = self.payloads.release(task).into_iter();
-            changes.extend(unused.map(AssignmentChange::RemovePayload));
+            let unused = self.secrets_and_configs.release(task).into_iter();
+            changes.extend(unused.map(AssignmentChange::RemoveSecretOrConfig));
         }
         changes
     }

@@ -13,7 +13,8 @@ pub(super) fn difference(
     let mut changes = Vec::new();
     for change in complete {
         match &change {
-            AssignmentChange::PutPayload(payload) if held.payloads.remove(&payload.id) => {}
+            AssignmentChange::PutSecretOrConfig(secret_or_config)
+                if held.secrets_and_configs.remove(&secret_or_config.id) => {}
             AssignmentChange::Put(task) => {
                 // A task that may still pull its image gets the service's current credentials.
                 let stored = view.task(&task.id);
@@ -31,9 +32,9 @@ pub(super) fn difference(
     }
     changes.extend(held.tasks.into_keys().map(AssignmentChange::Remove));
     changes.extend(
-        held.payloads
+        held.secrets_and_configs
             .into_iter()
-            .map(AssignmentChange::RemovePayload),
+            .map(AssignmentChange::RemoveSecretOrConfig),
     );
     changes
 }

@@ -86,13 +86,13 @@ impl Subject {
             }
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
             Write::Rebalance(_) => Ok(Subject::Cluster),
-            Write::CreatePayload { .. } | Write::UpdatePayload { .. } | Write::CreateNetwork(_) => {
+            Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
                 Ok(Subject::NoTask)
             }
             Write::RemoveService(_)
             | Write::RestartTasks(_)
             | Write::ReleaseClaim(_)
-            | Write::RemovePayload { .. }
+            | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)
             | Write::RemoveNode { .. }
             | Write::UpdateCluster { .. }

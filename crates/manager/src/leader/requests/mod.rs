@@ -4,7 +4,7 @@ mod claims;
 mod cluster;
 mod networks;
 mod nodes;
-mod payloads;
+mod secrets_and_configs;
 mod services;
 mod tasks;
 mod tokens;
@@ -214,14 +214,14 @@ pub(crate) fn decide(desk: &mut Desk<'_>, write: Write) -> Planned {
         Write::RemoveService(id) => services::remove(desk, id),
         Write::RestartTasks(tasks) => tasks::restart(desk, tasks),
         Write::Rebalance(services) => tasks::rebalance(desk, services),
-        Write::CreatePayload { kind, spec } => payloads::create(desk, kind, spec),
-        Write::UpdatePayload {
+        Write::CreateSecretOrConfig { kind, spec } => secrets_and_configs::create(desk, kind, spec),
+        Write::UpdateSecretOrConfig {
             id,
             kind,
             version,
             spec,
-        } => payloads::update(desk, id, kind, version, &spec),
-        Write::RemovePayload { id, kind } => payloads::remove(desk, id, kind),
+        } => secrets_and_configs::update(desk, id, kind, version, &spec),
+        Write::RemoveSecretOrConfig { id, kind } => secrets_and_configs::remove(desk, id, kind),
         Write::CreateNetwork(spec) => networks::create(desk, spec),
         Write::RemoveNetwork(id) => networks::remove(desk, id),
         Write::UpdateNode { id, version, spec } => nodes::update(desk, id, version, spec),

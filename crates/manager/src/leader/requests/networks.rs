@@ -77,7 +77,7 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
                 .is_meant_to_run(task)
                 .then(|| format!("task {task}")),
             Holder::Node(_) => None,
-            Holder::Guest(node, container) => {
+            Holder::StandaloneContainer(node, container) => {
                 let node = desk.view.node(node)?;
                 let is_up = node.status.state != NodeState::Down;
                 is_up.then(|| format!("container {container:.12} on node {}", node.id))

@@ -4,15 +4,15 @@ use super::{Desk, Planned, Rejected, in_sequence, invalid, networks, not_found, 
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
 use model::{
-    Change, ContainerSpec, PayloadId, PayloadKind, Refusal, Service, ServiceId, ServiceSpec,
-    UpdateStatus, validate,
+    Change, ContainerSpec, Refusal, SecretOrConfigId, SecretOrConfigKind, Service, ServiceId,
+    ServiceSpec, UpdateStatus, validate,
 };
 use std::sync::Arc;
 use store::Store;
 
 pub(super) fn create(desk: &mut Desk<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
-    payloads_exist(desk.view, &spec.task.container)?;
+    secrets_and_configs_exist(desk.view, &spec.task.container)?;
     if desk.view.service_by_name(&spec.name).is_some() {
         let taken = Refusal::NameTaken {
             kind: "service",
@@ -48,7 +48,7 @@ pub(super) fn update(
     if !service.spec.mode.is_same_kind(&spec.mode) {
         return unimplemented("service mode change is not allowed");
     }
-    payloads_exist(desk.view, &spec.task.container)?;
+    secrets_and_configs_exist(desk.view, &spec.task.container)?;
     no_circle(desk.view, &spec)?;
     let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
     changes.push(Change::UpdateService {
@@ -85,7 +85,7 @@ pub(super) fn rollback(
             (spec, RevisionCause::Rollback(number), message)
         }
     };
-    payloads_exist(desk.view, &spec.task.container)?;
+    secrets_and_configs_exist(desk.view, &spec.task.container)?;
     no_circle(desk.view, &spec)?;
     let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
     let status = UpdateStatus {
@@ -148,22 +148,22 @@ fn no_circle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {
 }
 
 /// Each secret and config is there under its id and has the name that the service knows it by.
-fn payloads_exist(view: &Store, container: &ContainerSpec) -> Result<(), Rejected> {
+fn secrets_and_configs_exist(view: &Store, container: &ContainerSpec) -> Result<(), Rejected> {
     let files = container.secrets.iter().map(|r| (&r.id, &r.name));
     let variables = container.secret_env.iter().map(|r| (&r.id, &r.name));
-    missing(view, PayloadKind::Secret, files.chain(variables))?;
+    missing(view, SecretOrConfigKind::Secret, files.chain(variables))?;
     let configs = container.configs.iter().map(|r| (&r.id, &r.name));
-    missing(view, PayloadKind::Config, configs)
+    missing(view, SecretOrConfigKind::Config, configs)
 }
 
 fn missing<'a>(
     view: &Store,
-    kind: PayloadKind,
-    references: impl Iterator<Item = (&'a PayloadId, &'a String)>,
+    kind: SecretOrConfigKind,
+    references: impl Iterator<Item = (&'a SecretOrConfigId, &'a String)>,
 ) -> Result<(), Rejected> {
-    let is_there = |id: &PayloadId, name: &String| {
-        let payload = view.payload(id).filter(|p| p.kind == kind);
-        payload.is_some_and(|p| p.spec.name == *name)
+    let is_there = |id: &SecretOrConfigId, name: &String| {
+        let secret_or_config = view.secret_or_config(id).filter(|p| p.kind == kind);
+        secret_or_config.is_some_and(|p| p.spec.name == *name)
     };
     let mut missing: Vec<&str> = references
         .filter(|(id, name)| !is_there(id, name))

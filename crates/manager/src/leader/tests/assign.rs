@@ -20,11 +20,21 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
     };
     let other = if home == "a" { "b" } else { "a" };
     assert_eq!(
-        agent(&lab, home).payloads.keys().collect::<Vec<_>>(),
+        agent(&lab, home)
+            .secrets_and_configs
+            .keys()
+            .collect::<Vec<_>>(),
         [&one]
     );
-    assert_eq!(agent(&lab, home).payloads[&one].spec.data.0.len(), 10);
-    assert!(agent(&lab, other).payloads.is_empty());
+    assert_eq!(
+        agent(&lab, home).secrets_and_configs[&one]
+            .spec
+            .data
+            .0
+            .len(),
+        10
+    );
+    assert!(agent(&lab, other).secrets_and_configs.is_empty());
 
     // A second task on the same node: the secret is sent once (the agent checks that).
     lab.update(&web, with_secret(&replicated("web", 4), &one, "one"))
@@ -38,7 +48,10 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
     lab.pass(Duration::from_secs(20));
     for id in ["a", "b"] {
         assert_eq!(
-            agent(&lab, id).payloads.keys().collect::<Vec<_>>(),
+            agent(&lab, id)
+                .secrets_and_configs
+                .keys()
+                .collect::<Vec<_>>(),
             [&two],
             "{id}"
         );
@@ -46,7 +59,7 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
     lab.ask(Write::RemoveService(web)).unwrap();
     lab.settle();
     for id in ["a", "b"] {
-        assert!(agent(&lab, id).payloads.is_empty(), "{id}");
+        assert!(agent(&lab, id).secrets_and_configs.is_empty(), "{id}");
     }
 }
 
@@ -56,10 +69,14 @@ fn an_agent_that_comes_back_is_told_all_that_it_needs() {
     let secret = lab.secret("one", 10);
     lab.create(with_secret(&replicated("web", 2), &secret, "one"));
     lab.settle();
-    lab.agents.get_mut("a").expect("there").payloads.clear();
+    lab.agents
+        .get_mut("a")
+        .expect("there")
+        .secrets_and_configs
+        .clear();
     lab.connect(&"a".into());
     lab.settle();
-    assert_eq!(agent(&lab, "a").payloads.len(), 1);
+    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 1);
     assert_eq!(agent(&lab, "a").tasks.len(), 2);
 }
 
@@ -73,18 +90,18 @@ fn what_is_too_much_for_one_message_comes_in_several() {
         let secret = lab.secret(&name, size);
         spec = with_secret(&spec, &secret, &name);
     }
-    lab.payloads_may_follow = true;
+    lab.secrets_and_configs_may_follow = true;
     let before = agent(&lab, "a").messages;
     let web = lab.create(spec);
     lab.settle();
-    assert_eq!(agent(&lab, "a").payloads.len(), 45);
+    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 45);
     assert!(agent(&lab, "a").messages >= before + 3);
     lab.connect(&"a".into());
     lab.settle();
-    assert_eq!(agent(&lab, "a").payloads.len(), 45);
+    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 45);
     lab.ask(Write::RemoveService(web)).unwrap();
     lab.settle();
-    assert!(agent(&lab, "a").payloads.is_empty());
+    assert!(agent(&lab, "a").secrets_and_configs.is_empty());
 }
 
 #[test]
@@ -121,7 +138,7 @@ fn resume(lab: &mut Lab) -> usize {
     let tasks = agent.tasks.iter().map(|(id, t)| (id.clone(), t.desired));
     let held = HeldAssignments {
         tasks: tasks.collect(),
-        payloads: agent.payloads.keys().cloned().collect(),
+        secrets_and_configs: agent.secrets_and_configs.keys().cloned().collect(),
     };
     (agent.silent, agent.changes) = (false, 0);
     lab.connect_holding(&"a".into(), Some(held));

@@ -18,13 +18,13 @@ use model::cluster::{JoinSecret, RootCa};
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::id::ID_BYTES;
 use model::network::{Fact, FactKey, Facts};
-use model::payload::{FileTarget, PayloadData, SecretRef};
+use model::secret_or_config::{FileTarget, SecretOrConfigData, SecretRef};
 use model::task::{Resources, TaskSpec};
 use model::{
     Change, Cluster, ClusterSpec, ContainerSpec, DesiredState, IdSource, Meta, Mode, Node,
-    NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus, Payload, PayloadId, PayloadKind,
-    PayloadSpec, Proposal, Role, Service, ServiceId, ServiceSpec, TaskId, TaskState, TaskStatus,
-    Timestamp,
+    NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus, Proposal, Role, SecretOrConfig,
+    SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Service, ServiceId, ServiceSpec,
+    TaskId, TaskState, TaskStatus, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl IdSource for Counted {
 struct Agent {
     session: Option<SessionId>,
     tasks: BTreeMap<TaskId, AssignedTask>,
-    payloads: BTreeMap<PayloadId, Arc<Payload>>,
+    secrets_and_configs: BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>,
     states: BTreeMap<TaskId, TaskState>,
     sequence: u64,
     /// It neither speaks nor hears.
@@ -75,20 +75,21 @@ struct Agent {
 
 impl Agent {
     /// Takes assignments in as an agent does: a task that may run never comes before what it needs.
-    fn assign(&mut self, assignments: Assignments, payloads_may_follow: bool) {
+    fn assign(&mut self, assignments: Assignments, secrets_and_configs_may_follow: bool) {
         self.messages += 1;
         self.changes += assignments.changes.len();
         if assignments.complete {
             self.tasks.clear();
-            self.payloads.clear();
+            self.secrets_and_configs.clear();
         }
         for change in assignments.changes {
             match change {
                 AssignmentChange::Put(task) => {
-                    for id in model::payload::used_by(&task.spec.container) {
+                    for id in model::secret_or_config::used_by(&task.spec.container) {
                         let over = task.desired >= DesiredState::Shutdown;
                         assert!(
-                            over || payloads_may_follow || self.payloads.contains_key(&id),
+                            over || secrets_and_configs_may_follow
+                                || self.secrets_and_configs.contains_key(&id),
                             "{} comes before {id}",
                             task.id
                         );
@@ -102,17 +103,22 @@ impl Agent {
                     self.tasks.remove(&id).expect("known");
                     self.states.remove(&id);
                 }
-                AssignmentChange::PutPayload(payload) => {
-                    let old = self.payloads.insert(payload.id.clone(), payload);
+                AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                    let old = self
+                        .secrets_and_configs
+                        .insert(secret_or_config.id.clone(), secret_or_config);
                     assert!(old.is_none(), "sent twice");
                 }
-                AssignmentChange::RemovePayload(id) => {
-                    self.payloads.remove(&id).expect("known");
+                AssignmentChange::RemoveSecretOrConfig(id) => {
+                    self.secrets_and_configs.remove(&id).expect("known");
                 }
             }
         }
         let tasks = self.tasks.iter().map(|(id, task)| (id, task.desired));
-        assert_eq!(digest(tasks, self.payloads.keys()), assignments.digest);
+        assert_eq!(
+            digest(tasks, self.secrets_and_configs.keys()),
+            assignments.digest
+        );
     }
 
     fn learn(&mut self, facts: Facts) {
@@ -165,7 +171,7 @@ struct Lab {
     wake: Option<Timestamp>,
     last_request: u64,
     last_session: u64,
-    payloads_may_follow: bool,
+    secrets_and_configs_may_follow: bool,
     /// What nodes say when they connect.
     absence_limit: Option<Duration>,
     /// Hosts that answer when they are asked.
@@ -246,7 +252,7 @@ fn changed(spec: &ServiceSpec, change: impl FnOnce(&mut TaskSpec)) -> ServiceSpe
     }
 }
 
-fn with_secret(spec: &ServiceSpec, id: &PayloadId, name: &str) -> ServiceSpec {
+fn with_secret(spec: &ServiceSpec, id: &SecretOrConfigId, name: &str) -> ServiceSpec {
     changed(spec, |task| {
         task.container.secrets.push(SecretRef {
             id: id.clone(),
@@ -261,11 +267,11 @@ fn with_secret(spec: &ServiceSpec, id: &PayloadId, name: &str) -> ServiceSpec {
     })
 }
 
-fn payload_spec(name: &str, bytes: usize) -> Arc<PayloadSpec> {
-    Arc::new(PayloadSpec {
+fn secret_or_config_spec(name: &str, bytes: usize) -> Arc<SecretOrConfigSpec> {
+    Arc::new(SecretOrConfigSpec {
         name: name.into(),
-        data: PayloadData(vec![7; bytes].into()),
-        ..PayloadSpec::default()
+        data: SecretOrConfigData(vec![7; bytes].into()),
+        ..SecretOrConfigSpec::default()
     })
 }
 
@@ -287,7 +293,7 @@ impl Lab {
             wake: None,
             last_request: 0,
             last_session: 0,
-            payloads_may_follow: false,
+            secrets_and_configs_may_follow: false,
             probes_hang: false,
             absence_limit: None,
             answering: BTreeSet::new(),
@@ -351,7 +357,7 @@ impl Lab {
                 } => {
                     let agent = self.agents.get_mut(&node).expect("a node with an agent");
                     if agent.session == Some(session) && !agent.silent {
-                        agent.assign(assignments, self.payloads_may_follow);
+                        agent.assign(assignments, self.secrets_and_configs_may_follow);
                     }
                 }
                 Output::Reported { .. } => {}
@@ -519,11 +525,11 @@ impl Lab {
         }
     }
 
-    fn secret(&mut self, name: &str, bytes: usize) -> PayloadId {
-        let spec = payload_spec(name, bytes);
-        let kind = PayloadKind::Secret;
-        match self.ask(Write::CreatePayload { kind, spec }) {
-            Ok(Written::Payload(id)) => id,
+    fn secret(&mut self, name: &str, bytes: usize) -> SecretOrConfigId {
+        let spec = secret_or_config_spec(name, bytes);
+        let kind = SecretOrConfigKind::Secret;
+        match self.ask(Write::CreateSecretOrConfig { kind, spec }) {
+            Ok(Written::SecretOrConfig(id)) => id,
             other => panic!("{other:?}"),
         }
     }

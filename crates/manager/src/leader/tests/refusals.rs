@@ -3,7 +3,7 @@
 use super::*;
 use model::cluster::MAX_LABELLED_TOKENS;
 use model::node::ManagerStatus;
-use model::payload::{ConfigRef, SecretEnv};
+use model::secret_or_config::{ConfigRef, SecretEnv};
 use model::service::UpdateConfig;
 
 /// What the cases need: a service `web` at its second revision, a global one, secrets, a config, managers.
@@ -11,8 +11,8 @@ struct Case {
     lab: Lab,
     web: ServiceId,
     agent: ServiceId,
-    used: PayloadId,
-    config: PayloadId,
+    used: SecretOrConfigId,
+    config: SecretOrConfigId,
 }
 
 fn manager(id: &str, raft_id: u64) -> Node {
@@ -29,11 +29,11 @@ fn manager(id: &str, raft_id: u64) -> Node {
 fn case(nodes: Vec<Node>) -> Case {
     let mut lab = Lab::with(nodes);
     let used = lab.secret("used", 4);
-    let write = Write::CreatePayload {
-        kind: PayloadKind::Config,
-        spec: payload_spec("conf", 4),
+    let write = Write::CreateSecretOrConfig {
+        kind: SecretOrConfigKind::Config,
+        spec: secret_or_config_spec("conf", 4),
     };
-    let Ok(Written::Payload(config)) = lab.ask(write) else {
+    let Ok(Written::SecretOrConfig(config)) = lab.ask(write) else {
         panic!("no config")
     };
     let plain = with_secret(&replicated("web", 2), &used, "used");
@@ -150,7 +150,7 @@ fn services() {
 fn references_to_secrets_and_configs() {
     let mut case = Case::new();
     let web = replicated("other", 2);
-    let none = PayloadId::from("none");
+    let none = SecretOrConfigId::from("none");
     let create = |spec: ServiceSpec| Write::CreateService(Arc::new(spec));
     let unknown = with_secret(&web, &none, "key");
     case.refused(create(unknown.clone()), &invalid("secret not found: key"));
@@ -215,8 +215,10 @@ fn rollbacks() {
     let without = case.update(changed(&replicated("web", 2), |t| t.force_update = 7));
     case.lab.ask(without).unwrap();
     case.lab.settle();
-    let (id, kind) = (case.used.clone(), PayloadKind::Secret);
-    case.lab.ask(Write::RemovePayload { id, kind }).unwrap();
+    let (id, kind) = (case.used.clone(), SecretOrConfigKind::Secret);
+    case.lab
+        .ask(Write::RemoveSecretOrConfig { id, kind })
+        .unwrap();
     let back = rollback(&case, &web, Some(1));
     case.refused(back, &invalid("secret not found: used"));
 }
@@ -253,11 +255,11 @@ fn tasks() {
 #[test]
 fn secrets_and_configs() {
     let mut case = Case::new();
-    let secret = PayloadKind::Secret;
-    let config = PayloadKind::Config;
-    let create = |kind, name: &str, bytes| Write::CreatePayload {
+    let secret = SecretOrConfigKind::Secret;
+    let config = SecretOrConfigKind::Config;
+    let create = |kind, name: &str, bytes| Write::CreateSecretOrConfig {
         kind,
-        spec: payload_spec(name, bytes),
+        spec: secret_or_config_spec(name, bytes),
     };
     case.refused(
         create(secret, "Used", 4),
@@ -272,7 +274,7 @@ fn secrets_and_configs() {
         &invalid("secret data must be larger than 0 and less than 512000 bytes"),
     );
     let used = case.used.clone();
-    let remove = |id: &PayloadId, kind| Write::RemovePayload {
+    let remove = |id: &SecretOrConfigId, kind| Write::RemoveSecretOrConfig {
         id: id.clone(),
         kind,
     };
@@ -294,18 +296,24 @@ fn secrets_and_configs() {
         remove(&"none".into(), secret),
         &missing("secret none not found"),
     );
-    let version = case.lab.store.payload(&used).unwrap().meta.version;
-    let update = |version, spec: Arc<PayloadSpec>| Write::UpdatePayload {
+    let version = case.lab.store.secret_or_config(&used).unwrap().meta.version;
+    let update = |version, spec: Arc<SecretOrConfigSpec>| Write::UpdateSecretOrConfig {
         id: used.clone(),
         kind: secret,
         version,
         spec,
     };
     let labels_only = invalid("only updates to Labels are allowed");
-    case.refused(update(version, payload_spec("other", 4)), &labels_only);
-    case.refused(update(version, payload_spec("used", 5)), &labels_only);
     case.refused(
-        update(version + 1, payload_spec("used", 4)),
+        update(version, secret_or_config_spec("other", 4)),
+        &labels_only,
+    );
+    case.refused(
+        update(version, secret_or_config_spec("used", 5)),
+        &labels_only,
+    );
+    case.refused(
+        update(version + 1, secret_or_config_spec("used", 4)),
         &ControlError::OutOfSequence,
     );
 }

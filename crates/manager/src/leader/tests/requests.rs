@@ -72,31 +72,31 @@ fn tasks_are_restarted_under_the_update_configuration() {
 fn secrets_live_from_create_to_remove() {
     let mut lab = Lab::new(&["a"]);
     let id = lab.secret("key", 5);
-    let kind = PayloadKind::Secret;
-    let payload = lab.store.payload(&id).unwrap().clone();
-    let spec = Arc::new(PayloadSpec {
+    let kind = SecretOrConfigKind::Secret;
+    let secret_or_config = lab.store.secret_or_config(&id).unwrap().clone();
+    let spec = Arc::new(SecretOrConfigSpec {
         name: "key".into(),
         labels: [("a".to_owned(), "b".to_owned())].into(),
-        ..PayloadSpec::default()
+        ..SecretOrConfigSpec::default()
     });
-    let version = payload.meta.version;
-    let update = Write::UpdatePayload {
+    let version = secret_or_config.meta.version;
+    let update = Write::UpdateSecretOrConfig {
         id: id.clone(),
         kind,
         version,
         spec,
     };
     lab.ask(update).unwrap();
-    let now = lab.store.payload(&id).unwrap();
+    let now = lab.store.secret_or_config(&id).unwrap();
     assert_eq!(now.spec.labels["a"], "b");
-    assert_eq!(now.spec.data, payload.spec.data);
+    assert_eq!(now.spec.data, secret_or_config.spec.data);
     let id = id.clone();
-    lab.ask(Write::RemovePayload {
+    lab.ask(Write::RemoveSecretOrConfig {
         id: id.clone(),
         kind,
     })
     .unwrap();
-    assert!(lab.store.payload(&id).is_none());
+    assert!(lab.store.secret_or_config(&id).is_none());
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_request_that_outlives_its_leader_is_carried_out_once() {
             lab.pass(Duration::from_secs(20));
             let version = lab.service(&web).meta.version;
             let task = lab.running(&web).into_iter().next().unwrap();
-            let payload = PayloadKind::Secret;
+            let secret_or_config = SecretOrConfigKind::Secret;
             let write = match kind {
                 0 => Write::CreateService(Arc::new(replicated("other", 1))),
                 1 => Write::RollbackService {
@@ -147,13 +147,13 @@ fn a_request_that_outlives_its_leader_is_carried_out_once() {
                 },
                 2 => Write::RestartTasks(vec![task]),
                 3 => Write::Rebalance(vec![]),
-                4 => Write::CreatePayload {
-                    kind: payload,
-                    spec: payload_spec("new", 9),
+                4 => Write::CreateSecretOrConfig {
+                    kind: secret_or_config,
+                    spec: secret_or_config_spec("new", 9),
                 },
-                5 => Write::RemovePayload {
+                5 => Write::RemoveSecretOrConfig {
                     id: secret.clone(),
-                    kind: payload,
+                    kind: secret_or_config,
                 },
                 6 => Write::CreateToken {
                     name: "rack".into(),

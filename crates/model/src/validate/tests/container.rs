@@ -5,9 +5,9 @@ use crate::container::{
     BindOptions, ContainerSpec, DnsConfig, Healthcheck, Mount, MountKind, Privileges,
     SeccompOption, TmpfsOptions, Ulimit, VolumeOptions,
 };
-use crate::payload::{ConfigRef, FileTarget, SecretEnv, SecretRef};
+use crate::secret_or_config::{ConfigRef, FileTarget, SecretEnv, SecretRef};
 use crate::task::NetworkAttachment;
-use crate::{Labels, PayloadId};
+use crate::{Labels, SecretOrConfigId};
 use std::time::Duration;
 
 #[test]
@@ -366,12 +366,12 @@ fn file(name: &str) -> FileTarget {
 #[test]
 fn references_to_secrets_and_configs() {
     let secret = |id: &str, name: &str, file: FileTarget| SecretRef {
-        id: PayloadId::from(id),
+        id: SecretOrConfigId::from(id),
         name: name.into(),
         file,
     };
     let config = |id: &str, name: &str, file| ConfigRef {
-        id: PayloadId::from(id),
+        id: SecretOrConfigId::from(id),
         name: name.into(),
         file,
     };
@@ -426,7 +426,7 @@ fn references_to_secrets_and_configs() {
         c.configs = vec![config("i", "a", Some(file))];
     });
     let variable = |secret: &str, name: &str| SecretEnv {
-        id: PayloadId::from("i"),
+        id: SecretOrConfigId::from("i"),
         name: secret.into(),
         variable: name.into(),
     };

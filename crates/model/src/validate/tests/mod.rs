@@ -1,11 +1,11 @@
-//! Services, clusters, nodes, payloads: what is refused, with which text.
+//! Services, clusters, nodes, secrets and configs: what is refused, with which text.
 
 mod container;
 mod network;
 
 use super::*;
 use crate::container::{ContainerSpec, Device};
-use crate::payload::{PayloadData, PayloadKind, PayloadSpec};
+use crate::secret_or_config::{SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec};
 use crate::service::{Mode, ServiceSpec, UpdateConfig};
 use crate::task::{
     GenericResource, GenericValue, Limits, Placement, ResourceRequirements, Resources, TaskSpec,
@@ -66,10 +66,10 @@ fn names_are_dns_labels() {
         assert!(service_name(bad).is_err(), "{bad}");
     }
     for good in ["a", "a.b", "st_s1", "a-_.b", &"x".repeat(64)] {
-        assert_eq!(payload_name(good), Ok(()), "{good}");
+        assert_eq!(secret_or_config_name(good), Ok(()), "{good}");
     }
     for bad in ["", ".a", "a.", "a/b", "é", &"x".repeat(65)] {
-        assert!(payload_name(bad).is_err(), "{bad}");
+        assert!(secret_or_config_name(bad).is_err(), "{bad}");
     }
 }
 
@@ -291,32 +291,32 @@ fn resources_and_placement() {
 }
 
 #[test]
-fn payloads() {
-    let spec = |bytes: usize| PayloadSpec {
+fn secrets_and_configs() {
+    let spec = |bytes: usize| SecretOrConfigSpec {
         name: "a".into(),
-        data: PayloadData(vec![0; bytes].into()),
+        data: SecretOrConfigData(vec![0; bytes].into()),
         ..Default::default()
     };
-    let text = |kind, spec: &PayloadSpec| payload(kind, spec).map_err(|e| e.0);
-    assert_eq!(text(PayloadKind::Secret, &spec(1)), Ok(()));
-    assert_eq!(text(PayloadKind::Config, &spec(600 * 1024)), Ok(()));
+    let text = |kind, spec: &SecretOrConfigSpec| secret_or_config(kind, spec).map_err(|e| e.0);
+    assert_eq!(text(SecretOrConfigKind::Secret, &spec(1)), Ok(()));
+    assert_eq!(text(SecretOrConfigKind::Config, &spec(600 * 1024)), Ok(()));
     let wrong = Err("secret data must be larger than 0 and less than 512000 bytes".to_owned());
-    assert_eq!(text(PayloadKind::Secret, &spec(0)), wrong);
-    assert_eq!(text(PayloadKind::Secret, &spec(512_000)), wrong);
+    assert_eq!(text(SecretOrConfigKind::Secret, &spec(0)), wrong);
+    assert_eq!(text(SecretOrConfigKind::Secret, &spec(512_000)), wrong);
     let other = Driver {
         name: "jinja".into(),
         ..Default::default()
     };
-    let templating = PayloadSpec {
+    let templating = SecretOrConfigSpec {
         templating: Some(other.clone()),
         ..spec(1)
     };
-    assert!(payload(PayloadKind::Config, &templating).is_err());
-    let driver = PayloadSpec {
+    assert!(secret_or_config(SecretOrConfigKind::Config, &templating).is_err());
+    let driver = SecretOrConfigSpec {
         driver: Some(other),
         ..spec(1)
     };
-    assert!(payload(PayloadKind::Secret, &driver).is_err());
+    assert!(secret_or_config(SecretOrConfigKind::Secret, &driver).is_err());
 }
 
 #[test]

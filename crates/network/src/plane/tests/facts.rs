@@ -83,7 +83,7 @@ impl Facts {
             vni: 4097 + u32::try_from(networks.count()).unwrap(),
             data_port: 4789,
             hosts: Vec::new(),
-            guests: Default::default(),
+            standalone_containers: Default::default(),
         };
         self.network = id.to_owned();
         self.add(Fact::Network(Arc::new(network)))

@@ -111,7 +111,7 @@ fn a_reserved_address_goes_only_to_who_asks_for_it() {
                     addresses,
                     ..EndpointConfig::default()
                 },
-                seat: None,
+                lease: None,
                 reserved: [fixed].into(),
             };
             let place = local.join(request, vec![joining]).await.unwrap();

@@ -2,7 +2,7 @@
 
 use super::{Done, Known, Networks, lock};
 use model::doctor::Problem;
-use model::network::{Attachment, Fact, FactKey, Guest};
+use model::network::{Attachment, Fact, FactKey, StandaloneContainer};
 use model::{Network, NetworkId, NodeId};
 use network::Diagnostics;
 use std::sync::{Arc, Mutex};
@@ -55,16 +55,19 @@ impl Roster {
     }
 
     /// Containers of `node`, each with a network on which it has addresses.
-    pub(crate) fn guests_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
+    pub(crate) fn standalone_containers_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
         let known = lock(&self.known);
-        let guests = known
-            .guests
-            .iter()
-            .filter_map(|key| match known.facts.get(key)? {
-                Fact::Member(m) if m.node == *node => Some((m.task.to_string(), m.network.clone())),
-                _ => None,
-            });
-        guests.collect()
+        let standalone_containers =
+            known
+                .standalone_containers
+                .iter()
+                .filter_map(|key| match known.facts.get(key)? {
+                    Fact::Member(m) if m.node == *node => {
+                        Some((m.task.to_string(), m.network.clone()))
+                    }
+                    _ => None,
+                });
+        standalone_containers.collect()
     }
 
     /// Returns when news were brought to the kernel; none when there will be no more.
@@ -72,9 +75,16 @@ impl Roster {
         self.done.changed().await.ok()
     }
 
-    /// Returns when the kernel has the network with this guest.
-    pub(crate) async fn carries(mut self, network: &NetworkId, guest: &Guest) -> Option<()> {
-        let key = FactKey::Member(network.clone(), guest.container.as_str().into());
+    /// Returns when the kernel has the network with this standalone container.
+    pub(crate) async fn carries(
+        mut self,
+        network: &NetworkId,
+        standalone_container: &StandaloneContainer,
+    ) -> Option<()> {
+        let key = FactKey::Member(
+            network.clone(),
+            standalone_container.container.as_str().into(),
+        );
         loop {
             let came = {
                 let known = lock(&self.known);

@@ -6,7 +6,7 @@ use model::container::{
     AppArmorMode, BindOptions, Device, DnsConfig, Healthcheck, Mount, MountKind, Privileges,
     SeccompOption, SelinuxContext, TmpfsOptions, Ulimit, VolumeOptions,
 };
-use model::payload::{ConfigRef, FileTarget, SecretEnv, SecretRef};
+use model::secret_or_config::{ConfigRef, FileTarget, SecretEnv, SecretRef};
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;

@@ -11,10 +11,11 @@ use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
 use model::dependency::{Condition, Dependency, Hold};
 use model::network::{
-    Attachment, Endpoint, Guest, HostPlace, Port, Protocol, PublishMode, Subnet, SubnetSpec,
+    Attachment, Endpoint, HostPlace, Port, Protocol, PublishMode, StandaloneContainer, Subnet,
+    SubnetSpec,
 };
 use model::node::{Away, DrainConfig, ManagerStatus};
-use model::payload::PayloadData;
+use model::secret_or_config::SecretOrConfigData;
 use model::service::{
     EndpointMode, EndpointSpec, FailureAction, JobStatus, Mode, RegistryAuth, Revision,
     RevisionCause, UpdateConfig, UpdateOrder, UpdateState,
@@ -713,10 +714,10 @@ pub fn hosts() -> impl Strategy<Value = Vec<HostPlace>> {
         (id(), vec(subnet(), 0..3)).prop_map(|(node, addresses)| HostPlace { node, addresses });
     vec(place, 0..3)
 }
-pub fn guest() -> impl Strategy<Value = Arc<Guest>> {
+pub fn standalone_container() -> impl Strategy<Value = Arc<StandaloneContainer>> {
     let parts = (text(), id(), vec(text(), 0..3), vec(subnet(), 0..3));
     parts.prop_map(|(container, node, names, addresses)| {
-        Arc::new(Guest {
+        Arc::new(StandaloneContainer {
             container,
             node,
             names,
@@ -735,10 +736,15 @@ pub fn network() -> BoxedStrategy<Network> {
         meta(),
         network_spec(),
         vec(has, 0..3),
-        (any::<u32>(), any::<u16>(), hosts(), vec(guest(), 0..3)),
+        (
+            any::<u32>(),
+            any::<u16>(),
+            hosts(),
+            vec(standalone_container(), 0..3),
+        ),
     )
         .prop_map(
-            |(id, meta, spec, subnets, (vni, data_port, hosts, guests))| Network {
+            |(id, meta, spec, subnets, (vni, data_port, hosts, standalone_containers))| Network {
                 id,
                 meta,
                 spec: Arc::new(spec),
@@ -746,7 +752,7 @@ pub fn network() -> BoxedStrategy<Network> {
                 vni,
                 data_port,
                 hosts,
-                guests: guests
+                standalone_containers: standalone_containers
                     .into_iter()
                     .map(|g| (g.container.clone(), g))
                     .collect(),
@@ -755,10 +761,13 @@ pub fn network() -> BoxedStrategy<Network> {
         .boxed()
 }
 
-pub fn payload_kind() -> impl Strategy<Value = PayloadKind> {
-    prop_oneof![Just(PayloadKind::Secret), Just(PayloadKind::Config)]
+pub fn secret_or_config_kind() -> impl Strategy<Value = SecretOrConfigKind> {
+    prop_oneof![
+        Just(SecretOrConfigKind::Secret),
+        Just(SecretOrConfigKind::Config)
+    ]
 }
-pub fn payload_spec() -> BoxedStrategy<PayloadSpec> {
+pub fn secret_or_config_spec() -> BoxedStrategy<SecretOrConfigSpec> {
     (
         text(),
         labels(),
@@ -766,18 +775,25 @@ pub fn payload_spec() -> BoxedStrategy<PayloadSpec> {
         of(driver()),
         of(driver()),
     )
-        .prop_map(|(name, labels, data, driver, templating)| PayloadSpec {
-            name,
-            labels,
-            data: PayloadData(data.into()),
-            driver,
-            templating,
-        })
+        .prop_map(
+            |(name, labels, data, driver, templating)| SecretOrConfigSpec {
+                name,
+                labels,
+                data: SecretOrConfigData(data.into()),
+                driver,
+                templating,
+            },
+        )
         .boxed()
 }
-pub fn payload() -> BoxedStrategy<Payload> {
-    (id(), payload_kind(), meta(), payload_spec())
-        .prop_map(|(id, kind, meta, spec)| Payload {
+pub fn secret_or_config() -> BoxedStrategy<SecretOrConfig> {
+    (
+        id(),
+        secret_or_config_kind(),
+        meta(),
+        secret_or_config_spec(),
+    )
+        .prop_map(|(id, kind, meta, spec)| SecretOrConfig {
             id,
             kind,
             meta,

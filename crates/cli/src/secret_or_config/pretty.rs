@@ -2,7 +2,7 @@
 
 use crate::image::go_time;
 use crate::pretty::Sheet;
-use api_types::payload::Secret;
+use api_types::secret_or_config::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Tasks that use secrets and configs.
 
-use super::bench::{Bench, payload, task_with};
+use super::bench::{Bench, secret_or_config, task_with};
 use crate::worker::{Existing, Outcome};
 use model::assignment::AssignmentChange;
 use model::service::RegistryAuth;
@@ -39,7 +39,7 @@ fn a_lost_secret_shows_in_the_digest() {
     let mut b = Bench::new();
     b.complete(5, "+a");
     b.acknowledge_all();
-    let changes = vec![AssignmentChange::PutPayload(payload("s"))];
+    let changes = vec![AssignmentChange::PutSecretOrConfig(secret_or_config("s"))];
     let without = model::assignment::digest(
         [(&"a".into(), DesiredState::Running)].into_iter(),
         [].iter(),
@@ -68,13 +68,13 @@ fn credentials_and_secrets_are_not_written_down() {
     let mut task = task_with("a", DesiredState::Running, &["s"]);
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
     let changes = vec![
-        AssignmentChange::PutPayload(payload("s")),
+        AssignmentChange::PutSecretOrConfig(secret_or_config("s")),
         AssignmentChange::Put(task),
     ];
     b.raw(5, true, changes, 0);
     let written = format!("{:?}", b.journal);
     assert!(written.contains("registry_auth: None"), "{written}");
-    assert!(!written.contains("PayloadData"), "{written}");
+    assert!(!written.contains("SecretOrConfigData"), "{written}");
 }
 
 #[test]

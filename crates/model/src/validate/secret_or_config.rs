@@ -1,14 +1,17 @@
 //! Secrets and configs as objects.
 
 use super::{Invalid, cluster, invalid, name};
-use crate::payload::{PayloadKind, PayloadSpec, TEMPLATING_GOLANG};
+use crate::secret_or_config::{SecretOrConfigKind, SecretOrConfigSpec, TEMPLATING_GOLANG};
 
 /// A secret or a config that is to be made.
 ///
 /// # Errors
 /// With Docker's text.
-pub fn payload(kind: PayloadKind, spec: &PayloadSpec) -> Result<(), Invalid> {
-    name::payload_name(&spec.name)?;
+pub fn secret_or_config(
+    kind: SecretOrConfigKind,
+    spec: &SecretOrConfigSpec,
+) -> Result<(), Invalid> {
+    name::secret_or_config_name(&spec.name)?;
     cluster::labels(&format!("the {}", kind.name()), &spec.labels)?;
     if let Some(driver) = &spec.driver {
         return invalid(format!(

@@ -3,7 +3,7 @@
 use crate::auth::Gate;
 use crate::control::Here;
 use crate::driver::ProposalError;
-use model::network::Guest;
+use model::network::StandaloneContainer;
 use model::{Change, Network, NetworkId, NodeId, Refusal};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,20 +13,20 @@ use wire::pb::guests::guests_server::Guests;
 use wire::pb::guests::{FindRequest, JoinRequest, LeaveReply, LeaveRequest};
 use wire::pb::objects;
 
-/// Digits of a container's id. Ids of tasks and nodes are shorter, so that no guest can stand in for one.
+/// Digits of a container's id. Ids of tasks and nodes are shorter, so that no standalone container can stand in for one.
 const ID_DIGITS: usize = 64;
-/// Bytes of all names of one guest, and guests of one node: they bound what a worker can add to the state, at some MiB.
+/// Bytes of all names of one standalone container, and standalone containers of one node: they bound what a worker can add to the state, at some MiB.
 const MAX_NAME_BYTES: usize = 4096;
-const MAX_GUESTS_OF_NODE: usize = 2048;
+const MAX_STANDALONE_CONTAINERS_OF_NODE: usize = 2048;
 
-pub(crate) struct GuestService {
+pub(crate) struct StandaloneContainerService {
     pub(crate) gate: Gate,
     pub(crate) here: Here,
     /// Requests that are under way together get addresses that follow one another.
     pub(crate) memory: Mutex<allocator::Memory>,
 }
 
-impl GuestService {
+impl StandaloneContainerService {
     /// Who asks, once it is sure that this manager leads and knows all.
     async fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let node = self.gate.node(request)?;
@@ -35,7 +35,11 @@ impl GuestService {
         Ok(node)
     }
 
-    fn decide(&self, node: NodeId, asked: JoinRequest) -> Result<(NetworkId, Arc<Guest>), Status> {
+    fn decide(
+        &self,
+        node: NodeId,
+        asked: JoinRequest,
+    ) -> Result<(NetworkId, Arc<StandaloneContainer>), Status> {
         let JoinRequest {
             network,
             container,
@@ -55,7 +59,7 @@ impl GuestService {
         let view = self.here.machine.view();
         let network = attachable(&view, &network)?;
         if network
-            .guests
+            .standalone_containers
             .get(&container)
             .is_some_and(|known| known.node != node)
         {
@@ -63,23 +67,34 @@ impl GuestService {
                 "this is a container of another node",
             ));
         }
-        let guests = view.networks().flat_map(|network| network.guests.values());
-        if guests.filter(|guest| guest.node == node).count() >= MAX_GUESTS_OF_NODE {
+        let standalone_containers = view
+            .networks()
+            .flat_map(|network| network.standalone_containers.values());
+        if standalone_containers
+            .filter(|standalone_container| standalone_container.node == node)
+            .count()
+            >= MAX_STANDALONE_CONTAINERS_OF_NODE
+        {
             return Err(Status::failed_precondition(format!(
-                "this node has {MAX_GUESTS_OF_NODE} containers on overlay networks: stop some"
+                "this node has {MAX_STANDALONE_CONTAINERS_OF_NODE} containers on overlay networks: stop some"
             )));
         }
         let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-        let addresses =
-            allocator::guest_addresses(&view, &mut memory, network, &container, &chosen);
+        let addresses = allocator::standalone_container_addresses(
+            &view,
+            &mut memory,
+            network,
+            &container,
+            &chosen,
+        );
         let addresses = addresses.map_err(Status::failed_precondition)?;
-        let guest = Guest {
+        let standalone_container = StandaloneContainer {
             container,
             node,
             names,
             addresses,
         };
-        Ok((network.id.clone(), Arc::new(guest)))
+        Ok((network.id.clone(), Arc::new(standalone_container)))
     }
 
     async fn propose(&self, change: Change) -> Result<(), Status> {
@@ -106,7 +121,7 @@ fn attachable<'a>(view: &'a Store, reference: &str) -> Result<&'a Network, Statu
 }
 
 #[tonic::async_trait]
-impl Guests for GuestService {
+impl Guests for StandaloneContainerService {
     async fn find(
         &self,
         request: Request<FindRequest>,
@@ -114,18 +129,22 @@ impl Guests for GuestService {
         self.caller(&request).await?;
         let view = self.here.machine.view();
         let mut network = attachable(&view, &request.get_ref().reference)?.clone();
-        network.guests.clear();
+        network.standalone_containers.clear();
         Ok(Response::new((&network).into()))
     }
 
     async fn join(
         &self,
         request: Request<JoinRequest>,
-    ) -> Result<Response<objects::Guest>, Status> {
+    ) -> Result<Response<objects::StandaloneContainer>, Status> {
         let node = self.caller(&request).await?;
-        let (network, guest) = self.decide(node, request.into_inner())?;
-        let answer = guest.as_ref().into();
-        self.propose(Change::PutGuest { network, guest }).await?;
+        let (network, standalone_container) = self.decide(node, request.into_inner())?;
+        let answer = standalone_container.as_ref().into();
+        self.propose(Change::PutStandaloneContainer {
+            network,
+            standalone_container,
+        })
+        .await?;
         Ok(Response::new(answer))
     }
 
@@ -135,13 +154,14 @@ impl Guests for GuestService {
         let network = NetworkId::from(network);
         let is_own = {
             let view = self.here.machine.view();
-            let guest = view
+            let standalone_container = view
                 .network(&network)
-                .and_then(|n| n.guests.get(&container));
-            guest.is_some_and(|guest| guest.node == node)
+                .and_then(|n| n.standalone_containers.get(&container));
+            standalone_container
+                .is_some_and(|standalone_container| standalone_container.node == node)
         };
         if is_own {
-            self.propose(Change::RemoveGuest { network, container })
+            self.propose(Change::RemoveStandaloneContainer { network, container })
                 .await?;
         }
         Ok(Response::new(LeaveReply {}))

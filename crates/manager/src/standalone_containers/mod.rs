@@ -3,5 +3,5 @@
 mod client;
 mod service;
 
-pub use client::GuestClient;
-pub(crate) use service::GuestService;
+pub use client::StandaloneContainerClient;
+pub(crate) use service::StandaloneContainerService;

@@ -2,7 +2,7 @@
 //!
 //! Docker's limits and texts (`swarmkit/api/validation/secrets.go`, `controlapi/{secret,config}.go`).
 
-use crate::{Driver, Labels, Meta, PayloadId};
+use crate::{Driver, Labels, Meta, SecretOrConfigId};
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,52 +17,52 @@ pub const TEMPLATING_GOLANG: &str = "golang";
 
 /// Which of the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum PayloadKind {
+pub enum SecretOrConfigKind {
     /// Never given back by the API; on workers in memory only.
     Secret,
     /// Given back by the API.
     Config,
 }
 
-impl PayloadKind {
+impl SecretOrConfigKind {
     /// The word in Docker's API and texts.
     pub fn name(self) -> &'static str {
         match self {
-            PayloadKind::Secret => "secret",
-            PayloadKind::Config => "config",
+            SecretOrConfigKind::Secret => "secret",
+            SecretOrConfigKind::Config => "config",
         }
     }
     /// Most bytes.
     pub fn max_bytes(self) -> usize {
         match self {
-            PayloadKind::Secret => MAX_SECRET_BYTES,
-            PayloadKind::Config => MAX_CONFIG_BYTES,
+            SecretOrConfigKind::Secret => MAX_SECRET_BYTES,
+            SecretOrConfigKind::Config => MAX_CONFIG_BYTES,
         }
     }
 }
 
 /// A secret or a config in the replicated state. Everything but its labels is written once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Payload {
+pub struct SecretOrConfig {
     /// Written once at creation.
-    pub id: PayloadId,
+    pub id: SecretOrConfigId,
     /// Which of the two. Written once at creation.
-    pub kind: PayloadKind,
+    pub kind: SecretOrConfigKind,
     /// Written by the store.
     pub meta: Meta,
     /// Written by the API; only labels may change.
-    pub spec: Arc<PayloadSpec>,
+    pub spec: Arc<SecretOrConfigSpec>,
 }
 
 /// What the user gave.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PayloadSpec {
+pub struct SecretOrConfigSpec {
     /// Unique among its kind, compared without case.
     pub name: String,
     /// Labels.
     pub labels: Labels,
     /// The content.
-    pub data: PayloadData,
+    pub data: SecretOrConfigData,
     /// An external secret store. None is built: asking for one is refused.
     pub driver: Option<Driver>,
     /// How the content is expanded where it is used; `golang` or none.
@@ -71,11 +71,11 @@ pub struct PayloadSpec {
 
 /// Bytes that are never printed: the same type for configs, which may hold passwords as often.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct PayloadData(pub Arc<[u8]>);
+pub struct SecretOrConfigData(pub Arc<[u8]>);
 
-impl fmt::Debug for PayloadData {
+impl fmt::Debug for SecretOrConfigData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PayloadData({} bytes)", self.0.len())
+        write!(f, "SecretOrConfigData({} bytes)", self.0.len())
     }
 }
 
@@ -96,7 +96,7 @@ pub struct FileTarget {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretRef {
     /// Which.
-    pub id: PayloadId,
+    pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,
     /// Where.
@@ -107,7 +107,7 @@ pub struct SecretRef {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigRef {
     /// Which.
-    pub id: PayloadId,
+    pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,
     /// Where; none for a config that only the runtime uses (a credential spec).
@@ -118,7 +118,7 @@ pub struct ConfigRef {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretEnv {
     /// Which.
-    pub id: PayloadId,
+    pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,
     /// Name of the variable.
@@ -126,11 +126,11 @@ pub struct SecretEnv {
 }
 
 /// Ids of all secrets and configs that a container uses, each once, in order.
-pub fn used_by(container: &crate::ContainerSpec) -> Vec<PayloadId> {
+pub fn used_by(container: &crate::ContainerSpec) -> Vec<SecretOrConfigId> {
     let secrets = container.secrets.iter().map(|s| &s.id);
     let configs = container.configs.iter().map(|c| &c.id);
     let variables = container.secret_env.iter().map(|s| &s.id);
-    let mut ids: Vec<PayloadId> = secrets.chain(configs).chain(variables).cloned().collect();
+    let mut ids: Vec<SecretOrConfigId> = secrets.chain(configs).chain(variables).cloned().collect();
     ids.sort_unstable();
     ids.dedup();
     ids

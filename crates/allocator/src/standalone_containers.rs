@@ -11,7 +11,7 @@ use store::{Holder, Store};
 ///
 /// # Errors
 /// In words for the user, when a chosen one cannot be had or none is free.
-pub fn guest_addresses(
+pub fn standalone_container_addresses(
     view: &Store,
     memory: &mut Memory,
     network: &Network,
@@ -27,15 +27,17 @@ pub fn guest_addresses(
             ));
         };
         let holder = view.holder_of(&network.id, *address);
-        let is_free = holder.is_none_or(|h| matches!(h, Holder::Guest(_, id) if id == container));
+        let is_free = holder
+            .is_none_or(|h| matches!(h, Holder::StandaloneContainer(_, id) if id == container));
         if !is_free || *address == subnet.gateway {
             return Err(format!(
                 "Address already in use: {address} on network {name}"
             ));
         }
     }
-    let has = network.guests.get(container).into_iter();
-    let has = has.flat_map(|guest| guest.addresses.iter().map(IpNet::addr));
+    let has = network.standalone_containers.get(container).into_iter();
+    let has =
+        has.flat_map(|standalone_container| standalone_container.addresses.iter().map(IpNet::addr));
     let fixed: Vec<IpAddr> = chosen.iter().copied().chain(has).collect();
     let mut addresses = Vec::new();
     let mut rest = network.clone();

@@ -4,41 +4,51 @@ use crate::body::{self, Body, json, json_with, read_json};
 use crate::router::Call;
 use crate::{Api, ApiError, convert, filter};
 use api_types::IdResponse;
-use api_types::payload::SecretSpec;
+use api_types::secret_or_config::SecretSpec;
 use http::{Response, StatusCode};
-use model::Payload;
+use model::SecretOrConfig;
 use model::control::{ControlError, Query, Selector, Write, Written};
-use model::payload::PayloadKind;
+use model::secret_or_config::SecretOrConfigKind;
 use std::sync::Arc;
 
 const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
-async fn find(api: &Api, kind: PayloadKind, reference: &str) -> Result<Arc<Payload>, ApiError> {
-    let query = Query::Payloads(kind, Selector::Reference(reference.into()));
+async fn find(
+    api: &Api,
+    kind: SecretOrConfigKind,
+    reference: &str,
+) -> Result<Arc<SecretOrConfig>, ApiError> {
+    let query = Query::SecretsAndConfigs(kind, Selector::Reference(reference.into()));
     let mut found = api.swarm.query(query).await?;
     found
-        .payloads
+        .secrets_and_configs
         .pop()
         .ok_or_else(|| ApiError::not_found(format!("{} {reference} not found", kind.name())))
 }
 
-fn answer(kind: PayloadKind, payloads: &[Arc<Payload>]) -> Response<Body> {
+fn answer(kind: SecretOrConfigKind, secrets_and_configs: &[Arc<SecretOrConfig>]) -> Response<Body> {
     match kind {
-        PayloadKind::Secret => {
-            let secrets: Vec<_> = payloads.iter().map(|p| convert::secret(p)).collect();
+        SecretOrConfigKind::Secret => {
+            let secrets: Vec<_> = secrets_and_configs
+                .iter()
+                .map(|p| convert::secret(p))
+                .collect();
             json(&secrets)
         }
-        PayloadKind::Config => {
-            let configs: Vec<_> = payloads.iter().map(|p| convert::config(p)).collect();
+        SecretOrConfigKind::Config => {
+            let configs: Vec<_> = secrets_and_configs
+                .iter()
+                .map(|p| convert::config(p))
+                .collect();
             json(&configs)
         }
     }
 }
 
-pub(crate) async fn list(call: Call, kind: PayloadKind) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn list(call: Call, kind: SecretOrConfigKind) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
-    let query = Query::Payloads(kind, Selector::All);
-    let mut found = call.api.swarm.query(query).await?.payloads;
+    let query = Query::SecretsAndConfigs(kind, Selector::All);
+    let mut found = call.api.swarm.query(query).await?.secrets_and_configs;
     found.retain(|p| {
         filter::object(&filters, p.id.as_str(), &p.spec.name, &p.spec.labels)
             && filters.exact("names", &p.spec.name)
@@ -48,22 +58,25 @@ pub(crate) async fn list(call: Call, kind: PayloadKind) -> Result<Response<Body>
 
 pub(crate) async fn inspect(
     call: Call,
-    kind: PayloadKind,
+    kind: SecretOrConfigKind,
     id: &str,
 ) -> Result<Response<Body>, ApiError> {
-    let payload = find(&call.api, kind, id).await?;
+    let secret_or_config = find(&call.api, kind, id).await?;
     Ok(match kind {
-        PayloadKind::Secret => json(&convert::secret(&payload)),
-        PayloadKind::Config => json(&convert::config(&payload)),
+        SecretOrConfigKind::Secret => json(&convert::secret(&secret_or_config)),
+        SecretOrConfigKind::Config => json(&convert::config(&secret_or_config)),
     })
 }
 
-pub(crate) async fn create(call: Call, kind: PayloadKind) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn create(
+    call: Call,
+    kind: SecretOrConfigKind,
+) -> Result<Response<Body>, ApiError> {
     let spec: SecretSpec = read_json(&call.headers, call.body).await?;
-    let spec = convert::payload_spec(kind, spec)?;
-    model::validate::payload(kind, &spec)
+    let spec = convert::secret_or_config_spec(kind, spec)?;
+    model::validate::secret_or_config(kind, &spec)
         .map_err(|error| ControlError::InvalidArgument(error.to_string()))?;
-    let write = Write::CreatePayload {
+    let write = Write::CreateSecretOrConfig {
         kind,
         spec: Arc::new(spec),
     };
@@ -71,7 +84,7 @@ pub(crate) async fn create(call: Call, kind: PayloadKind) -> Result<Response<Bod
         return super::services::plan(&call.api, write, Vec::new()).await;
     }
     match call.api.swarm.write(write).await? {
-        Written::Payload(id) => Ok(json_with(
+        Written::SecretOrConfig(id) => Ok(json_with(
             StatusCode::CREATED,
             &IdResponse { id: id.to_string() },
         )),
@@ -83,15 +96,15 @@ pub(crate) async fn create(call: Call, kind: PayloadKind) -> Result<Response<Bod
 
 pub(crate) async fn update(
     call: Call,
-    kind: PayloadKind,
+    kind: SecretOrConfigKind,
     id: &str,
 ) -> Result<Response<Body>, ApiError> {
     let version = call.query.version(kind.name())?;
     let spec: SecretSpec = read_json(&call.headers, call.body).await?;
-    let spec = convert::payload_spec(kind, spec)?;
-    let payload = find(&call.api, kind, id).await?;
-    let write = Write::UpdatePayload {
-        id: payload.id.clone(),
+    let spec = convert::secret_or_config_spec(kind, spec)?;
+    let secret_or_config = find(&call.api, kind, id).await?;
+    let write = Write::UpdateSecretOrConfig {
+        id: secret_or_config.id.clone(),
         kind,
         version,
         spec: Arc::new(spec),
@@ -105,12 +118,12 @@ pub(crate) async fn update(
 
 pub(crate) async fn remove(
     call: Call,
-    kind: PayloadKind,
+    kind: SecretOrConfigKind,
     id: &str,
 ) -> Result<Response<Body>, ApiError> {
-    let payload = find(&call.api, kind, id).await?;
-    let write = Write::RemovePayload {
-        id: payload.id.clone(),
+    let secret_or_config = find(&call.api, kind, id).await?;
+    let write = Write::RemoveSecretOrConfig {
+        id: secret_or_config.id.clone(),
         kind,
     };
     call.api.swarm.write(write).await?;

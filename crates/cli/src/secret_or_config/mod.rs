@@ -9,7 +9,7 @@ use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::{label, map};
 use crate::session::{Session, filter_query, filters, object};
 use crate::units::human_duration;
-use api_types::payload::{Secret, SecretSpec};
+use api_types::secret_or_config::{Secret, SecretSpec};
 use api_types::{Driver, Filters, IdResponse, Timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

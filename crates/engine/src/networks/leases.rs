@@ -1,6 +1,6 @@
 //! Networks that are not this host's: somebody else finds them, and gives containers their addresses there.
 
-use super::{Driver, EndpointConfig, Network, NetworkError, Seat};
+use super::{Driver, EndpointConfig, Lease, Network, NetworkError};
 use crate::engine::Engine;
 use crate::record::ContainerRecord;
 use futures_util::future::BoxFuture;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The networks of the cluster that this host is in.
 pub trait ClusterNetworks: Send + Sync {
     /// Returns when this host carries the network, with the container as a member.
-    fn join(&self, wish: SeatRequest) -> BoxFuture<'_, Result<Seat, NetworkError>>;
+    fn join(&self, wish: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>>;
     /// The container has left the network of this id. Whoever waits for the container's end waits for this.
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()>;
     /// Those that this host carries now.
@@ -24,7 +24,7 @@ pub trait ClusterNetworks: Send + Sync {
 
 /// A container that wants to be on one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SeatRequest {
+pub struct LeaseRequest {
     /// The container's id.
     pub container: String,
     /// The network's name or id, as it was typed.
@@ -42,13 +42,13 @@ impl Engine {
     }
 
     /// Ids of running containers, each with the id of a network of the cluster that it is on.
-    pub fn seats(&self) -> Vec<(String, String)> {
-        let mut seats = Vec::new();
+    pub fn leases(&self) -> Vec<(String, String)> {
+        let mut leases = Vec::new();
         for place in self.networks().places() {
-            let seated = place.endpoints().filter(|e| e.driver == Driver::Overlay);
-            seats.extend(seated.map(|e| (place.request.container.clone(), e.network_id.clone())));
+            let leased = place.endpoints().filter(|e| e.driver == Driver::Overlay);
+            leases.extend(leased.map(|e| (place.request.container.clone(), e.network_id.clone())));
         }
-        seats
+        leases
     }
 
     /// The cluster's networks that this host carries now; a worker knows no others.
@@ -86,18 +86,18 @@ impl Engine {
         self.0.networks.cluster.borrow().clone()
     }
 
-    /// Gets a seat if the network is not this host's.
+    /// Gets a lease if the network is not this host's.
     pub(super) async fn joining(
         &self,
         record: &ContainerRecord,
         config: EndpointConfig,
     ) -> Result<Joining, NetworkError> {
-        let (seat, reserved) = match (
+        let (lease, reserved) = match (
             self.networks().find(&config.network),
             self.cluster_networks(),
         ) {
             (Err(NetworkError::NotFound(_)), Some(cluster)) => {
-                let wish = SeatRequest {
+                let wish = LeaseRequest {
                     container: record.id.clone(),
                     network: config.network.clone(),
                     names: record.names_on(&config),
@@ -109,13 +109,13 @@ impl Engine {
         };
         Ok(Joining {
             config,
-            seat,
+            lease,
             reserved,
         })
     }
 
-    /// Gives a seat back, unless the container sits on it.
-    pub(super) async fn give_up_seat(&self, container: &str, network_id: &str) {
+    /// Gives a lease back, unless the container sits on it.
+    pub(super) async fn give_up_lease(&self, container: &str, network_id: &str) {
         let place = self.networks().place(container);
         if place.is_none_or(|place| place.on(network_id).is_none())
             && let Some(cluster) = self.cluster_networks()

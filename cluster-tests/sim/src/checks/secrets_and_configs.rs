@@ -4,7 +4,7 @@ use super::super::events::Id;
 use super::super::world::World;
 use super::Rule;
 use model::assignment::{AssignmentChange, Assignments};
-use model::{NodeId, PayloadId, payload};
+use model::{NodeId, SecretOrConfigId, secret_or_config};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -18,7 +18,7 @@ impl World {
         assignments: &Assignments,
     ) {
         let view = &self.managers[manager].store;
-        let told = &mut self.sessions[session].payloads;
+        let told = &mut self.sessions[session].secrets_and_configs;
         if let Err(what) = follow(view, told, node, assignments) {
             self.fail(|| format!("assignments of {node}: {what}"));
         }
@@ -27,7 +27,7 @@ impl World {
 
 fn follow(
     view: &Store,
-    told: &mut BTreeSet<PayloadId>,
+    told: &mut BTreeSet<SecretOrConfigId>,
     node: &NodeId,
     assignments: &Assignments,
 ) -> Rule {
@@ -36,16 +36,17 @@ fn follow(
     }
     for change in &assignments.changes {
         match change {
-            AssignmentChange::PutPayload(payload) => {
-                told.insert(payload.id.clone());
+            AssignmentChange::PutSecretOrConfig(secret_or_config) => {
+                told.insert(secret_or_config.id.clone());
             }
-            AssignmentChange::RemovePayload(id) if !told.remove(id) => {
+            AssignmentChange::RemoveSecretOrConfig(id) if !told.remove(id) => {
                 return Err(format!("{id} is taken back, which was never sent"));
             }
             AssignmentChange::Put(task) if view.task(&task.id).is_some_and(|t| t.may_run()) => {
-                let used = payload::used_by(&task.spec.container);
-                let is_missing =
-                    |id: &&PayloadId| view.payload(id).is_some() && !told.contains(*id);
+                let used = secret_or_config::used_by(&task.spec.container);
+                let is_missing = |id: &&SecretOrConfigId| {
+                    view.secret_or_config(id).is_some() && !told.contains(*id)
+                };
                 if let Some(missing) = used.iter().find(is_missing) {
                     return Err(format!("task {} comes before {missing}", task.id));
                 }
@@ -61,7 +62,8 @@ fn follow(
     if let Some(id) = told.iter().find(|id| !needed.contains(*id)) {
         return Err(format!("it has {id}, which no task of it uses"));
     }
-    let is_missing = |id: &&PayloadId| view.payload(id).is_some() && !told.contains(*id);
+    let is_missing =
+        |id: &&SecretOrConfigId| view.secret_or_config(id).is_some() && !told.contains(*id);
     match needed.iter().find(is_missing) {
         Some(id) => Err(format!("it has not {id}, which a task of it uses")),
         None => Ok(()),
@@ -69,9 +71,9 @@ fn follow(
 }
 
 /// Secrets and configs that tasks use which may run on a node.
-pub(super) fn needed(view: &Store, node: &NodeId) -> BTreeSet<PayloadId> {
+pub(super) fn needed(view: &Store, node: &NodeId) -> BTreeSet<SecretOrConfigId> {
     let tasks = view.tasks_on_node(node).filter(|t| t.holds_resources());
     tasks
-        .flat_map(|t| payload::used_by(&t.spec.container))
+        .flat_map(|t| secret_or_config::used_by(&t.spec.container))
         .collect()
 }

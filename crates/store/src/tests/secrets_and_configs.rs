@@ -4,29 +4,29 @@ use crate::testing::*;
 use crate::{Changed, Event, Kind, Store};
 use model::change::RequestId;
 use model::control::Written;
-use model::payload::{FileTarget, PayloadData, SecretEnv, SecretRef};
+use model::secret_or_config::{FileTarget, SecretEnv, SecretOrConfigData, SecretRef};
 use model::service::RevisionCause;
 use model::{
-    Change, ContainerSpec, Labels, Meta, Payload, PayloadId, PayloadKind, PayloadSpec, ServiceSpec,
-    TaskSpec,
+    Change, ContainerSpec, Labels, Meta, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigSpec, ServiceSpec, TaskSpec,
 };
 use std::sync::Arc;
 
-fn create(id: &str, kind: PayloadKind, name: &str) -> Change {
-    Change::CreatePayload(Box::new(Payload {
+fn create(id: &str, kind: SecretOrConfigKind, name: &str) -> Change {
+    Change::CreateSecretOrConfig(Box::new(SecretOrConfig {
         id: id.into(),
         kind,
         meta: Meta::default(),
-        spec: Arc::new(PayloadSpec {
+        spec: Arc::new(SecretOrConfigSpec {
             name: name.into(),
-            data: PayloadData(b"word".as_slice().into()),
+            data: SecretOrConfigData(b"word".as_slice().into()),
             ..Default::default()
         }),
     }))
 }
 
 fn remove(id: &str) -> Change {
-    Change::RemovePayload { id: id.into() }
+    Change::RemoveSecretOrConfig { id: id.into() }
 }
 
 /// A service that uses a secret as a file and as a variable.
@@ -70,46 +70,54 @@ fn update(lab: &Lab, spec: Arc<ServiceSpec>, cause: RevisionCause) -> Change {
 }
 
 fn users(lab: &Lab, id: &str) -> Vec<String> {
-    let users = lab.store.services_using(&PayloadId::from(id));
+    let users = lab.store.services_using(&SecretOrConfigId::from(id));
     users.map(|s| s.spec.name.clone()).collect()
 }
 
 #[test]
 fn names_are_unique_among_a_kind_without_case() {
     let mut lab = Lab::new();
-    lab.must([create("a", PayloadKind::Secret, "Key")]);
-    lab.must([create("b", PayloadKind::Config, "key")]);
+    lab.must([create("a", SecretOrConfigKind::Secret, "Key")]);
+    lab.must([create("b", SecretOrConfigKind::Config, "key")]);
     lab.refused(
-        [create("c", PayloadKind::Secret, "KEY")],
+        [create("c", SecretOrConfigKind::Secret, "KEY")],
         "secret KEY already exists",
     );
-    lab.refused([create("a", PayloadKind::Config, "x")], "secret a exists");
+    lab.refused(
+        [create("a", SecretOrConfigKind::Config, "x")],
+        "secret a exists",
+    );
     let by_name = |kind, name| {
-        let payload = lab.store.payload_by_name(kind, name);
-        payload.map(|p| p.id.as_str())
+        let secret_or_config = lab.store.secret_or_config_by_name(kind, name);
+        secret_or_config.map(|p| p.id.as_str())
     };
-    assert_eq!(by_name(PayloadKind::Secret, "key"), Some("a"));
-    assert_eq!(by_name(PayloadKind::Config, "KEY"), Some("b"));
-    assert_eq!(lab.store.payloads(PayloadKind::Config).count(), 1);
+    assert_eq!(by_name(SecretOrConfigKind::Secret, "key"), Some("a"));
+    assert_eq!(by_name(SecretOrConfigKind::Config, "KEY"), Some("b"));
+    assert_eq!(
+        lab.store
+            .secrets_and_configs(SecretOrConfigKind::Config)
+            .count(),
+        1
+    );
     lab.must([remove("a")]);
-    lab.must([create("c", PayloadKind::Secret, "KEY")]);
+    lab.must([create("c", SecretOrConfigKind::Secret, "KEY")]);
     lab.refused([remove("a")], "secret or config a not found");
 }
 
 #[test]
 fn only_labels_change_and_from_their_version() {
     let mut lab = Lab::new();
-    lab.must([create("a", PayloadKind::Secret, "key")]);
+    lab.must([create("a", SecretOrConfigKind::Secret, "key")]);
     let version = lab.store.index();
     let labels = Labels::from([("x".into(), "y".into())]);
-    let update = |if_version| Change::UpdatePayload {
+    let update = |if_version| Change::UpdateSecretOrConfig {
         id: "a".into(),
         if_version,
         labels: labels.clone(),
     };
     lab.refused([update(version - 1)], "update out of sequence");
     lab.must([update(version)]);
-    let Event::Payload(Changed { kind, old, new, .. }) = &lab.last.events[0] else {
+    let Event::SecretOrConfig(Changed { kind, old, new, .. }) = &lab.last.events[0] else {
         panic!("{:?}", lab.last.events)
     };
     assert_eq!(*kind, Kind::Updated { spec: true });
@@ -117,7 +125,7 @@ fn only_labels_change_and_from_their_version() {
     assert_eq!(old.spec.labels, Labels::new());
     assert_eq!(new.spec.labels, labels);
     assert!(Arc::ptr_eq(&old.spec.data.0, &new.spec.data.0));
-    assert_eq!(lab.store.payload(&"a".into()), Some(new));
+    assert_eq!(lab.store.secret_or_config(&"a".into()), Some(new));
 }
 
 #[test]
@@ -128,8 +136,11 @@ fn what_a_service_uses_is_there_and_stays() {
         spec: user("user", "a"),
     };
     lab.refused([create_user()], "secret or config a not found");
-    lab.must([create("a", PayloadKind::Secret, "key"), create_user()]);
-    lab.must([create("b", PayloadKind::Secret, "newer")]);
+    lab.must([
+        create("a", SecretOrConfigKind::Secret, "key"),
+        create_user(),
+    ]);
+    lab.must([create("b", SecretOrConfigKind::Secret, "newer")]);
     assert_eq!(
         (users(&lab, "a"), users(&lab, "b")),
         (vec!["user".into()], vec![])
@@ -159,33 +170,40 @@ fn what_a_service_uses_is_there_and_stays() {
 fn references_name_one_kind_only() {
     let mut lab = Lab::new();
     lab.must([
-        create("abc", PayloadKind::Secret, "one"),
-        create("abd", PayloadKind::Config, "one"),
-        create("abe", PayloadKind::Config, "two"),
+        create("abc", SecretOrConfigKind::Secret, "one"),
+        create("abd", SecretOrConfigKind::Config, "one"),
+        create("abe", SecretOrConfigKind::Config, "two"),
     ]);
-    let find = |kind, reference| match lab.store.find_payload(kind, reference) {
-        Ok(payload) => payload.id.to_string(),
+    let find = |kind, reference| match lab.store.find_secret_or_config(kind, reference) {
+        Ok(secret_or_config) => secret_or_config.id.to_string(),
         Err(error) => error.to_string(),
     };
-    assert_eq!(find(PayloadKind::Secret, "ONE"), "abc");
-    assert_eq!(find(PayloadKind::Config, "one"), "abd");
-    assert_eq!(find(PayloadKind::Secret, "ab"), "abc");
-    assert_eq!(find(PayloadKind::Config, "abc"), "config abc not found");
+    assert_eq!(find(SecretOrConfigKind::Secret, "ONE"), "abc");
+    assert_eq!(find(SecretOrConfigKind::Config, "one"), "abd");
+    assert_eq!(find(SecretOrConfigKind::Secret, "ab"), "abc");
     assert_eq!(
-        find(PayloadKind::Config, "ab"),
+        find(SecretOrConfigKind::Config, "abc"),
+        "config abc not found"
+    );
+    assert_eq!(
+        find(SecretOrConfigKind::Config, "ab"),
         "config ab is ambiguous (2 matches found)"
     );
 }
 
 #[test]
-fn a_repeated_request_finds_the_payload_that_it_made() {
+fn a_repeated_request_finds_the_secret_or_config_that_it_made() {
     let mut lab = Lab::new();
-    let made = lab.propose(Some(5), [create("a", PayloadKind::Secret, "key")]);
+    let made = lab.propose(Some(5), [create("a", SecretOrConfigKind::Secret, "key")]);
     assert_eq!(made, Ok(()));
     let restored = Store::restore(lab.store.snapshot());
     for store in [&lab.store, &restored] {
         let known = store.applied_request(RequestId(5)).expect("known");
-        assert_eq!(known.written, Written::Payload("a".into()));
-        assert!(store.payload_by_name(PayloadKind::Secret, "key").is_some());
+        assert_eq!(known.written, Written::SecretOrConfig("a".into()));
+        assert!(
+            store
+                .secret_or_config_by_name(SecretOrConfigKind::Secret, "key")
+                .is_some()
+        );
     }
 }

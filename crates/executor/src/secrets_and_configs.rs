@@ -1,11 +1,11 @@
 //! Secrets and configs of a task, as files and variables of its container.
 
-use crate::{NodeContext, Payloads};
+use crate::{NodeContext, SecretsAndConfigs};
 use engine::CreateError;
 use engine::{Injected, InjectedFile, InjectedVariable};
-use model::PayloadId;
+use model::SecretOrConfigId;
 use model::assignment::AssignedTask;
-use model::payload::{FileTarget, Payload, PayloadKind, TEMPLATING_GOLANG};
+use model::secret_or_config::{FileTarget, SecretOrConfig, SecretOrConfigKind, TEMPLATING_GOLANG};
 use notation::template::{Value, service};
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
 pub(crate) fn injected(
     task: &AssignedTask,
     node: &NodeContext,
-    payloads: &Payloads,
+    secrets_and_configs: &SecretsAndConfigs,
     env: &[String],
 ) -> Result<Injected, CreateError> {
     let spec = &task.spec.container;
@@ -34,23 +34,23 @@ pub(crate) fn injected(
     }
     let source = Source {
         task,
-        payloads,
+        secrets_and_configs,
         env,
         context: crate::template::context(task, node),
     };
     let mut injected = Injected::default();
     for secret in &spec.secrets {
-        let data = source.content(PayloadKind::Secret, &secret.id, &secret.name)?;
+        let data = source.content(SecretOrConfigKind::Secret, &secret.id, &secret.name)?;
         injected.files.push(file(SECRETS, &secret.file, data)?);
     }
     for config in &spec.configs {
         if let Some(target) = &config.file {
-            let data = source.content(PayloadKind::Config, &config.id, &config.name)?;
+            let data = source.content(SecretOrConfigKind::Config, &config.id, &config.name)?;
             injected.files.push(file(CONFIGS, target, data)?);
         }
     }
     for secret in &spec.secret_env {
-        let data = source.content(PayloadKind::Secret, &secret.id, &secret.name)?;
+        let data = source.content(SecretOrConfigKind::Secret, &secret.id, &secret.name)?;
         let value = String::from_utf8(data.to_vec()).ok();
         let Some(value) = value.filter(|value| !value.contains('\0')) else {
             let text = format!(
@@ -86,21 +86,24 @@ fn file(base: &str, target: &FileTarget, data: Arc<[u8]>) -> Result<InjectedFile
 
 struct Source<'a> {
     task: &'a AssignedTask,
-    payloads: &'a Payloads,
+    secrets_and_configs: &'a SecretsAndConfigs,
     env: &'a [String],
     context: Value,
 }
 
 impl Source<'_> {
-    fn payload(
+    fn secret_or_config(
         &self,
-        kind: PayloadKind,
-        id: &PayloadId,
+        kind: SecretOrConfigKind,
+        id: &SecretOrConfigId,
         name: &str,
-    ) -> Result<&Payload, CreateError> {
-        let payload = self.payloads.get(id).filter(|payload| payload.kind == kind);
-        match payload {
-            Some(payload) => Ok(payload),
+    ) -> Result<&SecretOrConfig, CreateError> {
+        let secret_or_config = self
+            .secrets_and_configs
+            .get(id)
+            .filter(|secret_or_config| secret_or_config.kind == kind);
+        match secret_or_config {
+            Some(secret_or_config) => Ok(secret_or_config),
             None => invalid(format!("{} not found: {name}", kind.name())),
         }
     }
@@ -108,21 +111,22 @@ impl Source<'_> {
     /// With its template expanded, if it is one. The error does not repeat the content.
     fn content(
         &self,
-        kind: PayloadKind,
-        id: &PayloadId,
+        kind: SecretOrConfigKind,
+        id: &SecretOrConfigId,
         name: &str,
     ) -> Result<Arc<[u8]>, CreateError> {
-        let payload = self.payload(kind, id, name)?;
-        let data = &payload.spec.data.0;
-        match &payload.spec.templating {
+        let secret_or_config = self.secret_or_config(kind, id, name)?;
+        let data = &secret_or_config.spec.data.0;
+        match &secret_or_config.spec.templating {
             None => Ok(Arc::clone(data)),
             Some(driver) if driver.name == TEMPLATING_GOLANG => {
                 let what = || format!("the template of {} {name}", kind.name());
                 let Ok(text) = std::str::from_utf8(data) else {
                     return invalid(format!("{} is no text", what()));
                 };
-                let expanded =
-                    service::expand_payload(text, &self.context, |f, a| self.function(f, a));
+                let expanded = service::expand_secret_or_config(text, &self.context, |f, a| {
+                    self.function(f, a)
+                });
                 match expanded {
                     Ok(text) => Ok(Arc::from(text.into_bytes())),
                     Err(why) => invalid(format!("{} cannot be expanded: {why}", what())),
@@ -132,7 +136,7 @@ impl Source<'_> {
         }
     }
 
-    /// Docker's functions of payloads: `env`, `secret`, `config`. What they give is not expanded again.
+    /// Docker's functions of secrets and configs: `env`, `secret`, `config`. What they give is not expanded again.
     fn function(&self, name: &str, wanted: &str) -> Result<String, String> {
         match name {
             "env" => Ok(self.variable(wanted)),
@@ -151,7 +155,7 @@ impl Source<'_> {
         let secrets = &self.task.spec.container.secrets;
         let found = secrets.iter().find(|secret| secret.file.name == target);
         let found = found.ok_or_else(|| format!("secret target {target} not found"))?;
-        self.text(PayloadKind::Secret, &found.id, &found.name)
+        self.text(SecretOrConfigKind::Secret, &found.id, &found.name)
     }
 
     fn config(&self, target: &str) -> Result<String, String> {
@@ -159,12 +163,19 @@ impl Source<'_> {
         let named = |file: &FileTarget| file.name == target;
         let found = configs.iter().find(|c| c.file.as_ref().is_some_and(named));
         let found = found.ok_or_else(|| format!("config target {target} not found"))?;
-        self.text(PayloadKind::Config, &found.id, &found.name)
+        self.text(SecretOrConfigKind::Config, &found.id, &found.name)
     }
 
-    fn text(&self, kind: PayloadKind, id: &PayloadId, name: &str) -> Result<String, String> {
-        let payload = self.payload(kind, id, name).map_err(|e| e.to_string())?;
-        let text = std::str::from_utf8(&payload.spec.data.0);
+    fn text(
+        &self,
+        kind: SecretOrConfigKind,
+        id: &SecretOrConfigId,
+        name: &str,
+    ) -> Result<String, String> {
+        let secret_or_config = self
+            .secret_or_config(kind, id, name)
+            .map_err(|e| e.to_string())?;
+        let text = std::str::from_utf8(&secret_or_config.spec.data.0);
         let text = text.map_err(|_| format!("{} {name} is no text", kind.name()))?;
         Ok(text.to_owned())
     }
@@ -175,22 +186,29 @@ mod tests {
     use super::*;
     use crate::convert::tests::{node, task};
     use model::Driver;
-    use model::payload::{ConfigRef, PayloadData, PayloadSpec, SecretEnv, SecretRef};
+    use model::secret_or_config::{
+        ConfigRef, SecretEnv, SecretOrConfigData, SecretOrConfigSpec, SecretRef,
+    };
 
-    fn payload(id: &str, kind: PayloadKind, data: &str, template: bool) -> Arc<Payload> {
+    fn secret_or_config(
+        id: &str,
+        kind: SecretOrConfigKind,
+        data: &str,
+        template: bool,
+    ) -> Arc<SecretOrConfig> {
         let templating = template.then(|| Driver {
             name: TEMPLATING_GOLANG.into(),
             ..Driver::default()
         });
-        Arc::new(Payload {
+        Arc::new(SecretOrConfig {
             id: id.into(),
             kind,
             meta: model::Meta::default(),
-            spec: Arc::new(PayloadSpec {
+            spec: Arc::new(SecretOrConfigSpec {
                 name: id.into(),
-                data: PayloadData(Arc::from(data.as_bytes())),
+                data: SecretOrConfigData(Arc::from(data.as_bytes())),
                 templating,
-                ..PayloadSpec::default()
+                ..SecretOrConfigSpec::default()
             }),
         })
     }
@@ -220,15 +238,15 @@ mod tests {
         }
     }
 
-    fn all() -> Payloads {
+    fn all() -> SecretsAndConfigs {
         let text = r#"{{.Service.Name}} {{env "A"}} {{secret "plain"}} {{config "/etc/c"}}"#;
         [
-            payload("s1", PayloadKind::Secret, "hunter2", false),
-            payload("s2", PayloadKind::Secret, text, true),
-            payload("c1", PayloadKind::Config, "conf", false),
-            payload("bad", PayloadKind::Secret, "hunter2 {{.Nope}}", true),
+            secret_or_config("s1", SecretOrConfigKind::Secret, "hunter2", false),
+            secret_or_config("s2", SecretOrConfigKind::Secret, text, true),
+            secret_or_config("c1", SecretOrConfigKind::Config, "conf", false),
+            secret_or_config("bad", SecretOrConfigKind::Secret, "hunter2 {{.Nope}}", true),
         ]
-        .map(|payload| (payload.id.clone(), payload))
+        .map(|secret_or_config| (secret_or_config.id.clone(), secret_or_config))
         .into()
     }
 

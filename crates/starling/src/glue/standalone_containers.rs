@@ -5,9 +5,9 @@
 use super::networks::Roster;
 use agent::AgentStatus;
 use engine::Engine;
-use engine::networks::{ClusterNetworks, NetworkError, Seat, SeatRequest};
+use engine::networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
 use futures_util::future::{BoxFuture, FutureExt, try_join_all};
-use manager::{Connector, GuestClient};
+use manager::{Connector, StandaloneContainerClient};
 use model::control::ControlError;
 use model::doctor::Problem;
 use model::{Network, NetworkId, NodeId};
@@ -31,7 +31,7 @@ type Visit = (String, NetworkId);
 
 /// It lasts as long as the daemon: agents come and go while containers join.
 #[derive(Default)]
-pub(crate) struct Guests {
+pub(crate) struct StandaloneContainers {
     link: watch::Sender<Option<Arc<Link>>>,
     /// What containers have, or are getting.
     in_use: Mutex<BTreeSet<Visit>>,
@@ -50,9 +50,9 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    async fn leader(&self) -> Result<GuestClient, ControlError> {
+    async fn leader(&self) -> Result<StandaloneContainerClient, ControlError> {
         let leader = self.status.borrow().leader.clone();
-        GuestClient::connect(&self.connector, &leader.ok_or_else(no_leader)?).await
+        StandaloneContainerClient::connect(&self.connector, &leader.ok_or_else(no_leader)?).await
     }
 
     /// False when some may be left.
@@ -79,7 +79,7 @@ fn no_leader() -> ControlError {
     ControlError::Unavailable("this node has no session with a leader".into())
 }
 
-impl Guests {
+impl StandaloneContainers {
     fn in_use(&self) -> MutexGuard<'_, BTreeSet<Visit>> {
         self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -92,10 +92,10 @@ impl Guests {
     pub(crate) fn offer_to(self: &Arc<Self>, engine: &Engine) {
         if self.link().is_none() {
             let mut in_use = self.in_use();
-            let networks: Arc<Guests> = Arc::clone(self);
+            let networks: Arc<StandaloneContainers> = Arc::clone(self);
             engine.set_cluster_networks(Some(networks));
-            let seats = engine.seats().into_iter();
-            *in_use = seats
+            let leases = engine.leases().into_iter();
+            *in_use = leases
                 .map(|(container, network)| (container, NetworkId::from(network)))
                 .collect();
         }
@@ -118,7 +118,7 @@ impl Guests {
 
     async fn sweep(&self, link: &Link) -> bool {
         let _alone = self.sweeping.write().await;
-        let mut unused = link.roster.guests_of(&link.node);
+        let mut unused = link.roster.standalone_containers_of(&link.node);
         unused.retain(|visit| !self.in_use().contains(visit));
         link.give_back(&unused).await
     }
@@ -126,23 +126,24 @@ impl Guests {
     /// This node leaves its swarm: its containers run on, without the cluster's networks.
     pub(crate) async fn send_away(&self, engine: &Engine) {
         engine.set_cluster_networks(None);
-        for (container, network) in engine.seats() {
+        for (container, network) in engine.leases() {
             if let Err(error) = engine.disconnect(&container, &network).await {
                 tracing::warn!(container, %error, "it keeps a device that leads nowhere");
             }
         }
         if let Some(link) = self.link.send_replace(None) {
             // What the leader does not hear goes when this node is removed.
-            link.give_back(&link.roster.guests_of(&link.node)).await;
+            link.give_back(&link.roster.standalone_containers_of(&link.node))
+                .await;
         }
     }
 
     /// Notes in `begun` what was not in use before.
     async fn try_join(
         &self,
-        wish: &SeatRequest,
+        wish: &LeaseRequest,
         begun: &mut Vec<Visit>,
-    ) -> Result<Seat, ControlError> {
+    ) -> Result<Lease, ControlError> {
         let link = self.link().ok_or_else(no_leader)?;
         let leader = link.leader().await?;
         let network = leader.clone().find(&wish.network).await?;
@@ -156,23 +157,23 @@ impl Guests {
             }
             begun.push(visit);
         }
-        let guest = leader
+        let standalone_container = leader
             .join(&network.id, &wish.container, &wish.names, &wish.addresses)
             .await?;
         link.roster
             .clone()
-            .carries(&network.id, &guest)
+            .carries(&network.id, &standalone_container)
             .await
             .ok_or_else(no_leader)?;
-        Ok(Seat {
+        Ok(Lease {
             id: network.id.to_string(),
             name: network.spec.name.clone(),
-            addresses: guest.addresses,
+            addresses: standalone_container.addresses,
             internal: network.spec.internal,
         })
     }
 
-    async fn seat(&self, wish: SeatRequest) -> Result<Seat, NetworkError> {
+    async fn lease(&self, wish: LeaseRequest) -> Result<Lease, NetworkError> {
         let mut begun = Vec::new();
         let mut last = ControlError::Unavailable("the leader does not answer".into());
         let attempts = async {
@@ -184,8 +185,8 @@ impl Guests {
                 sleep(JOIN_PAUSE).await;
             }
         };
-        let seat = timeout(JOIN_TIMEOUT, attempts).await;
-        seat.unwrap_or(Err(last)).map_err(|error| {
+        let lease = timeout(JOIN_TIMEOUT, attempts).await;
+        lease.unwrap_or(Err(last)).map_err(|error| {
             begun.iter().for_each(|visit| self.forget(visit));
             let text = format!("Could not attach to network {}: {error}", wish.network);
             match error {
@@ -205,9 +206,9 @@ impl Guests {
     }
 }
 
-impl ClusterNetworks for Guests {
-    fn join(&self, wish: SeatRequest) -> BoxFuture<'_, Result<Seat, NetworkError>> {
-        self.seat(wish).boxed()
+impl ClusterNetworks for StandaloneContainers {
+    fn join(&self, wish: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>> {
+        self.lease(wish).boxed()
     }
 
     fn carried(&self) -> Vec<Arc<Network>> {

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use api_types::Driver;
-use api_types::payload::{Secret, SecretSpec};
+use api_types::secret_or_config::{Secret, SecretSpec};
 use api_types::task::{ConfigReference, FileTarget, SecretReference};
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::{NAMESPACE, given, labelled, or};
-use crate::{Error, FileUse, Files, Payload, Project, Remarks, Service, Warning};
+use crate::{Error, FileUse, Files, Project, Remarks, SecretOrConfig, Service, Warning};
 
 /// The label of a later version with the name of the first.
 const VERSION_OF: &str = "starling.stack.version-of";
@@ -48,7 +48,7 @@ impl Kind {
 }
 
 /// A secret or a config of a stack.
-pub struct WantedPayload {
+pub struct WantedSecretOrConfig {
     /// Which of the two.
     pub kind: Kind,
     /// How its first version is made.
@@ -57,7 +57,7 @@ pub struct WantedPayload {
     pub is_external: bool,
 }
 
-impl WantedPayload {
+impl WantedSecretOrConfig {
     /// What the names of all its versions begin with.
     pub fn stem(&self) -> &str {
         self.spec.name.get(..STEM_BYTES).unwrap_or(&self.spec.name)
@@ -114,17 +114,17 @@ pub(super) fn convert(
     project: &Project,
     files: &dyn Files,
     warnings: &mut Vec<Warning>,
-) -> Result<Vec<WantedPayload>, Error> {
-    let mut all = Vec::<WantedPayload>::new();
+) -> Result<Vec<WantedSecretOrConfig>, Error> {
+    let mut all = Vec::<WantedSecretOrConfig>::new();
     for (kind, declared) in Kind::ALL
         .into_iter()
         .zip([&project.secrets, &project.configs])
     {
-        for (key, payload) in declared
+        for (key, secret_or_config) in declared
             .iter()
             .filter(|(key, it)| is_deployed(project, kind, key, it))
         {
-            let Payload {
+            let SecretOrConfig {
                 name,
                 external,
                 labels,
@@ -134,7 +134,7 @@ pub(super) fn convert(
                 file: _,
                 environment: _,
                 content: _,
-            } = payload.clone();
+            } = secret_or_config.clone();
             let path = format!("{}s.{key}", kind.name());
             let remarks = Remarks::new(&path, warnings);
             remarks.refuse("driver", &driver, "the cluster keeps it itself")?;
@@ -142,7 +142,7 @@ pub(super) fn convert(
             let data = if external {
                 Vec::new()
             } else {
-                project.content_of(&path, payload, files)?
+                project.content_of(&path, secret_or_config, files)?
             };
             if !external && data.is_empty() {
                 return Err(Error::new(format!(
@@ -168,7 +168,7 @@ pub(super) fn convert(
                 Some(twin) => {
                     remarks.refuse("name", &(twin.spec != spec), "another one has that name")?
                 }
-                None => all.push(WantedPayload {
+                None => all.push(WantedSecretOrConfig {
                     kind,
                     spec,
                     is_external: external,
@@ -180,7 +180,12 @@ pub(super) fn convert(
 }
 
 /// One that nothing uses is made, as Docker does, for other stacks. What is for builds or other profiles stays here.
-fn is_deployed(project: &Project, kind: Kind, key: &str, payload: &Payload) -> bool {
+fn is_deployed(
+    project: &Project,
+    kind: Kind,
+    key: &str,
+    secret_or_config: &SecretOrConfig,
+) -> bool {
     let names_it = |uses: &[FileUse]| uses.iter().any(|it| it.source == key);
     let is_used_by =
         |services: &BTreeMap<String, Service>| services.values().any(|it| names_it(kind.uses(it)));
@@ -191,10 +196,13 @@ fn is_deployed(project: &Project, kind: Kind, key: &str, payload: &Payload) -> b
         .flat_map(|it| &it.build);
     let is_for_builds = kind == Kind::Secret && builds.any(|it| names_it(&it.secrets));
     is_used_by(&project.services)
-        || !(payload.external || is_for_builds || is_used_by(&project.disabled))
+        || !(secret_or_config.external || is_for_builds || is_used_by(&project.disabled))
 }
 
-fn reference(declared: &BTreeMap<String, Payload>, used: &FileUse) -> (String, Option<FileTarget>) {
+fn reference(
+    declared: &BTreeMap<String, SecretOrConfig>,
+    used: &FileUse,
+) -> (String, Option<FileTarget>) {
     let FileUse {
         source,
         target,

@@ -3,7 +3,7 @@
 use crate::Connector;
 use crate::control::forward::failed;
 use model::control::ControlError;
-use model::network::Guest;
+use model::network::StandaloneContainer;
 use model::{Network, NetworkId};
 use std::net::IpAddr;
 use tonic::transport::Channel;
@@ -13,17 +13,20 @@ use wire::pb::guests::{FindRequest, JoinRequest, LeaveRequest};
 
 /// A connection to the leader. After [`ControlError::Unavailable`] whoever leads then may be asked the same again.
 #[derive(Clone)]
-pub struct GuestClient(GuestsClient<Channel>);
+pub struct StandaloneContainerClient(GuestsClient<Channel>);
 
-impl GuestClient {
+impl StandaloneContainerClient {
     /// Connects to the leader at `addr`.
     ///
     /// # Errors
     /// When it cannot be reached.
-    pub async fn connect(connector: &Connector, addr: &str) -> Result<GuestClient, ControlError> {
+    pub async fn connect(
+        connector: &Connector,
+        addr: &str,
+    ) -> Result<StandaloneContainerClient, ControlError> {
         let channel = connector.channel(addr).await;
         let channel = channel.map_err(|error| ControlError::Unavailable(error.to_string()))?;
-        Ok(GuestClient(GuestsClient::new(channel)))
+        Ok(StandaloneContainerClient(GuestsClient::new(channel)))
     }
 
     /// The network with this name or id.
@@ -43,22 +46,25 @@ impl GuestClient {
     /// Gives a container of this node names and addresses, among them the `chosen` ones.
     ///
     /// # Errors
-    /// As [`GuestClient::find`], and when the addresses cannot be had.
+    /// As [`StandaloneContainerClient::find`], and when the addresses cannot be had.
     pub async fn join(
         mut self,
         network: &NetworkId,
         container: &str,
         names: &[String],
         chosen: &[IpAddr],
-    ) -> Result<Guest, ControlError> {
+    ) -> Result<StandaloneContainer, ControlError> {
         let request = JoinRequest {
             network: network.to_string(),
             container: container.to_owned(),
             names: names.to_vec(),
             addresses: chosen.iter().map(ToString::to_string).collect(),
         };
-        let guest = self.0.join(request).await.map_err(refused)?;
-        guest.into_inner().try_into().map_err(unintelligible)
+        let standalone_container = self.0.join(request).await.map_err(refused)?;
+        standalone_container
+            .into_inner()
+            .try_into()
+            .map_err(unintelligible)
     }
 
     /// Gives back what a container of this node has there, if anything.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use api_types::payload::{Secret, SecretSpec};
+use api_types::secret_or_config::{Secret, SecretSpec};
 use api_types::service::Service;
 use api_types::task::Task;
 use api_types::{Filters, IdResponse};
-use compose::stack::{Found, Kind, Stack, WantedPayload};
+use compose::stack::{Found, Kind, Stack, WantedSecretOrConfig};
 
 use super::{about, filtered, parts};
 use crate::error::{Error, Result};
@@ -28,7 +28,7 @@ pub(super) struct Write {
 
 /// What is to be done with secrets and configs.
 #[derive(Default)]
-pub(super) struct Payloads {
+pub(super) struct SecretsAndConfigs {
     pub(super) writes: Vec<Write>,
     /// Versions with other content than the files have.
     superseded: Vec<(Kind, Secret)>,
@@ -77,7 +77,11 @@ impl Write {
     }
 }
 
-async fn has_content(session: &Session, wanted: &WantedPayload, version: &Secret) -> Result<bool> {
+async fn has_content(
+    session: &Session,
+    wanted: &WantedSecretOrConfig,
+    version: &Secret,
+) -> Result<bool> {
     match wanted.kind {
         _ if wanted.is_external => Ok(true),
         _ if version.spec.templating != wanted.spec.templating => Ok(false),
@@ -99,16 +103,21 @@ async fn has_content(session: &Session, wanted: &WantedPayload, version: &Secret
     }
 }
 
-impl Payloads {
+impl SecretsAndConfigs {
     /// Notes in `found` which versions the services get.
     pub(super) async fn survey(
         session: &Session,
         stack: &Stack,
         found: &mut Found,
     ) -> Result<Self> {
-        let mut payloads = Self::default();
+        let mut secrets_and_configs = Self::default();
         for kind in Kind::ALL {
-            let of_kind = || stack.payloads.iter().filter(|it| it.kind == kind);
+            let of_kind = || {
+                stack
+                    .secrets_and_configs
+                    .iter()
+                    .filter(|it| it.kind == kind)
+            };
             let mut filters = Filters::new();
             for wanted in of_kind() {
                 filters.add("name", wanted.stem());
@@ -118,20 +127,20 @@ impl Payloads {
             }
             let all: Vec<Secret> = filtered(session, &path(kind), &filters).await?;
             for wanted in of_kind() {
-                let version = payloads.choose(session, wanted, &all).await?;
+                let version = secrets_and_configs.choose(session, wanted, &all).await?;
                 found
-                    .payloads
+                    .secrets_and_configs
                     .insert((kind, wanted.spec.name.clone()), version);
             }
         }
-        Ok(payloads)
+        Ok(secrets_and_configs)
     }
 
     /// The name and the id of the version to use.
     async fn choose(
         &mut self,
         session: &Session,
-        wanted: &WantedPayload,
+        wanted: &WantedSecretOrConfig,
         all: &[Secret],
     ) -> Result<(String, String)> {
         let (kind, first) = (wanted.kind, wanted.spec.name.clone());

@@ -1,7 +1,7 @@
 //! Addresses of containers that are no tasks.
 
 use super::*;
-use crate::GuestClient;
+use crate::StandaloneContainerClient;
 use model::network::OVERLAY;
 use model::{Driver, NetworkId, NetworkSpec};
 
@@ -39,17 +39,17 @@ async fn an_address_is_its_containers_until_that_leaves_or_its_node_goes() {
         network(&leader, "closed", false).await,
     );
     let client = async |node: &TestNode| {
-        GuestClient::connect(&node.membership().connector, &leader.addr())
+        StandaloneContainerClient::connect(&node.membership().connector, &leader.addr())
             .await
             .unwrap()
     };
     let join = async |node, network, container: &str, chosen: &[IpAddr]| {
-        let guest = client(node)
+        let standalone_container = client(node)
             .await
             .join(network, container, &[], chosen)
             .await;
-        guest
-            .map(|guest| guest.addresses[0].addr())
+        standalone_container
+            .map(|standalone_container| standalone_container.addresses[0].addr())
             .map_err(|error| error.to_string())
     };
     let (a, b) = ("a".repeat(64), "b".repeat(64));
