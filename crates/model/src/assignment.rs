@@ -1,4 +1,4 @@
-//! What a worker is told to run: a snapshot, then changes, each with a digest of the whole.
+//! The assignments that the leader sends to a node: a snapshot, then changes, each with a digest of the full set.
 
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
@@ -7,7 +7,7 @@ use crate::{Claim, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A task as its node has to know it.
+/// The parts of a task that its node needs to run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignedTask {
     /// Its id.
@@ -22,15 +22,15 @@ pub struct AssignedTask {
     pub slot: u64,
     /// What to run.
     pub spec: Arc<TaskSpec>,
-    /// What is wanted of it.
+    /// The desired state.
     pub desired: DesiredState,
-    /// Generic resources of the node that are its own.
+    /// The node's generic resources that are reserved for this task.
     pub generic: Vec<GenericResource>,
-    /// Credentials for the image's registry, as its service has them now.
+    /// The service's current credentials for the image's registry.
     pub registry_auth: Option<RegistryAuth>,
-    /// Its places on networks.
+    /// The task's network attachments.
     pub attachments: Vec<Attachment>,
-    /// Ports of its node that lead to it alone.
+    /// Host-mode ports that forward to this task only.
     pub ports: Vec<Port>,
     /// Claims of its volumes on this node.
     pub claims: Vec<Arc<Claim>>,
@@ -39,11 +39,11 @@ pub struct AssignedTask {
 /// One change of a node's assignments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AssignmentChange {
-    /// A new task, or all of a known one.
+    /// A new task, or a full replacement of a known one.
     Put(AssignedTask),
     /// Only the desired state of a known task.
     SetDesired(TaskId, DesiredState),
-    /// The manager has forgotten the task: stop it if it runs, remove what is left of it.
+    /// The manager has deleted the task: stop it if it is running, and remove its remains.
     Remove(TaskId),
     /// A secret or a config that a task of the node uses. It comes before that task, and is kept in memory only.
     PutSecretOrConfig(Arc<SecretOrConfig>),
@@ -54,21 +54,21 @@ pub enum AssignmentChange {
 /// A message of the assignment stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignments {
-    /// Log index of the state that it shows. A node never applies an older one after a newer one.
+    /// The log index of the state that this message reflects. A node never applies an older one after a newer one.
     pub index: u64,
-    /// The changes start from nothing: tasks that they do not name are gone.
+    /// Whether this is a full snapshot: tasks that the changes do not name are removed.
     pub complete: bool,
     /// The changes.
     pub changes: Vec<AssignmentChange>,
-    /// [`digest`] of all assignments of the node after the changes; a node that computes another one asks for
-    /// the complete set.
+    /// The [`digest`] of all of the node's assignments after the changes. A node that computes a different digest
+    /// requests the complete set.
     pub digest: u64,
 }
 
 /// The assignments that a node has in memory when it opens a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeldAssignments {
-    /// Its tasks, with the desired state that it was last told.
+    /// The node's tasks, each with the desired state that it last received.
     pub tasks: BTreeMap<TaskId, DesiredState>,
     /// Its secrets and configs.
     pub secrets_and_configs: BTreeSet<SecretOrConfigId>,

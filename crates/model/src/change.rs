@@ -1,8 +1,7 @@
-//! What a log entry says: decided changes, in proposals that are applied whole or refused alone.
+//! The contents of a log entry: changes, grouped in proposals that are each applied atomically or refused.
 //!
-//! A change carries everything that was decided (ids, times), so that applying it needs no clock and
-//! gives the same result on every manager. What can be looked up in the store at that index (a task's
-//! spec) is not carried along.
+//! A change carries everything that was decided (IDs, times), so applying it needs no clock and gives the same result
+//! on every manager. It omits data that can be looked up in the store at that index, such as a task's spec.
 
 use crate::cluster::{JoinSecret, LabelledToken};
 use crate::network::{Attachment, Endpoint, HostPlace, StandaloneContainer};
@@ -18,11 +17,11 @@ use std::sync::Arc;
 /// Changes that belong together: all of them are applied, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// Set for a client's request: the same id is applied once, however often it is proposed.
+    /// Set for a client's request. An ID is applied only once, however often it is proposed.
     pub request: Option<RequestId>,
     /// When it was decided (leader's clock); objects written by it carry this time.
     pub at: Timestamp,
-    /// In the order of application.
+    /// The changes, in the order in which they are applied.
     pub changes: Vec<Change>,
 }
 
@@ -33,7 +32,7 @@ pub struct RequestId(pub u128);
 /// One decided change of the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The first change of a cluster's life.
+    /// Creates the cluster. This is always the first change.
     CreateCluster(Box<Cluster>),
     /// Replaces the cluster's spec and, where given, its join secrets.
     UpdateCluster {
@@ -46,7 +45,7 @@ pub enum Change {
         /// New secret for managers.
         manager_token: Option<JoinSecret>,
     },
-    /// A service that did not exist.
+    /// Creates a service.
     CreateService {
         /// Its id.
         id: ServiceId,
@@ -57,24 +56,24 @@ pub enum Change {
     SetTokens {
         /// Refused unless the cluster has this version.
         if_version: u64,
-        /// All of them.
+        /// The complete new list.
         tokens: Vec<LabelledToken>,
     },
-    /// Replaces a service's spec; the old one becomes the previous one, and a revision where one begins. A job
-    /// begins another run.
+    /// Replaces a service's spec. The old spec becomes the previous one, and stays in the history if a new revision
+    /// starts. A job starts a new run.
     UpdateService {
-        /// Which.
+        /// The service's ID.
         id: ServiceId,
         /// Refused unless the service has this version.
         if_version: u64,
         /// The new spec.
         spec: Arc<ServiceSpec>,
-        /// Why: what the new revision says of itself.
+        /// The cause that is recorded in the new revision.
         cause: RevisionCause,
         /// The update status that goes with it: none for a plain update, ROLLBACK_STARTED for a rollback.
         status: Option<UpdateStatus>,
     },
-    /// The updater's progress.
+    /// Records the updater's progress.
     SetUpdateStatus {
         /// Which service.
         id: ServiceId,
@@ -83,90 +82,90 @@ pub enum Change {
         /// The progress.
         status: Option<UpdateStatus>,
     },
-    /// A service's dependencies are met: it is no longer held, and has no update status.
+    /// Releases a held service whose dependencies are met, and clears its update status.
     ReleaseService {
         /// Which service.
         id: ServiceId,
         /// Refused unless the service still has this spec version.
         if_spec_version: u64,
     },
-    /// How a service is reached.
+    /// Sets a service's virtual IPs and published ports.
     SetEndpoint {
         /// Which service.
         id: ServiceId,
         /// Refused unless the service still has this spec version.
         if_spec_version: u64,
-        /// Refused when somebody else has one of the addresses or ports.
+        /// Refused if one of the addresses or ports is already in use.
         endpoint: Endpoint,
     },
-    /// Removes a service. Its tasks are the orchestrator's business.
+    /// Removes a service. The orchestrator removes its tasks afterwards.
     RemoveService {
-        /// Which.
+        /// The service's ID.
         id: ServiceId,
     },
-    /// A task of a service's current spec.
+    /// Creates a task from a service's current spec.
     CreateTask(NewTask),
     /// Raises the desired state. Lowering is refused.
     SetDesired {
         /// Which task.
         id: TaskId,
-        /// At least what it is.
+        /// The new desired state; not lower than the current one.
         desired: DesiredState,
     },
-    /// Somebody wants the task replaced. Refused when it is not wanted any more.
+    /// Marks a task for replacement. Refused if the task is no longer wanted.
     SetReplace {
         /// Which task.
         id: TaskId,
-        /// Why; none takes it back.
+        /// The reason; `None` clears the mark.
         reason: Option<ReplaceReason>,
     },
-    /// A task that was just created is prepared while the one that it replaces runs on.
+    /// Lets a new task be prepared while the task that it replaces keeps running.
     SetPredecessor {
-        /// Which task: refused when it has a node already, or is to run.
+        /// The new task. Refused if it already has a node or is desired to run.
         id: TaskId,
         /// A task of the same slot.
         predecessor: TaskId,
     },
-    /// NEW to PENDING: the task has what it needs of networks.
+    /// Moves a task from NEW to PENDING, with its network addresses.
     AttachTask {
         /// Which task.
         id: TaskId,
-        /// Refused when somebody else has one of the addresses.
+        /// Refused if one of the addresses is already in use.
         attachments: Vec<Attachment>,
         /// The new status, state PENDING.
         status: TaskStatus,
     },
-    /// PENDING to ASSIGNED.
+    /// Moves a task from PENDING to ASSIGNED.
     AssignTask {
         /// Which task.
         id: TaskId,
-        /// Where: refused when it is not there, not active or not ready, or when the task has to go elsewhere.
+        /// The node. Refused if it does not exist, is not active or is not ready, or if the task is bound to another.
         node: NodeId,
         /// Generic resources of the node that the task gets: refused when another task has them.
         generic: Vec<GenericResource>,
         /// The new status, state ASSIGNED.
         status: TaskStatus,
     },
-    /// A task's status. Going down the ladder is refused; the same state may get another message or error.
+    /// Sets a task's status. An earlier state is refused; the same state may get a new message or error.
     SetTaskStatus {
         /// Which task.
         id: TaskId,
         /// The new status.
         status: TaskStatus,
     },
-    /// The updater has counted the end of this task.
+    /// Records that the updater has counted this task's failure.
     SetFailureCounted {
         /// Which task.
         id: TaskId,
     },
-    /// Forgets a task.
+    /// Deletes a task.
     RemoveTask {
-        /// Which task: refused while a process of it may run and its node is not gone.
+        /// The task. Refused while it may have a running process and its node is not gone.
         id: TaskId,
     },
-    /// A node that did not exist.
+    /// Creates a node.
     CreateNode(Box<Node>),
-    /// The operator's wishes.
+    /// Replaces a node's spec.
     UpdateNodeSpec {
         /// Which node.
         id: NodeId,
@@ -175,90 +174,90 @@ pub enum Change {
         /// The new spec.
         spec: NodeSpec,
     },
-    /// What a node says of itself.
+    /// Stores the description that a node reported.
     SetNodeDescription {
         /// Which node.
         id: NodeId,
         /// The description.
         description: Box<NodeDescription>,
     },
-    /// Liveness.
+    /// Sets a node's liveness status.
     SetNodeStatus {
         /// Which node.
         id: NodeId,
         /// The new status.
         status: NodeStatus,
     },
-    /// The role that its certificates carry.
+    /// Sets the role that a node's certificates carry.
     SetNodeRole {
         /// Which node.
         id: NodeId,
         /// The role.
         role: Role,
     },
-    /// Membership in the Raft group.
+    /// Sets a node's membership in the Raft group.
     SetNodeManager {
         /// Which node.
         id: NodeId,
         /// The membership, or none.
         manager: Option<ManagerStatus>,
     },
-    /// Forgets a node; its tasks that are not over become ORPHANED in the same proposal.
+    /// Deletes a node. Its non-terminal tasks become ORPHANED in the same proposal.
     RemoveNode {
         /// Which node.
         id: NodeId,
     },
-    /// A secret or a config that did not exist. Refused when its kind has the name already.
+    /// Creates a secret or a config. Refused if another of the same kind has its name.
     CreateSecretOrConfig(Box<SecretOrConfig>),
     /// Replaces the labels of a secret or a config.
     UpdateSecretOrConfig {
-        /// Which.
+        /// The ID of the secret or config.
         id: SecretOrConfigId,
         /// Refused unless it has this version.
         if_version: u64,
         /// The new labels.
         labels: Labels,
     },
-    /// Forgets a secret or a config. Refused while a service uses it.
+    /// Deletes a secret or a config. Refused while a service uses it.
     RemoveSecretOrConfig {
-        /// Which.
+        /// The ID of the secret or config.
         id: SecretOrConfigId,
     },
-    /// A network that did not exist. Refused when its name, its number or some of its addresses are taken.
+    /// Creates a network. Refused if its name, its VNI or any of its addresses is in use.
     CreateNetwork(Box<Network>),
     /// Replaces the addresses of hosts on a network.
     SetNetworkHosts {
         /// Which network.
         id: NetworkId,
-        /// All of them; refused when somebody else has one of the addresses.
+        /// The complete new list. Refused if one of the addresses is already in use.
         hosts: Vec<HostPlace>,
     },
-    /// A container that is no task joins a network, or has other names there.
+    /// Attaches a standalone container to a network, or changes its names on that network.
     PutStandaloneContainer {
-        /// Refused unless it is attachable.
+        /// The network. Refused unless it is attachable.
         network: NetworkId,
-        /// Refused when somebody else has one of its addresses, or another node a container with its id.
+        /// Refused if one of its addresses is in use, or another node has a container with the same ID.
         standalone_container: Arc<StandaloneContainer>,
     },
-    /// It leaves again, if it is there.
+    /// Detaches a standalone container from a network, if it is attached.
     RemoveStandaloneContainer {
         /// Which network.
         network: NetworkId,
-        /// Its id.
+        /// The container's ID.
         container: String,
     },
-    /// Forgets a network. Refused while a service or a task uses it.
+    /// Deletes a network. Refused while a service or a task uses it.
     RemoveNetwork {
-        /// Which.
+        /// The network's ID.
         id: NetworkId,
     },
-    /// A claim that did not exist. Refused while claims are off, and when its node is not there.
+    /// Creates a claim. Refused if claims are disabled or its node does not exist.
     CreateClaim(Box<Claim>),
-    /// A claimed volume exists and carries the claim's mark.
+    /// Records that a claimed volume exists and carries the claim's mark.
     MarkClaim {
         /// The volume.
         volume: String,
-        /// Refused unless the claim is the one that was made for this task.
+        /// Refused unless the claim was created for this task.
         task: TaskId,
     },
     /// Releases a claim. The volume stays.
@@ -266,9 +265,9 @@ pub enum Change {
         /// The volume.
         volume: String,
     },
-    /// All managers read this format of entries and snapshots: from here on it may be written, for good.
+    /// Permanently enables a newer format of entries and snapshots, once all managers can read it.
     RaiseFormat {
-        /// The number.
+        /// The format number.
         format: u32,
     },
 }
@@ -280,21 +279,21 @@ pub struct NewTask {
     pub id: TaskId,
     /// Its service.
     pub service: ServiceId,
-    /// Refused unless the service has this spec version: what was decided for another spec is void.
+    /// Refused unless the service has this spec version: a decision based on another spec is stale.
     pub spec_version: u64,
     /// Its slot, from 1; 0 in a global service.
     pub slot: u64,
-    /// Where it has to go: its slot in a global service, else none.
+    /// The node that it must run on, in a global service; otherwise `None`.
     pub node: Option<NodeId>,
     /// READY for a replacement that waits for its turn, else RUNNING, or COMPLETE for a job.
     pub desired: DesiredState,
-    /// The restart delay.
+    /// The end of the restart delay.
     pub start_after: Option<Timestamp>,
     /// Restarts of the slot so far.
     pub restarts: Vec<Timestamp>,
 }
 
-/// Why a proposal was not applied. Nothing of it was.
+/// Why a proposal was refused. None of its changes were applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The object changed since the client read it. The text is Docker's.
@@ -316,18 +315,18 @@ pub enum Refusal {
         /// Its id.
         id: String,
     },
-    /// There is such an object already.
-    #[error("{kind} {id} exists already")]
+    /// The object already exists.
+    #[error("{kind} {id} already exists")]
     Exists {
         /// `service`, `task`, `node`, `cluster`.
         kind: &'static str,
         /// Its id.
         id: String,
     },
-    /// An invariant would be broken; the decision was made on an older view.
+    /// The change would break an invariant, because it was decided on a stale view.
     #[error("{0}")]
     Invariant(&'static str),
-    /// Not possible as the cluster is now; the text says what to do.
+    /// The cluster's current state does not allow the change. The text explains what to do.
     #[error("{0}")]
     NotNow(String),
 }

@@ -1,10 +1,11 @@
-//! Volume claims: a claim ties a local volume to the node that has its data, so that no task starts on an empty one elsewhere.
+//! Volume claims. A claim ties a local volume to the node that has its data, so that no task starts with an empty
+//! volume on another node.
 
 use crate::container::{Mount, MountKind};
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
 use notation::template::{Value, service};
 
-/// Label of a volume mount: with the value `false` it neither makes a claim nor follows one.
+/// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
 /// The first log format with claims and with [`Task::predecessor`].
 pub const FORMAT_WITH_CLAIMS: u32 = 4;
@@ -16,24 +17,24 @@ pub struct Claim {
     pub volume: String,
     /// Written by the store.
     pub meta: Meta,
-    /// Where the volume is. Written once.
+    /// The node that has the volume. Written once.
     pub node: NodeId,
-    /// That node's host name at the time, for when the node is gone. Written once.
+    /// The node's host name when the claim was created, kept in case the node is removed. Written once.
     pub host: String,
-    /// Name of the service that it was made for. Written once.
+    /// The name of the service that the claim was created for. Written once.
     pub service: String,
-    /// The task that it was made for. The volume is marked with this id. Written once.
+    /// The task that the claim was created for. The volume is marked with this ID. Written once.
     pub task: TaskId,
     /// Written by the orchestrator.
     pub state: ClaimState,
 }
 
-/// What is known of a claimed volume.
+/// The known state of a claimed volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimState {
     /// No task has been prepared with it yet: it may have to be created.
     New,
-    /// A task used it before there was a claim: it must exist, and is not marked yet.
+    /// A task used the volume before it was claimed: it must exist, but is not marked yet.
     Adopted,
     /// It must exist and carry the claim's mark.
     Marked,
@@ -59,14 +60,14 @@ impl Claim {
 pub struct LocalVolume {
     /// Its name, with templates expanded.
     pub name: String,
-    /// Each slot has its own.
+    /// Whether each slot has its own volume.
     pub per_slot: bool,
     /// The task may write to it.
     pub writable: bool,
 }
 
 impl LocalVolume {
-    /// Whether a task of `service` makes a claim of it. Other tasks only follow a claim that exists.
+    /// Whether a task of `service` claims this volume. Other tasks only follow an existing claim.
     pub fn is_claimed_by(&self, service: &ServiceSpec) -> bool {
         let single = match service.mode {
             Mode::Replicated { .. } => service.replicas() == 1,
@@ -77,7 +78,7 @@ impl LocalVolume {
 }
 
 impl Task {
-    /// The volumes that can tie it to a node. A task of a global service has none: each node has its own.
+    /// The volumes that can tie this task to a node. A global task has none, because each node has its own volume.
     pub fn local_volumes(&self) -> Vec<LocalVolume> {
         let owner = (&self.service, &*self.service_name, &*self.service_labels);
         local_volumes(&self.spec.container.mounts, owner, self.slot)
@@ -114,7 +115,7 @@ fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolu
     volumes
 }
 
-/// Its data lies in the node's data root, and it has not opted out.
+/// Whether the mount's data is stored in the node's data root and the mount has not opted out of claims.
 fn is_local(mount: &Mount) -> bool {
     let MountKind::Volume(options) = &mount.kind else {
         return false;
@@ -131,8 +132,8 @@ fn is_local(mount: &Mount) -> bool {
     })
 }
 
-/// None for an anonymous volume, and for a name that depends on the node or on the task's id: no later task elsewhere means
-/// the same volume by it.
+/// Expands a volume name. Returns `None` for an anonymous volume and for a name that depends on the node or the task
+/// ID, because no later task on another node refers to the same volume.
 fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<String> {
     if !source.contains("{{") {
         return Some(source.to_owned()).filter(|name| !name.is_empty());
@@ -152,7 +153,7 @@ fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<Stri
 }
 
 impl Service {
-    /// The volumes that it claims, or may claim once it has a replica again.
+    /// The volumes that the service claims, or may claim once it has a replica again.
     pub fn volumes_to_claim(&self) -> Vec<LocalVolume> {
         let mut volumes = self.spec.local_volumes(&self.id);
         let may_be_single =
@@ -161,14 +162,14 @@ impl Service {
         volumes
     }
 
-    /// It is stopped or scaled to zero.
+    /// Whether the service is stopped or scaled to zero.
     pub fn is_idle(&self) -> bool {
         let is_replicated = matches!(self.spec.mode, Mode::Replicated { .. });
         self.spec.stopped.is_some() || (is_replicated && self.spec.replicas() == 0)
     }
 }
 
-/// Names of the services that would have claims, in order: without them they can start on an empty volume.
+/// The sorted names of the services that would have claims. Without claims, they can start with an empty volume.
 pub fn at_risk<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<&'a str> {
     let has_data = |service: &&Service| !service.volumes_to_claim().is_empty();
     let names = services.filter(has_data).map(|s| s.spec.name.as_str());
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_only_follow_and_caches_and_shares_are_left_alone() {
+    fn readers_only_follow_claims_and_caches_and_shares_are_not_claimed() {
         let read_only = judged("data", Mode::default(), |mount| mount.read_only = true);
         assert_eq!(read_only, Some(("data".into(), false)));
         let cache = VolumeOptions {

@@ -1,4 +1,4 @@
-//! The cluster itself: one object.
+//! The cluster object.
 
 use crate::{ClusterId, Driver, Labels, Meta, Role};
 use ipnet::IpNet;
@@ -24,27 +24,27 @@ pub struct Cluster {
     pub worker_token: JoinSecret,
     /// Secret part of the join token of managers. Written at `swarm init` and on rotation.
     pub manager_token: JoinSecret,
-    /// Further join tokens, each with labels for the nodes that join with it. Written by the API. Ours.
+    /// Extra join tokens, each with labels for the nodes that join with it. Written by the API. A Starling extension.
     pub tokens: Vec<LabelledToken>,
 }
 
-/// Labelled join tokens of a cluster: a bound against leaks, far above what is of use.
+/// The maximum number of labelled join tokens. It guards against leaks and is far above normal use.
 pub const MAX_LABELLED_TOKENS: usize = 100;
 
-/// A join token that gives its nodes labels: a node cannot label itself, whoever has the token can.
+/// A join token that labels the nodes that join with it. A node cannot choose its own labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelledToken {
     /// Name, unique among the tokens.
     pub name: String,
     /// Role of the nodes that join with it.
     pub role: Role,
-    /// Their labels.
+    /// The labels that those nodes get.
     pub labels: Labels,
     /// The secret part.
     pub secret: JoinSecret,
 }
 
-/// The operator's wishes for the cluster.
+/// The cluster settings that the operator requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSpec {
     /// Always [`CLUSTER_NAME`].
@@ -55,30 +55,31 @@ pub struct ClusterSpec {
     pub task_history_limit: i64,
     /// Log entries between two snapshots.
     pub snapshot_interval: u64,
-    /// Snapshots kept beside the newest, as clients ask for it. It is stored only: a member keeps the newest.
+    /// Snapshots to keep besides the newest. Stored but not used: a member keeps only the newest.
     pub keep_old_snapshots: u64,
     /// Log entries kept for members that are behind.
     pub log_entries_for_slow_followers: u64,
-    /// Kept and echoed, as Docker does: elections are timed by the daemon.
+    /// Stored and returned as in Docker, but not used: the daemon times elections.
     pub election_tick: u64,
-    /// Kept and echoed, as Docker does.
+    /// Stored and returned as in Docker, but not used.
     pub heartbeat_tick: u64,
     /// Log driver of tasks whose service names none.
     pub log_driver: Option<Driver>,
-    /// Kept and echoed: an agent's heartbeat is set by the leader.
+    /// Stored and returned, but not used: the leader sets an agent's heartbeat period.
     pub heartbeat_period: Duration,
     /// Validity of node certificates.
     pub node_cert_expiry: Duration,
-    /// Where networks get their addresses and tunnels. Written at `swarm init`, and never changed.
+    /// Address pools and the tunnel port for networks. Written at `swarm init`, and never changed.
     pub networks: NetworkDefaults,
-    /// Tasks stay with their local volumes: see [`crate::claim`]. `swarm init` turns it on; turning it off releases all claims.
+    /// Whether tasks stay with their local volumes; see [`crate::claim`]. `swarm init` enables it, and disabling it
+    /// releases all claims.
     pub volume_claims: bool,
 }
 
-/// What networks get that name nothing of their own. Empty and 0 stand for Docker's defaults.
+/// Defaults for networks that do not specify their own values. Empty and 0 mean Docker's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkDefaults {
-    /// Subnets are cut from these.
+    /// The pools from which subnets are allocated.
     pub pools: Vec<IpNet>,
     /// Length of the prefix of a subnet.
     pub subnet_size: u8,
@@ -86,13 +87,13 @@ pub struct NetworkDefaults {
     pub data_port: u16,
 }
 
-/// The number that IANA gave to VXLAN, and Docker's.
+/// The IANA port for VXLAN, which is also Docker's default.
 pub const DATA_PORT: u16 = 4789;
 /// Docker's default length of a subnet's prefix.
 pub const SUBNET_SIZE: u8 = 24;
 
 impl NetworkDefaults {
-    /// The pools with their default.
+    /// The pools, or the default pool.
     pub fn pools(&self) -> Vec<IpNet> {
         let all = IpNet::new_assert(Ipv4Addr::new(10, 0, 0, 0).into(), 8);
         match self.pools.is_empty() {
@@ -101,7 +102,7 @@ impl NetworkDefaults {
         }
     }
 
-    /// The size with its default.
+    /// The subnet size, or the default.
     pub fn subnet_size(&self) -> u8 {
         match self.subnet_size {
             0 => SUBNET_SIZE,
@@ -109,7 +110,7 @@ impl NetworkDefaults {
         }
     }
 
-    /// The port with its default.
+    /// The data port, or the default.
     pub fn data_port(&self) -> u16 {
         match self.data_port {
             0 => DATA_PORT,
@@ -143,7 +144,7 @@ impl Default for ClusterSpec {
 pub struct RootCa {
     /// Certificate in PEM.
     pub cert_pem: String,
-    /// Private key in PEM: it lies in the log, and nowhere else.
+    /// The private key in PEM. It is stored only in the Raft log.
     pub key_pem: String,
 }
 

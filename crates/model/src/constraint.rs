@@ -1,7 +1,7 @@
-//! Placement constraints: `key==value` and `key!=value` over what is known of a node.
+//! Placement constraints: `key==value` and `key!=value` over a node's attributes.
 //!
-//! Grammar and comparison follow swarmkit (`manager/constraint/constraint.go`): keys of labels are
-//! compared with case, values without; a label that is missing is the empty string.
+//! Grammar and comparison follow swarmkit (`manager/constraint/constraint.go`): label keys are case-sensitive, values
+//! are not, and a missing label is the empty string.
 
 use crate::{Node, Role};
 use std::fmt;
@@ -15,29 +15,29 @@ pub struct Constraint {
     value: String,
 }
 
-/// Why a constraint could not be read.
+/// Why a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConstraintError {
     /// No operator.
     #[error("constraint expected one operator from ==, != in '{0}'")]
     NoOperator(String),
-    /// The key has characters that keys do not have.
+    /// The key contains invalid characters.
     #[error("key '{0}' is invalid: use letters, digits, '-', '_' and '.'")]
     Key(String),
-    /// The value has characters that values do not have.
+    /// The value contains invalid characters.
     #[error("value '{0}' is invalid")]
     Value(String),
-    /// The key is none that a node has. (Docker accepts it and then finds no node.)
+    /// The key is not a node attribute. (Docker accepts it and then finds no node.)
     #[error(
         "constraint key '{0}' is unknown: use node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME"
     )]
     UnknownKey(String),
     /// No node has this role.
-    #[error("no node ever has the role '{0}': use node.role==manager or node.role==worker")]
+    #[error("invalid node role '{0}': use node.role==manager or node.role==worker")]
     Role(String),
-    /// The value is no address.
+    /// The value is not a valid address.
     #[error(
-        "no node ever has the address '{0}': use an IP address or a block, such as node.ip==10.0.0.0/24"
+        "invalid node address '{0}': use an IP address or a block, such as node.ip==10.0.0.0/24"
     )]
     Address(String),
 }
@@ -50,7 +50,7 @@ impl fmt::Display for Constraint {
 }
 
 impl Constraint {
-    /// Reads `expression`.
+    /// Parses `expression`.
     pub fn parse(expression: &str) -> Result<Constraint, ConstraintError> {
         let (key, equal, value) = if let Some((key, value)) = expression.split_once("!=") {
             (key, false, value)
@@ -100,20 +100,20 @@ impl Constraint {
         })
     }
 
-    /// What it looks at: `node.id`, `node.labels.disk`, …
+    /// The attribute that it tests: `node.id`, `node.labels.disk`, …
     pub fn key(&self) -> &str {
         &self.key
     }
-    /// The value that it asks for; absent for one that asks for any other value.
+    /// The required value of an `==` constraint; `None` for `!=`.
     pub fn wanted(&self) -> Option<&str> {
         self.equal.then_some(&self.value)
     }
 
-    /// Refuses what asks for a value that no node can ever have: a slip, whose tasks would wait for ever. Specifications
-    /// that are stored already may have it, so that reading them is another matter.
+    /// Rejects a constraint that requires a value no node can have: a typo that would leave tasks pending forever. This
+    /// is separate from parsing, because stored specs may already contain such a constraint.
     ///
     /// # Errors
-    /// With the values that there are.
+    /// Fails with a message that lists the valid values.
     pub fn can_hold(&self) -> Result<(), ConstraintError> {
         let value = &self.value;
         let is = |key: &str| self.equal && self.key.eq_ignore_ascii_case(key);
@@ -154,7 +154,7 @@ impl Constraint {
     }
 }
 
-/// An address with the bits that count, from an address or a CIDR block.
+/// Parses an address or a CIDR block into an address and a prefix length.
 fn network(pattern: &str) -> Option<(IpAddr, u32)> {
     let (address, bits) = pattern.split_once('/').unwrap_or((pattern, ""));
     let address: IpAddr = address.parse().ok()?;
@@ -184,7 +184,7 @@ fn ip_matches(addr: &str, pattern: &str) -> bool {
     }
 }
 
-/// Reads all of `expressions`.
+/// Parses all of `expressions`.
 pub fn parse_all(expressions: &[String]) -> Result<Vec<Constraint>, ConstraintError> {
     expressions.iter().map(|e| Constraint::parse(e)).collect()
 }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_can_ever_be_is_refused_by_name() {
+    fn impossible_values_are_rejected_by_name() {
         let check = |expression: &str, expected: &str| {
             let constraint = Constraint::parse(expression).expect(expression);
             assert_eq!(constraint.to_string(), expression);
@@ -264,7 +264,7 @@ mod tests {
             "node.role==manager or node.role==worker",
         );
         check("node.role==Worker", "");
-        // It keeps no node away, and is in use.
+        // This excludes no node, and real specs use it.
         check("node.role!=master", "");
         check("node.ip==web-1", "IP address");
         check("node.ip==10.0.0.0/33", "10.0.0.0/33");

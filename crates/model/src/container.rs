@@ -1,13 +1,13 @@
-//! What a container is asked to be: Docker's `ContainerSpec`, kept as the client sent it.
+//! Docker's `ContainerSpec`, stored as the client sent it.
 //!
-//! `None` and an explicit default differ on purpose: a spec is echoed as it was sent, and the comparison
-//! that decides about a restart is structural.
+//! `None` and an explicit default differ on purpose: a spec is returned as it was sent, and the comparison that
+//! triggers a restart is structural.
 
 use crate::secret_or_config::{ConfigRef, SecretEnv, SecretRef};
 use crate::{Driver, Labels};
 use std::time::Duration;
 
-/// How one container of a service is made. Written by the API.
+/// The configuration of a service's containers. Written by the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerSpec {
     /// Image reference as the client pinned it, such as `nginx:1@sha256:…`.
@@ -18,7 +18,7 @@ pub struct ContainerSpec {
     pub command: Vec<String>,
     /// Overrides the image's command when not empty.
     pub args: Vec<String>,
-    /// Host name inside; the short container id when empty.
+    /// The container's host name; the short container ID when empty.
     pub hostname: String,
     /// Environment as `NAME=value` or `NAME`.
     pub env: Vec<String>,
@@ -28,12 +28,12 @@ pub struct ContainerSpec {
     pub user: String,
     /// Supplementary groups.
     pub groups: Vec<String>,
-    /// Signal that asks the process to end; the image's or SIGTERM when empty.
+    /// The signal that stops the process; the image's or SIGTERM when empty.
     pub stop_signal: String,
     /// Time between the stop signal and SIGKILL; 10 s when absent.
     pub stop_grace_period: Option<Duration>,
-    /// How long clients that wait for an answer may have it before the stop signal, when nobody is sent there any more; 2 s
-    /// when absent.
+    /// How long requests in flight may take to finish before the stop signal, once the task receives no new
+    /// connections; 2 s when absent.
     pub drain_period: Option<Duration>,
     /// The root file system is read-only.
     pub read_only: bool,
@@ -43,19 +43,19 @@ pub struct ContainerSpec {
     pub init: Option<bool>,
     /// Standard input, output and error are a terminal.
     pub tty: bool,
-    /// Standard input stays open; nobody writes to it in a service.
+    /// Standard input stays open; nothing writes to it in a service.
     pub open_stdin: bool,
-    /// How the container's health is found out; the image's when absent.
+    /// The health check; the image's when absent.
     pub healthcheck: Option<Healthcheck>,
     /// Secrets as files, in the order sent.
     pub secrets: Vec<SecretRef>,
     /// Configs as files, in the order sent.
     pub configs: Vec<ConfigRef>,
-    /// Secrets as environment variables: ours, Docker has none.
+    /// Secrets as environment variables. A Starling extension.
     pub secret_env: Vec<SecretEnv>,
-    /// Devices of the host: ours, Docker services have none. Refused where the node's policy does not allow it.
+    /// Host devices. A Starling extension, refused if the node's policy does not allow it.
     pub devices: Vec<Device>,
-    /// All rights on the host: ours, Docker services have none. Refused where the node's policy does not allow it.
+    /// Privileged mode. A Starling extension, refused if the node's policy does not allow it.
     pub privileged: bool,
     /// Extra lines of `/etc/hosts`, as `address name [alias…]`.
     pub hosts: Vec<String>,
@@ -67,7 +67,7 @@ pub struct ContainerSpec {
     pub sysctls: Labels,
     /// Capabilities added to Docker's default set.
     pub cap_add: Vec<String>,
-    /// Capabilities taken from Docker's default set.
+    /// Capabilities dropped from Docker's default set.
     pub cap_drop: Vec<String>,
     /// Resource limits of the process.
     pub ulimits: Vec<Ulimit>,
@@ -84,11 +84,11 @@ pub struct Mount {
     pub kind: MountKind,
     /// Path on the host for a bind, name for a volume; empty for tmpfs.
     pub source: String,
-    /// Absolute path inside.
+    /// The absolute path in the container.
     pub target: String,
-    /// Read-only inside.
+    /// Whether the mount is read-only.
     pub read_only: bool,
-    /// Kept and echoed; it has no meaning on Linux.
+    /// Stored and returned; it has no meaning on Linux.
     pub consistency: String,
 }
 
@@ -97,7 +97,7 @@ pub struct Mount {
 pub enum MountKind {
     /// A path of the host.
     Bind(Option<BindOptions>),
-    /// A volume of the host, by name; without a source one that lives as long as the task.
+    /// A named volume on the host. Without a source, an anonymous volume that lives as long as the task.
     Volume(Option<VolumeOptions>),
     /// A file system in memory.
     Tmpfs(Option<TmpfsOptions>),
@@ -112,7 +112,7 @@ pub struct BindOptions {
     pub non_recursive: bool,
     /// Create the source directory when it is missing.
     pub create_mountpoint: bool,
-    /// Read-only holds for the mount itself, not for those below it.
+    /// Read-only applies to the mount itself, not to its submounts.
     pub read_only_non_recursive: bool,
     /// Refuse to start when the mounts below cannot be made read-only.
     pub read_only_force_recursive: bool,
@@ -121,11 +121,11 @@ pub struct BindOptions {
 /// Options of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeOptions {
-    /// Do not fill an empty volume with what the image has at the target.
+    /// Do not copy the image's content at the target into an empty volume.
     pub no_copy: bool,
-    /// Labels of the volume when it is made.
+    /// The labels to create the volume with.
     pub labels: Labels,
-    /// Driver and its options when it is made; `local` when absent.
+    /// The driver and options to create the volume with; `local` when absent.
     pub driver: Option<Driver>,
     /// Mount only this directory of the volume.
     pub subpath: String,
@@ -142,18 +142,18 @@ pub struct TmpfsOptions {
     pub options: Vec<Vec<String>>,
 }
 
-/// How the health of a container is found out. Zero durations and retries mean the image's or the default.
+/// A container's health check. Zero durations and retries mean the image's value or the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Healthcheck {
     /// `["NONE"]`, `["CMD", …]`, `["CMD-SHELL", "…"]`; empty inherits the image's.
     pub test: Vec<String>,
-    /// Between two probes; [`Healthcheck::DEFAULT_INTERVAL`] when zero.
+    /// The time between probes; [`Healthcheck::DEFAULT_INTERVAL`] when zero.
     pub interval: Duration,
-    /// After which a probe has failed; [`Healthcheck::DEFAULT_TIMEOUT`] when zero.
+    /// The time after which a probe fails; [`Healthcheck::DEFAULT_TIMEOUT`] when zero.
     pub timeout: Duration,
-    /// Failures in it do not count until the first success.
+    /// Failures during this period do not count until the first success.
     pub start_period: Duration,
-    /// Between two probes during the start period; [`Healthcheck::DEFAULT_START_INTERVAL`] when zero.
+    /// The time between probes during the start period; [`Healthcheck::DEFAULT_START_INTERVAL`] when zero.
     pub start_interval: Duration,
     /// Failures in a row that make it unhealthy; [`Healthcheck::DEFAULT_RETRIES`] when zero.
     pub retries: u64,
@@ -168,7 +168,7 @@ impl Healthcheck {
     pub const DEFAULT_START_INTERVAL: Duration = Duration::from_secs(5);
     /// Docker's default.
     pub const DEFAULT_RETRIES: u64 = 3;
-    /// Docker's least time of anything: shorter ones are slips of the unit.
+    /// Docker's minimum for all of these durations. A shorter one is a mistake in the unit.
     pub const MIN_DURATION: Duration = Duration::from_millis(1);
 }
 
@@ -205,7 +205,7 @@ pub struct Ulimit {
     pub hard: i64,
 }
 
-/// Security options that services know. Absent ones are the engine's defaults.
+/// The security options that services support. Absent ones use the engine's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Privileges {
     /// The process and its children can gain no privileges by exec.
@@ -221,7 +221,7 @@ pub struct Privileges {
 /// An SELinux context; empty parts are the engine's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SelinuxContext {
-    /// No separation at all.
+    /// Disables SELinux separation.
     pub disable: bool,
     /// User part.
     pub user: String,
@@ -233,22 +233,22 @@ pub struct SelinuxContext {
     pub level: String,
 }
 
-/// Which system call filter.
+/// The seccomp profile to use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeccompOption {
-    /// The engine's.
+    /// The engine's default profile.
     Default,
-    /// None.
+    /// No filter.
     Unconfined,
     /// This profile, in Docker's JSON format.
     Custom(Vec<u8>),
 }
 
-/// Which AppArmor profile.
+/// The AppArmor profile to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppArmorMode {
-    /// The engine's.
+    /// The engine's default profile.
     Default,
-    /// None.
+    /// No profile.
     Disabled,
 }

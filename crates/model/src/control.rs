@@ -1,4 +1,4 @@
-//! What the control interface is asked and answers; the HTTP API speaks it, followers forward it to the leader.
+//! Requests and responses of the control interface. The HTTP API uses it, and followers forward it to the leader.
 
 use crate::change::RequestId;
 use crate::doctor::Diagnosis;
@@ -10,50 +10,50 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// A change that a client asks for.
+/// A change that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteRequest {
     /// The same for each retry of one request.
     pub id: RequestId,
-    /// What is asked.
+    /// The requested change.
     pub write: Write,
 }
 
-/// Kinds of change that a client can ask for. References are ids: names are resolved before.
+/// The changes that a client can request. Objects are referenced by ID; names are resolved beforehand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Answers [`Written::Service`].
     CreateService(Arc<ServiceSpec>),
     /// Answers [`Written::Done`].
     UpdateService {
-        /// Which.
+        /// The service's ID.
         id: ServiceId,
         /// The version that the client read.
         version: u64,
         /// The whole new spec.
         spec: Arc<ServiceSpec>,
     },
-    /// Goes back to the previous spec, or to what an older revision was. Answers [`Written::Done`].
+    /// Rolls back to the previous spec or to an older revision. Answers [`Written::Done`].
     RollbackService {
-        /// Which.
+        /// The service's ID.
         id: ServiceId,
         /// The version that the client read.
         version: u64,
-        /// Number of the revision; the previous spec, whole, when absent.
+        /// The revision number; the complete previous spec when absent.
         to: Option<u64>,
     },
     /// Answers [`Written::Done`].
     RemoveService(ServiceId),
-    /// Has these tasks replaced under their services' update configuration. Answers [`Written::Done`].
+    /// Replaces these tasks according to their services' update configuration. Answers [`Written::Done`].
     RestartTasks(Vec<TaskId>),
-    /// Has tasks moved to nodes that suit better, under their services' update configuration; all replicated
-    /// services when empty. Answers [`Written::Done`].
+    /// Moves tasks to better-suited nodes according to their services' update configuration. An empty list means all
+    /// replicated services. Answers [`Written::Done`].
     Rebalance(Vec<ServiceId>),
     /// Answers [`Written::SecretOrConfig`].
     CreateSecretOrConfig {
-        /// Which of the two.
+        /// Whether it is a secret or a config.
         kind: SecretOrConfigKind,
-        /// What.
+        /// Its spec.
         spec: Arc<SecretOrConfigSpec>,
     },
     /// Answers [`Written::Network`].
@@ -62,25 +62,25 @@ pub enum Write {
     RemoveNetwork(NetworkId),
     /// Only labels may change. Answers [`Written::Done`].
     UpdateSecretOrConfig {
-        /// Which.
+        /// The ID of the secret or config.
         id: SecretOrConfigId,
-        /// Which of the two.
+        /// Whether it is a secret or a config.
         kind: SecretOrConfigKind,
         /// The version that the client read.
         version: u64,
-        /// The whole spec as the client sent it; absent data is no change.
+        /// The whole spec as the client sent it. Absent data means that the data is unchanged.
         spec: Arc<SecretOrConfigSpec>,
     },
     /// Answers [`Written::Done`].
     RemoveSecretOrConfig {
-        /// Which.
+        /// The ID of the secret or config.
         id: SecretOrConfigId,
-        /// Which of the two.
+        /// Whether it is a secret or a config.
         kind: SecretOrConfigKind,
     },
     /// Answers [`Written::Done`].
     UpdateNode {
-        /// Which.
+        /// The node's ID.
         id: NodeId,
         /// The version that the client read.
         version: u64,
@@ -89,9 +89,9 @@ pub enum Write {
     },
     /// Answers [`Written::Done`].
     RemoveNode {
-        /// Which.
+        /// The node's ID.
         id: NodeId,
-        /// Also when it is not down.
+        /// Remove the node even if it is not down.
         force: bool,
     },
     /// Answers [`Written::Done`].
@@ -100,21 +100,21 @@ pub enum Write {
         version: u64,
         /// The whole new spec.
         spec: ClusterSpec,
-        /// Makes a new join token for workers.
+        /// Generates a new join token for workers.
         rotate_worker_token: bool,
-        /// Makes a new join token for managers.
+        /// Generates a new join token for managers.
         rotate_manager_token: bool,
     },
-    /// Makes a join token with labels. Answers [`Written::Done`]; the token is in the cluster then.
+    /// Creates a labelled join token and stores it in the cluster object. Answers [`Written::Done`].
     CreateToken {
         /// Its name.
         name: String,
         /// Role of the nodes that join with it.
         role: Role,
-        /// Their labels.
+        /// The labels that those nodes get.
         labels: Labels,
     },
-    /// Takes a join token with labels away; nodes that joined with it stay. Answers [`Written::Done`].
+    /// Removes a labelled join token. Nodes that joined with it stay. Answers [`Written::Done`].
     RemoveToken {
         /// Its name.
         name: String,
@@ -126,7 +126,7 @@ pub enum Write {
 /// The answer to a [`Write`] that was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// Nothing to tell.
+    /// The write has no result.
     Done,
     /// The new service.
     Service(ServiceId),
@@ -136,7 +136,7 @@ pub enum Written {
     Network(NetworkId),
 }
 
-/// A question about the state as of now: nothing that was acknowledged before it was asked is missing.
+/// A read of the current state. It sees every write that was acknowledged before the query was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
     /// The cluster; answers one [`Found::Cluster`].
@@ -153,36 +153,37 @@ pub enum Query {
     Networks(Selector<NetworkId>),
     /// All volume claims, with those of their nodes that exist.
     Claims,
-    /// What a write would lead to; answers [`Found::plan`]. Only [`Write::CreateService`],
-    /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be planned.
+    /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
+    /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
+    /// planned.
     Plan(Box<Write>),
-    /// What is wrong between hosts, which takes some seconds; answers [`Found::diagnosis`].
+    /// Diagnoses problems between hosts, which takes a few seconds; answers [`Found::diagnosis`].
     Diagnosis,
 }
 
-/// Which objects.
+/// Selects objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector<Id> {
     /// All.
     All,
-    /// This one, or none.
+    /// The object with this ID, if it exists.
     Id(Id),
-    /// What Docker lets a user write: a full id, else a full name, else a prefix of an id.
+    /// A reference as Docker resolves it: a full ID, then a full name, then an ID prefix.
     Reference(String),
 }
 
-/// Which tasks.
+/// Selects tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskSelector {
     /// All.
     All,
     /// As in [`Selector::Reference`].
     Reference(String),
-    /// This one.
+    /// The task with this ID.
     Id(TaskId),
-    /// Of these services.
+    /// The tasks of these services.
     Services(Vec<ServiceId>),
-    /// On these nodes.
+    /// The tasks on these nodes.
     Nodes(Vec<NodeId>),
 }
 
@@ -195,7 +196,7 @@ pub struct Found {
     pub nodes: Vec<FoundNode>,
     /// Services, by id.
     pub services: Vec<Arc<Service>>,
-    /// Tasks, by id, each with whether it is of its service's current spec (Docker's `_up-to-date`).
+    /// Tasks, by ID, each with whether it matches its service's current spec (Docker's `_up-to-date`).
     pub tasks: Vec<FoundTask>,
     /// Secrets or configs, by id.
     pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
@@ -203,54 +204,54 @@ pub struct Found {
     pub networks: Vec<Arc<Network>>,
     /// Claims, by volume.
     pub claims: Vec<Arc<Claim>>,
-    /// What a write would lead to.
+    /// The result of a dry run.
     pub plan: Option<Plan>,
-    /// What is wrong between hosts.
+    /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
 }
 
-/// A node with what only the leader knows.
+/// A node, with information that only the leader has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundNode {
     /// The node.
     pub node: Arc<Node>,
-    /// It leads the Raft group.
+    /// Whether the node is the Raft leader.
     pub leader: bool,
-    /// The leader hears of it (managers only).
+    /// Whether the leader can reach the node (managers only).
     pub reachable: bool,
 }
 
-/// A task with what follows from its service.
+/// A task, with information derived from its service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundTask {
     /// The task.
     pub task: Arc<Task>,
-    /// It need not be replaced: see `orchestrator`'s dirty rule.
+    /// Whether the task needs no replacement; see `orchestrator`'s dirty rule.
     pub up_to_date: bool,
 }
 
-/// Why a request was not carried out. Texts are for the user; Docker's where tools match them.
+/// Why a request failed. The texts are for the user, and are Docker's where tools match them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
     /// The request itself is wrong.
     #[error("{0}")]
     InvalidArgument(String),
-    /// What it names does not exist.
+    /// An object that the request names does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// What it makes exists.
+    /// The object to create already exists.
     #[error("{0}")]
     AlreadyExists(String),
     /// The state does not allow it.
     #[error("{0}")]
     FailedPrecondition(String),
-    /// Not built.
+    /// The feature is not implemented.
     #[error("{0}")]
     Unimplemented(String),
-    /// Somebody else was faster. Docker answers this with status 500 and this text.
+    /// The object was changed concurrently. Docker answers this with status 500 and this text.
     #[error("update out of sequence")]
     OutOfSequence,
-    /// There is no leader, or it was lost while the request was under way: it may have been carried out.
+    /// There is no leader, or it was lost while the request was in flight. The request may have been applied.
     #[error("{0}")]
     Unavailable(String),
     /// This node is not a manager of a swarm.
@@ -259,6 +260,6 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// What Docker says when no majority of the managers is there.
+    /// Docker's message when the managers have no quorum.
     pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 }

@@ -1,30 +1,31 @@
-//! Services that wait for others: at their first start and before an update, never to replace a task.
+//! Dependencies between services. A service waits before its first start and before an update, but never to replace a
+//! task.
 
 use crate::service::{RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
 
-/// What a service waits for.
+/// A dependency on another service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dependency {
     /// The other service's name; it need not exist yet.
     pub service: String,
-    /// What all its tasks must have reached, with its current specification.
+    /// The condition that all of its tasks must meet with its current spec.
     pub condition: Condition,
 }
 
-/// How far the tasks of a [`Dependency`] must have come.
+/// The condition that the tasks of a [`Dependency`] must meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// Their containers are started.
     Started,
-    /// They run, which a task with a health check does when it is healthy, and no update is under way.
+    /// They are running (and healthy, if they have a health check), and no update is in progress.
     Healthy,
-    /// They have ended without an error.
+    /// They have exited without an error.
     Completed,
 }
 
 impl Condition {
-    /// Each one.
+    /// All conditions.
     pub const ALL: [Condition; 3] = [Self::Started, Self::Healthy, Self::Completed];
 
     /// The name in the API.
@@ -37,21 +38,21 @@ impl Condition {
     }
 }
 
-/// No task of a service's specification is made until its dependencies are met.
+/// Marks a held service: no task is created from its spec until its dependencies are met.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hold {
-    /// What tasks are made of meanwhile, with its spec version: a replica that is lost while a migration runs must not come
-    /// back as the program that needs it. Absent before the first start, and for jobs.
+    /// The spec and spec version from which tasks are created meanwhile. A replica that is lost during a migration must
+    /// not come back as the version that needs the migration. Absent before the first start, and for jobs.
     pub meanwhile: Option<(Arc<ServiceSpec>, u64)>,
 }
 
 impl Hold {
-    /// Of a new service.
+    /// The hold of a new service, if it needs one.
     pub fn at_first(spec: &ServiceSpec) -> Option<Hold> {
         (!spec.depends_on.is_empty()).then(Hold::default)
     }
 
-    /// Of the service `old` once it has `spec`.
+    /// The hold of the service `old` after an update to `spec`, if it needs one.
     pub fn after(old: &Service, spec: &ServiceSpec, cause: RevisionCause) -> Option<Hold> {
         let in_force = old.in_force().filter(|_| !spec.mode.is_job());
         let Some((running, version)) = in_force else {
@@ -66,7 +67,7 @@ impl Hold {
 }
 
 impl Service {
-    /// What new tasks are made of, with its spec version; nothing while none may be made.
+    /// The spec and spec version from which new tasks are created; `None` while no task may be created.
     pub fn in_force(&self) -> Option<(&Arc<ServiceSpec>, u64)> {
         match &self.hold {
             None => Some((&self.spec, self.spec_version)),
@@ -74,12 +75,12 @@ impl Service {
         }
     }
 
-    /// What its ports, addresses and names follow: they stay with the tasks that run while an update waits.
+    /// The spec that determines ports, addresses and names. They stay with the running tasks while an update waits.
     pub fn serving_spec(&self) -> &Arc<ServiceSpec> {
         self.in_force().map_or(&self.spec, |(spec, _)| spec)
     }
 
-    /// The specifications whose secrets, networks and images have to stay: the current one, and what runs while it waits.
+    /// The specs whose secrets, networks and images must be kept: the current one, and the one that runs during a hold.
     pub fn specs_in_use(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
         let meanwhile = self.hold.iter().flat_map(|hold| &hold.meanwhile);
         std::iter::once(&self.spec).chain(meanwhile.map(|(spec, _)| spec))

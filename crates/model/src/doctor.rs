@@ -1,68 +1,68 @@
-//! What `swarm doctor` asks hosts to try, what they saw, and what that means.
+//! The probes that `swarm doctor` requests from hosts, their results, and the diagnosis.
 
 use crate::{TaskId, Timestamp};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-/// What one host is to try.
+/// The probes that one host must run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Examination {
-    /// Names it. It is also the number of the network on which tunnels are tried: those of users are higher.
+    /// Identifies the examination. It is also the VNI on which tunnels are probed; user networks have higher ones.
     pub number: u32,
-    /// The asked host's place among `hosts`.
+    /// The index of the probing host in `hosts`.
     pub place: usize,
-    /// Where each host takes packets of overlays.
+    /// The address at which each host receives overlay traffic.
     pub hosts: Vec<IpAddr>,
     /// The UDP port of tunnels, on all hosts.
     pub data_port: u16,
-    /// The port of encrypted tunnels is tried, too.
+    /// Whether to also probe the port of encrypted tunnels.
     pub encrypted: bool,
-    /// Where to connect to by TCP.
+    /// The addresses to connect to over TCP.
     pub connect: Vec<SocketAddr>,
 }
 
-/// What one host saw.
+/// The results of one host's probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Symptoms {
-    /// Its clock, when it had seen everything.
+    /// The host's clock when it finished probing.
     pub clock: Timestamp,
-    /// What came through tunnels, or why it can have none.
+    /// The traffic received through tunnels, or the reason why the host cannot create tunnels.
     pub tunnels: Result<Tunnels, String>,
-    /// Hosts whose packets came to the port of encrypted tunnels, by place. None when it has no such tunnels.
+    /// By host index, whether packets arrived at the port of encrypted tunnels. `None` if the host has no such tunnels.
     pub encrypted: Option<Vec<bool>>,
-    /// What came through the encrypted tunnels.
+    /// The traffic received through the encrypted tunnels.
     pub decrypted: Decrypted,
-    /// What became of each connection, in the order of the question.
+    /// The outcome of each connection attempt, in the order of the request.
     pub connections: Vec<Reached>,
-    /// Containers whose resolver was asked.
+    /// The number of containers whose resolver was queried.
     pub resolvers: usize,
-    /// Those of them that got no answer.
+    /// The tasks whose resolver did not answer.
     pub silent_resolvers: Vec<TaskId>,
-    /// What its daemon knows to be wrong. None from versions that do not say.
+    /// The problems that the host's daemon knows of. `None` from versions that do not report them.
     pub problems: Option<Vec<Problem>>,
 }
 
-/// The result of a probe inside of the encrypted tunnels. Hosts are named by their place.
+/// The result of a probe inside the encrypted tunnels. Hosts are identified by index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decrypted {
     /// Hosts that this one has a tunnel to, and has probed.
     pub peers: Vec<usize>,
-    /// Those whose probes arrived.
+    /// The peers whose probes arrived.
     pub heard: Vec<usize>,
 }
 
-/// Something that a daemon knows to be wrong on its own host, for `info` and `swarm doctor`.
+/// A problem that a daemon knows of on its own host, for `info` and `swarm doctor`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// It breaks services now.
+    /// Whether it breaks services now.
     pub severe: bool,
-    /// What it is about, as in [`Finding::check`].
+    /// The check that it belongs to, as in [`Finding::check`].
     pub check: String,
     /// The published TCP port that does not answer because of it.
     pub port: Option<u16>,
     /// What is wrong.
     pub problem: String,
-    /// What helps.
+    /// How to fix it.
     pub remedy: String,
 }
 
@@ -70,7 +70,7 @@ impl Problem {
     /// The check of overlay networks that a host could not set up.
     pub const NETWORKS: &str = "networks";
 
-    /// One that breaks services now.
+    /// A problem that breaks services now.
     pub fn severe(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {
         Problem {
             severe: true,
@@ -81,7 +81,7 @@ impl Problem {
         }
     }
 
-    /// One that may do harm later, or to some clients only.
+    /// A problem that may cause harm later, or only to some clients.
     pub fn warning(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {
         Problem {
             severe: false,
@@ -99,57 +99,57 @@ impl fmt::Display for Problem {
 /// A host's end of all tunnels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tunnels {
-    /// The device that they leave by.
+    /// The device through which tunnel traffic leaves.
     pub device: String,
-    /// Its largest packet.
+    /// The device's MTU.
     pub mtu: u32,
-    /// What came from each host, by place. Empty when it was too busy to listen.
+    /// The traffic received from each host, by index. Empty if this host was too busy to listen.
     pub heard: Vec<Heard>,
 }
 
-/// What came from another host through the tunnels.
+/// The probes that arrived from another host through the tunnels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// Small packets that nobody had to calculate a checksum for.
+    /// Small packets that need no checksum calculation.
     pub small: bool,
     /// Small packets with a checksum.
     pub summed: bool,
-    /// Packets as large as they may be, in one piece.
+    /// Unfragmented packets of the maximum size.
     pub large: bool,
-    /// A connection by TCP with all that was sent on it.
+    /// A TCP connection with all of its data.
     pub stream: bool,
 }
 
-/// What became of a connection.
+/// The outcome of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
-    /// Somebody took it.
+    /// It was accepted.
     Answered,
-    /// It was refused at once.
+    /// It was refused immediately.
     Refused,
-    /// Nobody said anything.
+    /// There was no response.
     Silent,
 }
 
-/// What an examination has shown.
+/// The result of an examination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diagnosis {
     /// The hosts that took part, by name.
     pub hosts: Vec<String>,
-    /// What was looked at, in words.
+    /// Descriptions of the checks that ran.
     pub checked: Vec<String>,
-    /// What is wrong, the worst first.
+    /// The problems found, most severe first.
     pub findings: Vec<Finding>,
-    /// What was not looked at, each with the reason.
+    /// The checks that were skipped, each with the reason.
     pub unchecked: Vec<String>,
 }
 
-/// Something that is wrong.
+/// A problem that an examination found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// It breaks services now; otherwise it is a matter of time.
+    /// Whether it breaks services now, rather than later.
     pub severe: bool,
-    /// What was looked at, in one word.
+    /// The one-word name of the check.
     pub check: String,
     /// The hosts that it was seen from, by name; empty when it is about one host alone.
     pub from: Vec<String>,
@@ -157,6 +157,6 @@ pub struct Finding {
     pub to: Vec<String>,
     /// What is wrong.
     pub problem: String,
-    /// What helps.
+    /// How to fix it.
     pub remedy: String,
 }

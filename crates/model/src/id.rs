@@ -1,16 +1,16 @@
-//! Typed ids: a service's id never meets a task's.
+//! Typed IDs, so that a service ID cannot be used as a task ID.
 
 use std::fmt;
 use std::sync::Arc;
 
 /// Length of every id in characters, as in Docker Swarm: 17 random bytes in base 36.
 pub const ID_LEN: usize = 25;
-/// Random bytes that make one id.
+/// The number of random bytes in one ID.
 pub const ID_BYTES: usize = 17;
 
 /// Where new ids come from: the operating system's random numbers in production, a seed in tests.
 pub trait IdSource {
-    /// Bytes that have not been handed out before.
+    /// Returns bytes that have not been returned before.
     fn next_id(&mut self) -> [u8; ID_BYTES];
 }
 
@@ -40,7 +40,7 @@ macro_rules! ids {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Takes the next id of `source`.
+            /// Generates an ID from `source`.
             pub fn generate(source: &mut dyn IdSource) -> Self {
                 Self(encode(source.next_id()).into())
             }

@@ -1,7 +1,7 @@
-//! The nouns: ids, specs, objects, the task ladder, validation and defaults. Pure.
+//! The data model: IDs, specs, objects, task states, validation and defaults. Pure.
 //!
-//! Nothing here knows bytes, clocks or I/O: time and randomness come in as arguments. Each field of an
-//! object has one writer, named beside it; everybody else only reads it.
+//! This crate has no serialization, clocks or I/O: time and randomness are arguments. Each field of an object has one
+//! writer, which its comment names; all other components only read it.
 #![forbid(unsafe_code)]
 
 pub mod assignment;
@@ -42,7 +42,7 @@ use std::collections::BTreeMap;
 /// Labels of any object, in a stable order.
 pub type Labels = BTreeMap<String, String>;
 
-/// A driver with its options: of logs, volumes, secrets, templates.
+/// A log, volume, secret or template driver, with its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Driver {
     /// Its name.
@@ -51,7 +51,7 @@ pub struct Driver {
     pub options: Labels,
 }
 
-/// What every replicated object carries. Written by `store` alone when a change is applied.
+/// The metadata of every replicated object. Only `store` writes it, when it applies a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
     /// Log index of the last change of the *specification*: the `Version.Index` of the HTTP API, and

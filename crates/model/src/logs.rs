@@ -1,37 +1,37 @@
-//! Logs of tasks, as they travel from the nodes to whoever asked.
+//! Task logs, as they are sent from the nodes to the client.
 
 use crate::{NodeId, ServiceId, TaskId, Timestamp};
 
-/// Which lines.
+/// Selects log lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOptions {
     /// Lines of the standard output.
     pub stdout: bool,
     /// Lines of the standard error.
     pub stderr: bool,
-    /// Go on with new lines, and with new tasks of the services, until the reader goes away.
+    /// Keep streaming new lines, and new tasks of the services, until the client disconnects.
     pub follow: bool,
-    /// Only so many last lines of each task; all when absent.
+    /// The number of most recent lines of each task; all when absent.
     pub tail: Option<u64>,
     /// Only lines from this time on.
     pub since: Option<Timestamp>,
     /// Only lines before this time.
     pub until: Option<Timestamp>,
-    /// When it follows: a line without bytes comes where what was there at the beginning ends, so that until then the
-    /// lines of several tasks can be put in order.
+    /// When following, send an empty line after the existing lines, so that the lines of several tasks can be sorted up
+    /// to that point.
     pub mark: bool,
 }
 
-/// Whose logs.
+/// Selects the tasks whose logs are read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSelector {
-    /// All tasks of these services; when following, also those to come.
+    /// All tasks of these services, including future ones when following.
     pub services: Vec<ServiceId>,
     /// These tasks.
     pub tasks: Vec<TaskId>,
 }
 
-/// Where a line was written.
+/// The stream that a line was written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStream {
     /// Standard output.
@@ -43,15 +43,15 @@ pub enum LogStream {
 /// One line, or a part of a long one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogMessage {
-    /// Whose.
+    /// The task that wrote it.
     pub task: TaskId,
     /// Its service.
     pub service: ServiceId,
-    /// Where it runs or ran.
+    /// The task's node.
     pub node: NodeId,
-    /// Where it was written.
+    /// The stream that it was written to.
     pub stream: LogStream,
-    /// When, by the node's clock.
+    /// When it was written (node's clock).
     pub time: Timestamp,
     /// The bytes with their newline.
     pub data: Vec<u8>,

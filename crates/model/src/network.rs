@@ -1,4 +1,4 @@
-//! Networks: what users ask for, what was allocated to services and tasks, and what one host has to know of it.
+//! Networks: their specs, the allocations of services and tasks, and the facts that each host needs.
 
 use crate::service::EndpointMode;
 use crate::{Driver, Labels, Meta, NetworkId, NodeId, ServiceId, TaskId};
@@ -8,11 +8,11 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The only driver that reaches over hosts.
+/// The only driver that spans hosts.
 pub const OVERLAY: &str = "overlay";
 
-/// A network in the replicated state. Nearly all of it is written once, when it is created: what was asked for by the API,
-/// the rest by the allocator.
+/// A network in the replicated state. Nearly all of it is written once, at creation: the spec by the API, the rest by
+/// the allocator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
     /// Written once.
@@ -21,137 +21,137 @@ pub struct Network {
     pub meta: Meta,
     /// Written once.
     pub spec: Arc<NetworkSpec>,
-    /// One of each family that it has, in the order asked for. They overlap those of no other network.
+    /// One subnet for each address family, in the order requested. They do not overlap those of any other network.
     pub subnets: Vec<Subnet>,
-    /// Its number in VXLAN packets, which no other network has.
+    /// Its unique VXLAN network identifier.
     pub vni: u32,
     /// The UDP port of its tunnels, on all hosts. Written once.
     pub data_port: u16,
-    /// Addresses of the hosts themselves, by node: they pass on what comes to published ports. Only on the ingress network.
-    /// Written by the allocator.
+    /// The host endpoints, by node, through which hosts forward traffic for published ports. Only the ingress network
+    /// has them. Written by the allocator.
     pub hosts: Vec<HostPlace>,
-    /// Containers that are no tasks, by their ids. Written as their nodes ask; they go with their node.
+    /// Standalone containers, by ID. Written at their node's request, and removed with their node.
     pub standalone_containers: BTreeMap<String, Arc<StandaloneContainer>>,
 }
 
-/// A container that is no task, on an attachable network.
+/// A standalone container on an attachable network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandaloneContainer {
     /// Its id.
     pub container: String,
-    /// Where it runs.
+    /// The node that it runs on.
     pub node: NodeId,
-    /// Its name there, and further ones.
+    /// Its name and aliases on the network.
     pub names: Vec<String>,
-    /// One of each family, with the length of its subnet.
+    /// One address for each family, with the subnet's prefix length.
     pub addresses: Vec<IpNet>,
 }
 
-/// What a host has on a network for itself.
+/// A host's own addresses on a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPlace {
     /// The host.
     pub node: NodeId,
-    /// One of each family, with the length of its subnet.
+    /// One address for each family, with the subnet's prefix length.
     pub addresses: Vec<IpNet>,
 }
 
-/// By which other hosts know a host's encrypted tunnels: a public key of X25519.
+/// The X25519 public key that identifies a host's encrypted tunnels to other hosts.
 pub type TunnelKey = [u8; 32];
 
-/// Docker's option of an overlay that makes its packets secret between hosts, whatever its value.
+/// Docker's overlay option that encrypts traffic between hosts. Its value is ignored.
 pub const ENCRYPTED: &str = "encrypted";
 
-/// Our option of the network of published ports that hides clients from services on other hosts, as Docker does, whatever its
-/// value.
+/// A Starling option of the ingress network that hides client addresses from services on other hosts, as Docker does.
+/// Its value is ignored.
 const HIDES_CLIENTS: &str = "hide-clients";
 
-/// Docker's option for the size of a network's packets.
+/// Docker's option for a network's MTU.
 pub const MTU: &str = "com.docker.network.driver.mtu";
 
-/// The user's wish.
+/// The network that the user requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkSpec {
-    /// Unique among networks, compared as it is.
+    /// Unique among networks; case-sensitive.
     pub name: String,
     /// Labels.
     pub labels: Labels,
     /// [`OVERLAY`], with its options as sent.
     pub driver: Driver,
-    /// It has IPv6 addresses beside those of IPv4.
+    /// Whether it has IPv6 addresses in addition to IPv4.
     pub ipv6: bool,
-    /// It leads nowhere else.
+    /// Whether it has no external connectivity.
     pub internal: bool,
-    /// Containers that are no tasks may join it.
+    /// Whether standalone containers may attach to it.
     pub attachable: bool,
-    /// It carries what comes to published ports. There is one at most.
+    /// Whether it carries the traffic of published ports. There is at most one ingress network.
     pub ingress: bool,
     /// Subnets as sent; those that are missing are taken from the cluster's pools.
     pub subnets: Vec<SubnetSpec>,
 }
 
 impl NetworkSpec {
-    /// No packet of it is on any wire in plain text.
+    /// Whether all of its traffic between hosts is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.driver.options.contains_key(ENCRYPTED)
     }
 
-    /// The largest packet that was asked for. None when nothing was, or no number.
+    /// The requested MTU; `None` if the option is missing or not a number.
     pub fn mtu(&self) -> Option<u32> {
         self.driver.options.get(MTU)?.trim().parse().ok()
     }
 
-    /// Services see the host that passes their clients on, not the clients.
+    /// Whether services see the address of the forwarding host instead of the client's.
     pub fn hides_clients(&self) -> bool {
         self.driver.options.contains_key(HIDES_CLIENTS)
     }
 }
 
-/// A subnet that was asked for.
+/// A requested subnet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubnetSpec {
     /// The subnet.
     pub net: IpNet,
-    /// Where addresses are taken from; the whole subnet when absent.
+    /// The range from which addresses are allocated; the whole subnet when absent.
     pub range: Option<IpNet>,
     /// The gateway's address; the first one when absent.
     pub gateway: Option<IpAddr>,
 }
 
-/// A subnet that a network has.
+/// An allocated subnet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subnet {
     /// The subnet.
     pub net: IpNet,
-    /// Where addresses are taken from: the subnet, or a part of it.
+    /// The range from which addresses are allocated: the subnet, or a part of it.
     pub range: IpNet,
-    /// Never given to a task.
+    /// The gateway's address, which is never given to a task.
     pub gateway: IpAddr,
 }
 
 /// A port of a service that can be reached from outside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// The resolver tells under it where the service listens; may be empty. Docker keeps it and does nothing with it.
+    /// The name under which the resolver reports the target port; may be empty. Docker stores it but does not use it.
     pub name: String,
     /// The protocol.
     pub protocol: Protocol,
-    /// Where the service listens.
+    /// The port on which the service listens.
     pub target: u16,
-    /// Where hosts listen; 0 in a specification is any that is free.
+    /// The port on which hosts listen. In a spec, 0 means any free port.
     pub published: u16,
-    /// On which hosts.
+    /// Which hosts publish it.
     pub mode: PublishMode,
-    /// The only address of the host at which it is reached; any when absent. For ports of one host alone.
+    /// The host address to publish on; all addresses when absent. Only for host mode.
     pub address: Option<IpAddr>,
 }
 
-/// Ports that services get on all hosts when nobody says which: Docker's range, from its beginning.
+/// The range for ingress ports that the spec leaves open. It is Docker's, and is allocated from its start.
 pub const FREE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
-/// Those that tasks get on their own host. Its end, so that the two seldom meet.
+/// The range for host-mode ports that the spec leaves open. It is the end of [`FREE_PORTS`], so the two rarely collide.
 pub const OWN_PORTS: RangeInclusive<u16> = 31_000..=32_767;
 
-/// What is carried.
+/// A transport protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Protocol {
     /// The default.
@@ -159,12 +159,12 @@ pub enum Protocol {
     Tcp,
     /// Datagrams.
     Udp,
-    /// Needs a kernel that has it.
+    /// Needs kernel support.
     Sctp,
 }
 
 impl Protocol {
-    /// The one of this name.
+    /// The protocol with this name.
     pub fn named(name: &str) -> Option<Protocol> {
         let all = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
         all.into_iter().find(|protocol| protocol.name() == name)
@@ -183,14 +183,14 @@ impl Protocol {
 /// On which hosts a port is published.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PublishMode {
-    /// On all: any of them leads to any task.
+    /// On all hosts, each of which forwards to any task.
     #[default]
     Ingress,
-    /// On those that have a task, which leads to that one.
+    /// Only on hosts that run a task, each of which forwards to its own task.
     Host,
 }
 
-/// How a service can be reached, as it was allocated. Written by the allocator.
+/// A service's allocated ports and virtual addresses. Written by the allocator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// The ports of the specification with their numbers.
@@ -204,15 +204,15 @@ pub struct Endpoint {
 pub struct Attachment {
     /// The network.
     pub network: NetworkId,
-    /// One of each family, with the length of its subnet.
+    /// One address for each family, with the subnet's prefix length.
     pub addresses: Vec<IpNet>,
 }
 
-/// First bytes of hardware addresses of tasks: locally administered, and Docker's.
+/// The prefix of tasks' MAC addresses: locally administered, and the same as Docker's.
 pub const ENDPOINT_MAC: [u8; 2] = [0x02, 0x42];
 
-/// The hardware address of a task with these addresses. It follows from them, so that every host knows it without being
-/// told, and whoever gets a used address is found by everyone who remembers its last owner.
+/// The MAC address of a task with these IP addresses. It is derived from them, so every host can compute it, and cached
+/// neighbor entries stay valid when an address is reused.
 pub fn endpoint_mac(addresses: &[IpAddr]) -> Option<[u8; 6]> {
     let v4 = addresses.iter().find(|address| address.is_ipv4());
     let [a, b, c, d] = match v4.or_else(|| addresses.first())? {
@@ -225,14 +225,14 @@ pub fn endpoint_mac(addresses: &[IpAddr]) -> Option<[u8; 6]> {
     Some([ENDPOINT_MAC[0], ENDPOINT_MAC[1], a, b, c, d])
 }
 
-/// [`endpoint_mac`] as people write it; empty when there is none.
+/// [`endpoint_mac`] in the usual notation; empty when there is none.
 pub fn endpoint_mac_text(addresses: &[IpAddr]) -> String {
     let text = |mac: [u8; 6]| mac.map(|byte| format!("{byte:02x}")).join(":");
     endpoint_mac(addresses).map(text).unwrap_or_default()
 }
 
-/// One thing that a host has to know to carry the packets of its tasks. A host knows the networks of its tasks and the
-/// ingress network, each with all that is on it.
+/// One fact that a host needs to route its tasks' traffic. A host receives the networks of its tasks and the ingress
+/// network, each with all of its services and members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// A network.
@@ -243,7 +243,7 @@ pub enum Fact {
     Member(MemberFact),
 }
 
-/// Names a [`Fact`].
+/// Identifies a [`Fact`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FactKey {
     /// [`Fact::Network`].
@@ -261,13 +261,13 @@ pub struct ServiceFact {
     pub service: ServiceId,
     /// The network.
     pub network: NetworkId,
-    /// The service's name there, and further ones.
+    /// The service's name and aliases on the network.
     pub names: Vec<String>,
-    /// What its names lead to.
+    /// How its names resolve.
     pub mode: EndpointMode,
     /// Its virtual addresses; none for DNS round robin.
     pub addresses: Vec<IpAddr>,
-    /// On the ingress network what hosts publish, on others the ports with names.
+    /// On the ingress network, the published ports; on other networks, the named ports.
     pub ports: Vec<Port>,
 }
 
@@ -280,44 +280,44 @@ pub struct MemberFact {
     pub network: NetworkId,
     /// Its service.
     pub service: ServiceId,
-    /// Names that mean this task alone.
+    /// Names that resolve to this task only.
     pub names: Vec<String>,
     /// Its addresses.
     pub addresses: Vec<IpAddr>,
     /// Its node.
     pub node: NodeId,
-    /// Where the node takes packets of overlays.
+    /// The address at which the node receives overlay traffic.
     pub host: IpAddr,
-    /// The node also sends them from `host`. Up to 0.2 a node with several addresses may use another one.
+    /// Whether the node also sends overlay traffic from `host`. Up to 0.2, a node with several addresses may not.
     pub sends_from_host: bool,
-    /// The node's, on encrypted networks only; none there means that it cannot be reached.
+    /// The node's key, on encrypted networks only. There, `None` means that the node is unreachable.
     pub tunnel_key: Option<TunnelKey>,
-    /// New connections may go to it: it runs, is healthy, and is not about to stop.
+    /// Whether it may receive new connections: it is running, healthy, and not about to stop.
     pub serves: bool,
 }
 
 impl MemberFact {
-    /// A [`StandaloneContainer`] has its container's id for that of a task and that of a service.
+    /// Whether this is a [`StandaloneContainer`], which uses its container ID as both the task and the service ID.
     pub fn is_standalone_container(&self) -> bool {
         self.task.as_str() == self.service.as_str()
     }
 }
 
-/// What a host is told: everything, or what has changed.
+/// The facts sent to a host: the full set, or the changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// Log index of the state that it shows.
+    /// The log index of the state that this message reflects.
     pub index: u64,
-    /// What is not named is gone.
+    /// Whether this is the full set: facts that it does not name are removed.
     pub complete: bool,
-    /// New ones, and new versions of known ones.
+    /// New and changed facts.
     pub put: Vec<Fact>,
-    /// What is gone; with a network all that is on it.
+    /// Removed facts. Removing a network removes everything on it.
     pub removed: Vec<FactKey>,
 }
 
 impl Facts {
-    /// Brings what a host knows up to date. Returns what differs from before, as it was; none is new.
+    /// Applies this message to `known`. Returns the old value of each changed fact, or `None` for a new one.
     pub fn update(self, known: &mut BTreeMap<FactKey, Fact>) -> BTreeMap<FactKey, Option<Fact>> {
         let put: BTreeSet<FactKey> = match self.complete {
             true => self.put.iter().map(Fact::key).collect(),
@@ -345,7 +345,7 @@ impl Facts {
             let key = fact.key();
             if known.get(&key) != Some(&fact) {
                 let before = known.insert(key.clone(), fact);
-                // What was removed above and is here again was there before.
+                // Keep the old value of a fact that was removed above and is now put again.
                 old.entry(key).or_insert(before);
             }
         }

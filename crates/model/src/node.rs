@@ -17,7 +17,7 @@ pub struct Node {
     pub spec: NodeSpec,
     /// The role that its certificates carry: follows `spec.role`, after the Raft group did. Written by the leader.
     pub role: Role,
-    /// What the node said of itself. Written by the dispatcher from its session.
+    /// The description that the node reported. Written by the dispatcher from its session.
     pub description: Option<NodeDescription>,
     /// Liveness. Written by the leader.
     pub status: NodeStatus,
@@ -26,7 +26,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Its name for users: its id until it has described itself.
+    /// The name shown to users: the node's ID until it has reported a description.
     pub fn hostname(&self) -> &str {
         let name = self.description.as_ref().map(|d| d.hostname.as_str());
         name.filter(|name| !name.is_empty())
@@ -39,25 +39,25 @@ impl Node {
     }
 }
 
-/// The operator's wish for a node.
+/// The node settings that the operator requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSpec {
-    /// Free name, hardly used; the host name is in the description.
+    /// An arbitrary name, rarely used; the host name is in the description.
     pub name: String,
     /// Labels that constraints see as `node.labels.…`.
     pub labels: Labels,
-    /// The wished role; see [`Node::role`].
+    /// The desired role; see [`Node::role`].
     pub role: Role,
-    /// Whether it takes tasks.
+    /// Whether it accepts tasks.
     pub availability: Availability,
-    /// How tasks leave while it is drained; all at once and stop-first, as in Docker, when absent. Ours.
+    /// How tasks leave during a drain; all together and stop-first, as in Docker, when absent. A Starling extension.
     pub drain: Option<DrainConfig>,
 }
 
 /// How tasks leave a node that is drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DrainConfig {
-    /// Tasks of the node that are on the move at once; 0 is all.
+    /// How many of the node's tasks move at the same time; 0 means all.
     pub parallelism: u64,
     /// With start-first, a task is stopped when its replacement runs elsewhere.
     pub order: crate::service::UpdateOrder,
@@ -83,13 +83,13 @@ impl Role {
     }
 }
 
-/// Whether a node takes tasks.
+/// Whether a node accepts tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Availability {
-    /// Takes tasks.
+    /// Accepts tasks.
     #[default]
     Active,
-    /// Keeps its tasks and takes no new ones.
+    /// Keeps its tasks and accepts no new ones.
     Pause,
     /// Its tasks move away.
     Drain,
@@ -106,32 +106,32 @@ impl Availability {
     }
 }
 
-/// What a node says of itself when its session begins.
+/// The description that a node reports when its session starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeDescription {
     /// Host name.
     pub hostname: String,
-    /// As `uname` says: `x86_64`, `linux`.
+    /// As `uname` reports it: `x86_64`, `linux`.
     pub platform: Platform,
-    /// What there is to give.
+    /// The node's total CPU and memory.
     pub resources: Resources,
     /// Version of the engine.
     pub engine_version: String,
     /// The daemon's labels, which constraints see as `engine.labels.…`.
     pub engine_labels: Labels,
-    /// Generic resources that the daemon was told of.
+    /// The generic resources configured in the daemon.
     pub generic: Vec<GenericResource>,
-    /// The daemon allows services to ask for devices and privileges.
+    /// Whether the daemon allows services to request devices and privileged mode.
     pub allows_privileged: bool,
-    /// It can put tasks on networks: up to 0.1.0, none could.
+    /// Whether it can attach tasks to networks. Nodes up to 0.1.0 cannot.
     pub has_networks: bool,
-    /// None when it cannot be on encrypted networks.
+    /// The node's public key; `None` if it cannot join encrypted networks.
     pub tunnel_key: Option<TunnelKey>,
-    /// Where packets of networks come to it, when that is not where its session comes from.
+    /// The address at which it receives overlay traffic, if that differs from its session's source address.
     pub data_path: Option<IpAddr>,
-    /// Its kernel has no IPv6: tasks there cannot be reached over it.
+    /// Whether its kernel lacks IPv6, so that its tasks are unreachable over IPv6.
     pub lacks_ipv6: bool,
-    /// It checks claimed volumes: up to 0.2.0, a node creates whatever volume is missing.
+    /// Whether it checks claimed volumes. Nodes up to 0.2.0 create any missing volume.
     pub has_claims: bool,
 }
 
@@ -140,28 +140,28 @@ pub struct NodeDescription {
 pub struct NodeStatus {
     /// State.
     pub state: NodeState,
-    /// Why, for the user.
+    /// The reason for the state, for the user.
     pub message: String,
     /// Address that its session came from, without the port.
     pub addr: String,
     /// When the state was last written (leader's clock).
     pub since: Timestamp,
-    /// What is known of a node that is disconnected though its host is not silent.
+    /// Why the node is disconnected although its host still responds.
     pub away: Away,
-    /// How long its tasks run on without its daemon before the host itself stops them; none when it never does.
+    /// How long its tasks keep running without the daemon before the host stops them; `None` if it never does.
     pub absence_limit: Option<Duration>,
-    /// Port on which its host takes connections as long as tasks may run there, also without its daemon. Only once a manager
-    /// has reached it: a firewall may refuse in its place.
+    /// The port on which the host accepts connections while tasks may run, even without its daemon. It is set only once
+    /// a manager has reached it, because a refused connection could also come from a firewall.
     pub presence_port: Option<u16>,
 }
 
-/// Why a node is disconnected though its host is not silent.
+/// Why a node is disconnected although its host still responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Away {
-    /// It is not, as far as is known.
+    /// The node is not known to be away.
     #[default]
     No,
-    /// Its daemon has ended, and its tasks run on.
+    /// Its daemon has exited, and its tasks keep running.
     Daemon,
     /// The host shuts down, and stops its tasks.
     Host,
@@ -170,14 +170,14 @@ pub enum Away {
 /// Liveness states, as Docker's API names them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeState {
-    /// Not heard of yet, or not since the leader changed.
+    /// No contact yet, or none since the leader changed.
     #[default]
     Unknown,
     /// Silent for too long: its tasks are replaced elsewhere.
     Down,
     /// In contact.
     Ready,
-    /// Its session closed with a sign and its host is not silent: it is given a moment to come back.
+    /// Its session was closed explicitly and its host still responds, so it gets a grace period to reconnect.
     Disconnected,
 }
 

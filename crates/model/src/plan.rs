@@ -1,12 +1,12 @@
-//! What a write would lead to: the answer to a dry run. The leader runs its real loops on a copy of the state.
+//! The result of a dry run. The leader runs its real control loops on a copy of the state.
 
 use crate::{NodeId, ServiceId, SlotKey, TaskId};
 
-/// What would change.
+/// The changes that a write would cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Version of the service that it was made for: an update that gives it applies only if nothing changed since. 0
-    /// for a service that does not exist yet.
+    /// The service version that the plan is based on. An update with this version applies only if nothing has changed
+    /// since. It is 0 for a service that does not exist yet.
     pub version: u64,
     /// Tasks that would start in slots that have none.
     pub start: Vec<PlannedTask>,
@@ -14,13 +14,13 @@ pub struct Plan {
     pub stop: Vec<PlannedTask>,
     /// Slots whose task would be replaced.
     pub replace: Vec<PlannedReplacement>,
-    /// Tasks that would find no node: of the service that it is about, and others that the change takes one away from.
+    /// Tasks that would find no node: the service's own, and others that the change displaces.
     pub unplaced: Vec<Unplaced>,
     /// Tasks that would stay as they are.
     pub unchanged: u64,
-    /// What the loops would say of the update at its end, such as that it pauses; empty when there is nothing to say.
+    /// The update's final status messages, such as that it pauses; empty if there are none.
     pub notes: Vec<String>,
-    /// Tasks would be left without a node, or an update would not come to its end.
+    /// Whether tasks would be left without a node, or an update would not complete.
     pub fails: bool,
 }
 
@@ -31,18 +31,18 @@ pub struct PlannedTask {
     pub service: ServiceId,
     /// The service's name.
     pub service_name: String,
-    /// What it fills.
+    /// Its slot.
     pub slot: SlotKey,
     /// The task; absent for one that does not exist yet.
     pub task: Option<TaskId>,
-    /// Where.
+    /// Its node.
     pub node: Option<NodeId>,
 }
 
-/// A task that would take the place of another.
+/// The planned replacement of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedReplacement {
-    /// The one that would stop.
+    /// The task that would stop.
     pub old: PlannedTask,
     /// Where its successor would run; absent when there is no node for it.
     pub new_node: Option<NodeId>,
@@ -53,8 +53,8 @@ pub struct PlannedReplacement {
 pub struct Unplaced {
     /// Its service's name.
     pub service_name: String,
-    /// What it fills.
+    /// Its slot.
     pub slot: SlotKey,
-    /// Why, in the scheduler's words.
+    /// The scheduler's explanation.
     pub reason: String,
 }

@@ -1,4 +1,4 @@
-//! Secrets and configs: bytes with a name that containers find as files. One shape for both, in two name spaces.
+//! Secrets and configs: named data that containers see as files. They share one type but have separate namespaces.
 //!
 //! Docker's limits and texts (`swarmkit/api/validation/secrets.go`, `controlapi/{secret,config}.go`).
 
@@ -6,21 +6,21 @@ use crate::{Driver, Labels, Meta, SecretOrConfigId};
 use std::fmt;
 use std::sync::Arc;
 
-/// Most bytes of a secret, as in Docker.
+/// The maximum size of a secret, as in Docker.
 pub const MAX_SECRET_BYTES: usize = 500 * 1024;
-/// Most bytes of a config, as in Docker.
+/// The maximum size of a config, as in Docker.
 pub const MAX_CONFIG_BYTES: usize = 1000 * 1024;
 /// Longest name of either, as in Docker.
 pub const MAX_NAME_LEN: usize = 64;
 /// The only templating driver that Docker knows: Go's text templates.
 pub const TEMPLATING_GOLANG: &str = "golang";
 
-/// Which of the two.
+/// Whether an object is a secret or a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SecretOrConfigKind {
-    /// Never given back by the API; on workers in memory only.
+    /// Never returned by the API; workers keep it in memory only.
     Secret,
-    /// Given back by the API.
+    /// Returned by the API.
     Config,
 }
 
@@ -32,7 +32,7 @@ impl SecretOrConfigKind {
             SecretOrConfigKind::Config => "config",
         }
     }
-    /// Most bytes.
+    /// The maximum size.
     pub fn max_bytes(self) -> usize {
         match self {
             SecretOrConfigKind::Secret => MAX_SECRET_BYTES,
@@ -46,7 +46,7 @@ impl SecretOrConfigKind {
 pub struct SecretOrConfig {
     /// Written once at creation.
     pub id: SecretOrConfigId,
-    /// Which of the two. Written once at creation.
+    /// Whether it is a secret or a config. Written once at creation.
     pub kind: SecretOrConfigKind,
     /// Written by the store.
     pub meta: Meta,
@@ -54,22 +54,22 @@ pub struct SecretOrConfig {
     pub spec: Arc<SecretOrConfigSpec>,
 }
 
-/// What the user gave.
+/// The secret or config as the user sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretOrConfigSpec {
-    /// Unique among its kind, compared without case.
+    /// Unique among its kind; case-insensitive.
     pub name: String,
     /// Labels.
     pub labels: Labels,
     /// The content.
     pub data: SecretOrConfigData,
-    /// An external secret store. None is built: asking for one is refused.
+    /// An external secret store. None is implemented, so a spec that names one is refused.
     pub driver: Option<Driver>,
     /// How the content is expanded where it is used; `golang` or none.
     pub templating: Option<Driver>,
 }
 
-/// Bytes that are never printed: the same type for configs, which may hold passwords as often.
+/// Bytes that are never printed. Configs use this type too, because they often contain passwords.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecretOrConfigData(pub Arc<[u8]>);
 
@@ -95,29 +95,29 @@ pub struct FileTarget {
 /// A secret in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretRef {
-    /// Which.
+    /// The secret's ID.
     pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,
-    /// Where.
+    /// The file to create.
     pub file: FileTarget,
 }
 
 /// A config in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigRef {
-    /// Which.
+    /// The config's ID.
     pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,
-    /// Where; none for a config that only the runtime uses (a credential spec).
+    /// The file to create; `None` for a config that only the runtime uses (a credential spec).
     pub file: Option<FileTarget>,
 }
 
 /// A secret as an environment variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretEnv {
-    /// Which.
+    /// The secret's ID.
     pub id: SecretOrConfigId,
     /// Its name: checked against the id.
     pub name: String,

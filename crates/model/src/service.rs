@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas when a service does not say.
+/// The number of replicas when a service does not specify one.
 pub const DEFAULT_REPLICAS: u64 = 1;
 
 /// A service in the replicated state.
@@ -21,7 +21,7 @@ pub struct Service {
     pub spec: Arc<ServiceSpec>,
     /// The specification before the last update. Written by the API.
     pub previous_spec: Option<Arc<ServiceSpec>>,
-    /// Log index at which `spec` came to be: tasks carry it, so that equal numbers mean an equal spec.
+    /// The log index at which `spec` was written. Tasks carry it, so equal numbers mean an equal spec.
     /// Written by the store.
     pub spec_version: u64,
     /// Progress of the running or last update. Written by the orchestrator; an update by the API resets it.
@@ -29,59 +29,59 @@ pub struct Service {
     /// Revisions, oldest first, at most [`MAX_REVISIONS`]; the last one is the current one and its spec is `spec`.
     /// Written by the store.
     pub history: Vec<Revision>,
-    /// The run of a job; absent for what is no job. Written by the store at creation and with each update.
+    /// The job's current run; absent for other services. Written by the store at creation and with each update.
     pub job: Option<JobStatus>,
-    /// How it is reached now. Written by the allocator; it follows the specification.
+    /// The allocated ports and addresses. Written by the allocator, which follows the spec.
     pub endpoint: Endpoint,
-    /// It waits for its dependencies. Set by the store with the specification, taken away by the orchestrator.
+    /// Set while it waits for its dependencies. Set by the store with the spec, and cleared by the orchestrator.
     pub hold: Option<Hold>,
 }
 
-/// Revisions that are kept, the current one included: enough to go back behind some bad deployments, and few
+/// The number of revisions kept, including the current one: enough to roll back past a few bad deployments, and few
 /// enough that a service stays small.
 pub const MAX_REVISIONS: usize = 10;
 
-/// A specification that the service has or had. A new revision begins when something changes that tasks or updates depend on: the
-/// template, the endpoint, the mode's kind, or the update and rollback configuration. Replicas and labels
-/// change within a revision.
+/// A current or past spec of a service. A new revision starts when something that tasks or updates depend on changes:
+/// the template, the endpoint, the kind of mode, or the update and rollback configuration. Replicas and labels change
+/// within a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revision {
     /// From 1, never used twice.
     pub number: u64,
-    /// The specification as it was last.
+    /// The last spec within this revision.
     pub spec: Arc<ServiceSpec>,
-    /// When it came to be (leader's clock).
+    /// When it was created (leader's clock).
     pub created_at: Timestamp,
-    /// Why it came to be.
+    /// Why it was created.
     pub cause: RevisionCause,
 }
 
-/// Why a revision came to be.
+/// Why a revision was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevisionCause {
     /// The service was created.
     Create,
     /// A client's update.
     Update,
-    /// A client asked for the revision of this number again; 0 is "the previous one".
+    /// A client requested a rollback to the revision with this number; 0 means the previous one.
     Rollback(u64),
-    /// The update failed, and its failure action was to go back.
+    /// An update failed, and its failure action was to roll back.
     FailedUpdate,
 }
 
 /// The run of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobStatus {
-    /// Log index at which the run began: tasks carry it.
+    /// The log index at which the run started. Tasks carry it.
     pub iteration: u64,
-    /// When it began (leader's clock).
+    /// When the run started (leader's clock).
     pub last_execution: Timestamp,
 }
 
-/// The user's wish.
+/// The service that the user requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceSpec {
-    /// Unique in the cluster, compared without case; a DNS name component.
+    /// A DNS name component that is unique in the cluster; case-insensitive.
     pub name: String,
     /// Labels of the service (not of its containers).
     pub labels: Labels,
@@ -91,28 +91,28 @@ pub struct ServiceSpec {
     pub mode: Mode,
     /// How tasks are replaced; defaults when absent.
     pub update: Option<UpdateConfig>,
-    /// How tasks are replaced when an update is taken back; defaults when absent.
+    /// How tasks are replaced during a rollback; defaults when absent.
     pub rollback: Option<UpdateConfig>,
     /// How the service is reached.
     pub endpoint: Option<EndpointSpec>,
-    /// Credentials for the image's registry. Not part of any comparison, and never given back.
+    /// Credentials for the image's registry. Not part of any comparison, and never returned.
     pub registry_auth: Option<RegistryAuth>,
-    /// An update whose tasks do not get on for this long has failed: ours, Docker's waits for ever.
+    /// An update fails if it makes no progress for this long. A Starling extension; Docker waits forever.
     pub progress_deadline: Option<Duration>,
-    /// Stopped by `service stop`: replicas to go back to (0 for a global service). Ours.
+    /// Set by `service stop`: the replicas to restore (0 for a global service). A Starling extension.
     pub stopped: Option<u64>,
-    /// Tasks may be moved, slowly, to nodes that joined later. Ours.
+    /// Whether tasks may be moved, slowly, to nodes that joined later. A Starling extension.
     pub auto_rebalance: bool,
-    /// What its first start and its updates wait for. Ours.
+    /// The services that its first start and its updates wait for. A Starling extension.
     pub depends_on: Vec<Dependency>,
-    /// How long its tasks wait for a node that is down before they are replaced; not at all when absent. Ours.
+    /// How long tasks wait for a down node before they are replaced; no wait when absent. A Starling extension.
     pub host_wait: Option<HostWait>,
 }
 
 /// How long tasks wait for a node that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostWait {
-    /// From the moment that the node counts as down.
+    /// For this long after the node is declared down.
     For(Duration),
     /// Until the node is back or removed.
     Forever,
@@ -138,14 +138,14 @@ pub enum Mode {
     },
     /// One task on each node that satisfies the constraints.
     Global,
-    /// Tasks that run to their end, until so many have.
+    /// Tasks that run to completion, until the requested number has completed.
     ReplicatedJob {
-        /// At the same time; 1 when absent.
+        /// The maximum number of concurrent tasks; 1 when absent.
         max_concurrent: Option<u64>,
-        /// Tasks that have to end well; as many as run at the same time when absent.
+        /// The number of tasks that must succeed; `max_concurrent` when absent.
         total_completions: Option<u64>,
     },
-    /// One task on each node that runs to its end.
+    /// One task on each node that runs to completion.
     GlobalJob,
 }
 
@@ -156,14 +156,14 @@ impl Default for Mode {
 }
 
 impl ServiceSpec {
-    /// Replicas asked for; 0 for other modes than the replicated one.
+    /// The requested number of replicas; 0 unless the mode is replicated.
     pub fn replicas(&self) -> u64 {
         match self.mode {
             Mode::Replicated { replicas } => replicas.unwrap_or(DEFAULT_REPLICAS),
             _ => 0,
         }
     }
-    /// Tasks of a replicated job at the same time, and those that have to end well.
+    /// The maximum concurrency and the total completions of a replicated job.
     pub fn completions(&self) -> Option<(u64, u64)> {
         match self.mode {
             Mode::ReplicatedJob {
@@ -184,7 +184,7 @@ impl ServiceSpec {
     pub fn rollback_config(&self) -> UpdateConfig {
         self.rollback.clone().unwrap_or_default()
     }
-    /// Whether a change from `old` to this begins a new [`Revision`].
+    /// Whether a change from `old` to this spec starts a new [`Revision`].
     pub fn begins_revision(&self, old: &ServiceSpec) -> bool {
         self.task != old.task
             || self.endpoint != old.endpoint
@@ -193,8 +193,8 @@ impl ServiceSpec {
             || self.progress_deadline != old.progress_deadline
             || !self.mode.is_same_kind(&old.mode)
     }
-    /// What a rollback to the revision with the specification `old` makes of this one: everything that belongs
-    /// to a revision comes from `old`; replicas, labels and what else changes within a revision stay.
+    /// This spec after a rollback to the revision with the spec `old`. Everything that defines a revision comes from
+    /// `old`; replicas, labels and other fields that change within a revision are kept.
     #[must_use]
     pub fn back_to(&self, old: &ServiceSpec) -> ServiceSpec {
         ServiceSpec {
@@ -211,15 +211,15 @@ impl ServiceSpec {
 }
 
 impl Mode {
-    /// It ends: a job.
+    /// Whether this is a job mode.
     pub fn is_job(&self) -> bool {
         matches!(self, Mode::ReplicatedJob { .. } | Mode::GlobalJob)
     }
-    /// Its slots are nodes.
+    /// Whether its slots are nodes.
     pub fn is_global(&self) -> bool {
         matches!(self, Mode::Global | Mode::GlobalJob)
     }
-    /// Equal but for the numbers.
+    /// Whether the modes are equal, ignoring their counts.
     pub fn is_same_kind(&self, other: &Mode) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -237,28 +237,28 @@ impl Mode {
 /// How tasks are replaced.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateConfig {
-    /// Slots replaced at once; 0 is all.
+    /// How many slots are replaced at the same time; 0 means all.
     pub parallelism: u64,
     /// Pause after each slot.
     pub delay: Duration,
-    /// What a failed update does.
+    /// The action to take when the update fails.
     pub failure_action: FailureAction,
-    /// How long after it started a task's failure counts as the update's; `None` is [`UpdateConfig::DEFAULT_MONITOR`].
+    /// How long after a task starts its failure counts against the update; `None` is [`UpdateConfig::DEFAULT_MONITOR`].
     pub monitor: Option<Duration>,
-    /// Failed tasks over slots to replace, above which the update has failed; 0 to 1.
+    /// The ratio of failed tasks to slots to replace above which the update fails; 0 to 1.
     pub max_failure_ratio: f32,
     /// Which comes first, the stop of the old task or the start of the new one.
     pub order: UpdateOrder,
 }
 
-/// The ratio is a number: validation refuses the rest. What is `Eq` is compared by its pointer first when it is shared.
+/// Validation rejects a NaN ratio. With `Eq`, shared values are compared by pointer first.
 impl Eq for UpdateConfig {}
 
 impl UpdateConfig {
     /// swarmkit's default monitoring time.
     pub const DEFAULT_MONITOR: Duration = Duration::from_secs(5);
 
-    /// The monitoring time with its default.
+    /// The monitoring time, or the default.
     pub fn monitor(&self) -> Duration {
         self.monitor.unwrap_or(Self::DEFAULT_MONITOR)
     }
@@ -277,22 +277,22 @@ impl Default for UpdateConfig {
     }
 }
 
-/// What a failed update does.
+/// The action to take when an update fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailureAction {
     /// Stop replacing, keep what runs, wait for the operator.
     #[default]
     Pause,
-    /// Go on.
+    /// Continue the update.
     Continue,
-    /// Go back to the previous spec. In a rollback it means [`FailureAction::Pause`].
+    /// Roll back to the previous spec. During a rollback it means [`FailureAction::Pause`].
     Rollback,
 }
 
 /// Order within one slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UpdateOrder {
-    /// The old task ends before the new one starts.
+    /// The old task stops before the new one starts.
     #[default]
     StopFirst,
     /// The new task runs before the old one is asked to stop.
@@ -309,7 +309,7 @@ pub struct EndpointSpec {
 }
 
 impl EndpointSpec {
-    /// All hosts publish a port of it.
+    /// Whether any port is published in ingress mode.
     pub fn publishes_everywhere(&self) -> bool {
         let mut ports = self.ports.iter();
         ports.any(|port| port.mode == PublishMode::Ingress)
@@ -326,24 +326,24 @@ pub enum EndpointMode {
     DnsRr,
 }
 
-/// Progress of an update; all that a new leader needs to go on is here and in the tasks.
+/// The progress of an update. A new leader can resume from this and the tasks alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateStatus {
-    /// Where it stands.
+    /// The current state.
     pub state: UpdateState,
-    /// When the first slot was looked at.
+    /// When the first slot was examined.
     pub started_at: Option<Timestamp>,
     /// When it ended.
     pub completed_at: Option<Timestamp>,
-    /// For the user.
+    /// A message for the user.
     pub message: String,
-    /// Slots that had to be replaced when it began: the denominator of the failure ratio.
+    /// The number of slots to replace when the update started: the denominator of the failure ratio.
     pub total_slots: u64,
     /// Tasks of this update that failed before they ran or within the monitoring time.
     pub failures: u64,
-    /// When the last slot was replaced: monitoring goes on from here before the update completes.
+    /// When the last slot was replaced. Monitoring continues from then until the update completes.
     pub replaced_at: Option<Timestamp>,
-    /// When it last got on: began, or another slot ran the new spec. The progress deadline counts from here.
+    /// When the update started or another slot last began to run the new spec. The progress deadline counts from then.
     pub progressed_at: Option<Timestamp>,
 }
 
@@ -358,9 +358,9 @@ pub enum UpdateState {
     Completed,
     /// As `Updating`, back to the previous spec, under the rollback configuration.
     RollbackStarted,
-    /// As `Paused`, on the way back.
+    /// As `Paused`, during a rollback.
     RollbackPaused,
-    /// As `Completed`, on the way back.
+    /// As `Completed`, for a rollback.
     RollbackCompleted,
 }
 
@@ -380,7 +380,7 @@ impl UpdateState {
     pub fn is_under_way(self) -> bool {
         matches!(self, UpdateState::Updating | UpdateState::RollbackStarted)
     }
-    /// It goes, went or stopped on the way back.
+    /// Whether this is one of the rollback states.
     pub fn is_rollback(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! The whole replicated state at one log index: what `store` hands out and `wire` writes down.
+//! The whole replicated state at one log index. `store` produces it and `wire` encodes it.
 
 use crate::change::RequestId;
 use crate::control::Written;
@@ -26,33 +26,33 @@ pub struct Snapshot {
     pub networks: Vec<Arc<Network>>,
     /// By volume.
     pub claims: Vec<Arc<Claim>>,
-    /// Requests that were applied lately, oldest first: the same request is not applied again.
+    /// Recently applied requests, oldest first, so that a retry is not applied again.
     pub requests: Vec<AppliedRequest>,
-    /// Where tasks failed lately.
+    /// Recent task failures.
     pub failures: Vec<NodeFailures>,
     /// Nodes that were removed while their certificates may still be valid, by id.
     pub removed: Vec<RemovedNode>,
     /// When the last change was decided (leader's clock).
     pub time: Timestamp,
-    /// The newest format that all managers read; it never goes down. 0 as long as it was never raised.
+    /// The newest format that all managers can read. It never decreases, and is 0 until it is first raised.
     pub format: u32,
 }
 
-/// A node that was removed: its certificate opens nothing any more.
+/// A removed node. Its certificate is no longer accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovedNode {
-    /// Which.
+    /// The node's ID.
     pub node: NodeId,
-    /// No certificate of it is valid from then on (leader's clock).
+    /// The time by which all of its certificates have expired (leader's clock).
     pub until: Timestamp,
 }
 
 /// A request that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedRequest {
-    /// The client's id of it.
+    /// The ID that the client gave it.
     pub id: RequestId,
-    /// What it was answered with, and a repeated request is answered with.
+    /// The response, which is also returned for a retry.
     pub written: Written,
 }
 
@@ -63,7 +63,7 @@ pub struct NodeFailures {
     pub service: ServiceId,
     /// The spec version of the tasks.
     pub spec_version: u64,
-    /// Where they ran.
+    /// The node that the tasks ran on.
     pub node: NodeId,
     /// When they were seen to have failed (leader's clock), oldest first.
     pub at: Vec<Timestamp>,

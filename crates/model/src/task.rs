@@ -1,4 +1,4 @@
-//! Tasks: one attempt to run one replica on one node, climbing a one-way ladder of states.
+//! Tasks. A task is one attempt to run one replica on one node, and its state only moves forward.
 
 use crate::container::ContainerSpec;
 use crate::network::{Attachment, OWN_PORTS, Port, PublishMode};
@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a task runs and under which terms. Shared by all tasks of one spec version.
+/// The template of a task. Shared by all tasks of one spec version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskSpec {
     /// The container.
@@ -42,12 +42,12 @@ pub const HOST_NETWORK: &str = "host";
 /// Id under which it is offered to services: fixed, since it is the same in every cluster.
 pub const HOST_NETWORK_ID: &str = "hostnetwork00000000000000";
 
-/// Name of the predefined network that leads outside of the host, and nowhere else: every container has that way.
+/// The name of the predefined network that only provides outbound connectivity, which every container has.
 pub const BRIDGE_NETWORK: &str = "bridge";
-/// Its id, as fixed as that of the other one.
+/// The bridge network's ID, fixed like that of the host network.
 pub const BRIDGE_NETWORK_ID: &str = "bridgenetwork000000000000";
 
-/// What the user reads of a task that waits for a node. Docker's text.
+/// The status message of a task that waits for a node. Docker's text.
 pub const PENDING_MESSAGE: &str = "pending task scheduling";
 
 /// The id of a predefined network that services can have, by its name or id.
@@ -64,18 +64,18 @@ pub fn is_host_network(target: &str) -> bool {
     target == HOST_NETWORK || target == HOST_NETWORK_ID
 }
 
-/// Limits are the kernel's business on the node, reservations the scheduler's.
+/// Limits, which the node's kernel enforces, and reservations, which the scheduler accounts for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourceRequirements {
     /// As sent.
     pub limits: Option<Limits>,
     /// As sent.
     pub reservations: Option<Resources>,
-    /// Generic resources to set aside, as sent: only [`GenericValue::Discrete`] ones can be asked for.
+    /// Generic resources to reserve, as sent. Only [`GenericValue::Discrete`] ones can be requested.
     pub generic: Vec<GenericResource>,
 }
 
-/// A resource that only its users know, such as a GPU: a node has it, a task asks for it and is given it.
+/// A user-defined resource, such as a GPU. A node advertises it, and a task requests it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenericResource {
     /// Its kind, such as `gpu`.
@@ -87,9 +87,9 @@ pub struct GenericResource {
 /// How many of a kind, or which one of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GenericValue {
-    /// A number of equal things.
+    /// A count of interchangeable units.
     Discrete(i64),
-    /// One thing with a name.
+    /// One named unit.
     Named(String),
 }
 
@@ -104,7 +104,7 @@ pub struct Limits {
     pub pids: i64,
 }
 
-/// CPU and memory, had or asked for.
+/// An amount of CPU and memory, available or requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
     /// Billionths of a CPU.
@@ -116,20 +116,20 @@ pub struct Resources {
 /// When a task that ended is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestartPolicy {
-    /// Which ends count.
+    /// Which exits cause a restart.
     pub condition: RestartCondition,
     /// Pause before the replacement starts; [`RestartPolicy::DEFAULT_DELAY`] when absent.
     pub delay: Option<Duration>,
-    /// Restarts of one slot within `window`; 0 is no bound.
+    /// The maximum restarts of one slot within `window`; 0 is unlimited.
     pub max_attempts: u64,
-    /// Time in which restarts are counted; zero counts for ever.
+    /// The period in which restarts are counted; zero is unlimited.
     pub window: Duration,
 }
 
 impl RestartPolicy {
     /// Docker's default pause before a restart.
     pub const DEFAULT_DELAY: Duration = Duration::from_secs(5);
-    /// The delay with its default.
+    /// The delay, or the default.
     pub fn delay(&self) -> Duration {
         self.delay.unwrap_or(Self::DEFAULT_DELAY)
     }
@@ -146,14 +146,14 @@ impl Default for RestartPolicy {
     }
 }
 
-/// Which ends of a task lead to a restart.
+/// Which exits of a task cause a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RestartCondition {
     /// Never.
     None,
     /// Only a failure.
     OnFailure,
-    /// Every end.
+    /// Every exit.
     #[default]
     Any,
 }
@@ -165,13 +165,13 @@ pub struct Placement {
     pub constraints: Vec<String>,
     /// Labels over whose values tasks spread, outer to inner: `node.labels.…` or `engine.labels.…`.
     pub preferences: Vec<String>,
-    /// Most tasks of the service on one node; 0 is no bound.
+    /// The maximum tasks of the service on one node; 0 is unlimited.
     pub max_replicas: u64,
     /// Platforms that the image runs on; empty is any.
     pub platforms: Vec<Platform>,
 }
 
-/// A machine type, in Docker's or uname's words.
+/// A machine type, in Docker's or uname's naming.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Platform {
     /// `amd64`, `x86_64`, `arm64`, `aarch64`, …; empty is any.
@@ -181,7 +181,7 @@ pub struct Platform {
 }
 
 impl Platform {
-    /// Whether an image for this platform runs on a machine that says it is `has`; what is empty here does not matter.
+    /// Whether an image for this platform runs on a machine that reports `has`. Empty fields match anything.
     pub fn runs_on(&self, has: &Platform) -> bool {
         let same = |wanted: &str, has: &str| wanted.is_empty() || wanted == has;
         same(&self.os, &has.os)
@@ -202,16 +202,16 @@ fn image_architecture(name: &str) -> &str {
 }
 
 impl TaskSpec {
-    /// Whether it asks for the host's own network, by name or id.
+    /// Whether it requests the host network, by name or ID.
     pub fn uses_host_network(&self) -> bool {
         self.networks.iter().any(|n| is_host_network(&n.target))
     }
-    /// Ids of the networks of its own that it joins, in their order.
+    /// The IDs of the user-defined networks that it joins, in order.
     pub fn joined_networks(&self) -> impl Iterator<Item = &str> {
         let targets = self.networks.iter().map(|network| network.target.as_str());
         targets.filter(|target| predefined_network(target).is_none())
     }
-    /// A value that nodes of 0.1.0 would read, as they have its field, but not act on.
+    /// Names a setting that 0.1.0 nodes would decode, because they have the field, but would ignore.
     pub fn newer_than_0_1(&self) -> Option<&'static str> {
         let is_new = |log: &Driver| {
             !matches!(log.name.as_str(), "" | "json-file")
@@ -236,18 +236,18 @@ impl TaskSpec {
     pub fn restart_policy(&self) -> RestartPolicy {
         self.restart.clone().unwrap_or_default()
     }
-    /// What the scheduler has to set aside.
+    /// The CPU and memory that the scheduler must reserve.
     pub fn reservations(&self) -> Resources {
         self.resources
             .as_ref()
             .and_then(|r| r.reservations)
             .unwrap_or_default()
     }
-    /// Generic resources that the scheduler has to set aside.
+    /// The generic resources that the scheduler must reserve.
     pub fn generic_reservations(&self) -> &[GenericResource] {
         self.resources.as_ref().map_or(&[], |r| &r.generic)
     }
-    /// What the kernel has to hold the container to.
+    /// The limits that the kernel must enforce.
     pub fn limits(&self) -> Limits {
         self.resources
             .as_ref()
@@ -256,7 +256,7 @@ impl TaskSpec {
     }
 }
 
-/// Observed states in the order of the ladder, with swarmkit's numbers. A task never goes back.
+/// Observed states in lifecycle order, with swarmkit's numbers. A task never returns to an earlier state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u16)]
 pub enum TaskState {
@@ -266,25 +266,25 @@ pub enum TaskState {
     Pending = 64,
     /// Has a node.
     Assigned = 192,
-    /// The agent knows it.
+    /// The agent has received it.
     Accepted = 256,
-    /// Image, root file system and the rest are being made.
+    /// The image, the root file system and other resources are being prepared.
     Preparing = 320,
-    /// Could start, and waits until it should.
+    /// Prepared, and waiting to be started.
     Ready = 384,
     /// Is being started.
     Starting = 448,
     /// Runs.
     Running = 512,
-    /// Ended by itself with exit code 0.
+    /// Exited by itself with exit code 0.
     Complete = 576,
     /// Was stopped because it should not run any more.
     Shutdown = 640,
-    /// Ended with an error.
+    /// Exited with an error.
     Failed = 704,
     /// Could not be started on its node.
     Rejected = 768,
-    /// Its node was removed or lost for good.
+    /// Its node was removed or permanently lost.
     Orphaned = 832,
 }
 
@@ -328,7 +328,7 @@ impl TaskState {
             TaskState::Orphaned => "orphaned",
         }
     }
-    /// The task is over: no process of it runs or will run.
+    /// Whether the task has ended: it has no running process and never will.
     pub fn is_terminal(self) -> bool {
         self > TaskState::Running
     }
@@ -340,18 +340,18 @@ impl fmt::Display for TaskState {
     }
 }
 
-/// What the manager wants of a task. It only climbs, too.
+/// The state that the manager wants a task to reach. It also only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DesiredState {
     /// Be prepared and wait: a replacement whose turn has not come.
     Ready,
     /// Run.
     Running,
-    /// Run to its end: a job.
+    /// Run to completion: a job.
     Complete,
     /// Be stopped, kept as history.
     Shutdown,
-    /// Be stopped and forgotten.
+    /// Be stopped and deleted.
     Remove,
 }
 
@@ -391,17 +391,18 @@ pub struct Task {
     /// Endpoint mode when the task was created: a change of it replaces the task.
     pub endpoint: Option<crate::service::EndpointSpec>,
     /// Written once: by the orchestrator at creation for a task of a global service, else by the scheduler with
-    /// ASSIGNED. Before ASSIGNED it only says where the task has to go.
+    /// ASSIGNED. Before ASSIGNED it only names the node that the task must run on.
     pub node: Option<NodeId>,
-    /// Generic resources of the node that are its own. Written by the scheduler with ASSIGNED.
+    /// The node's generic resources that are reserved for this task. Written by the scheduler with ASSIGNED.
     pub generic: Vec<GenericResource>,
-    /// The job's run that it belongs to; absent for what is no job. Written once at creation.
+    /// The job run that it belongs to; absent for other services. Written once at creation.
     pub job_iteration: Option<u64>,
-    /// Somebody wants it replaced though it is as its spec says. Written by the API and the rebalancer.
+    /// Set if it must be replaced although it matches its spec. Written by the API and the rebalancer.
     pub replace: Option<ReplaceReason>,
     /// Written by the orchestrator.
     pub desired: DesiredState,
-    /// Not to be started before this time, even when it is ready: the restart delay. Written by the orchestrator at creation.
+    /// Not to be started before this time, even when it is ready: the restart delay. Written by the orchestrator at
+    /// creation.
     pub start_after: Option<Timestamp>,
     /// Restarts of this slot under this spec version before this task, newest last and bounded; what
     /// `max_attempts` and back-off count. Written by the orchestrator at creation.
@@ -412,14 +413,14 @@ pub struct Task {
     pub running_at: Option<Timestamp>,
     /// The updater has counted this task's end as a failure of the update. Written by the orchestrator.
     pub failure_counted: bool,
-    /// Its places on networks. Written by the allocator with PENDING.
+    /// Its network attachments. Written by the allocator with PENDING.
     pub attachments: Vec<Attachment>,
-    /// The task that runs on until this one is prepared. This one starts only after that has ended, so on the same node the two
-    /// share ports and reservations. Written by the orchestrator at creation.
+    /// The task that keeps running until this one is prepared. This one starts only after that one has exited, so on
+    /// the same node they share ports and reservations. Written by the orchestrator at creation.
     pub predecessor: Option<TaskId>,
 }
 
-/// Any of [`OWN_PORTS`]; those of one task are next to one another.
+/// Derives a port in [`OWN_PORTS`] from a task ID. The ports of one task are adjacent.
 fn chosen_port(task: &str, number: usize) -> u16 {
     let count = OWN_PORTS.len();
     let ids = task.bytes();
@@ -433,8 +434,8 @@ impl Task {
     pub fn name(&self) -> String {
         format!("{}.{}.{}", self.service_name, self.slot_key(), self.id)
     }
-    /// Ports of its host that lead to it alone. Where nobody said which, they follow from its id: so all who ask get the same
-    /// ones, and the next task gets others when they are taken.
+    /// The task's host-mode ports. Ports that the spec leaves open are derived from the task ID, so every caller gets
+    /// the same ones, and the next task gets different ones if they are in use.
     pub fn own_ports(&self) -> impl Iterator<Item = Port> {
         let ports = self.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         let own = ports.filter(|port| port.mode == PublishMode::Host);
@@ -449,34 +450,34 @@ impl Task {
             }
         })
     }
-    /// What it fills: tasks with the same key replace one another.
+    /// The task's slot. Tasks with the same key replace one another.
     pub fn slot_key(&self) -> SlotKey {
         match &self.node {
             Some(node) if self.slot == 0 => SlotKey::Node(node.clone()),
             _ => SlotKey::Replica(self.slot),
         }
     }
-    /// The manager still counts on it.
+    /// Whether the manager still wants it to run.
     pub fn is_wanted(&self) -> bool {
         self.desired <= DesiredState::Complete
     }
-    /// Whether a process of it may exist or come to exist on its node.
+    /// Whether it has, or may yet have, a process on its node.
     pub fn may_run(&self) -> bool {
         !self.status.state.is_terminal()
     }
-    /// Its reservation counts on its node: placed and not over.
+    /// Whether its reservations count on its node: it is assigned and has not ended.
     pub fn holds_resources(&self) -> bool {
         self.status.state >= TaskState::Assigned && !self.status.state.is_terminal()
     }
-    /// The node that it is placed on; absent before ASSIGNED, also when it can only go to one. One that could only
-    /// go to one and was closed before it got there counts as placed, too: it is over, and its node has nothing to stop.
+    /// The node that it is assigned to; absent before ASSIGNED, even if the task is bound to one node. A bound task
+    /// that ended before it was assigned also counts as placed: it is terminal, and its node has nothing to stop.
     pub fn placed_on(&self) -> Option<&NodeId> {
         let placed = self.status.state >= TaskState::Assigned;
         self.node.as_ref().filter(|_| placed)
     }
 }
 
-/// What a task fills in its service. Replicas come before nodes, so that both kinds have an order.
+/// Identifies a slot within a service. Replicas sort before nodes, so the order is total.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SlotKey {
     /// A number, from 1.
@@ -499,18 +500,18 @@ impl fmt::Display for SlotKey {
 pub enum ReplaceReason {
     /// `service restart --task`.
     Restart,
-    /// Another node suits better: `service rebalance`, or the automatic one.
+    /// Another node is better suited: `service rebalance`, or automatic rebalancing.
     Rebalance,
 }
 
-/// What was last seen of a task.
+/// The last observed status of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskStatus {
-    /// State on the ladder.
+    /// The observed state.
     pub state: TaskState,
-    /// When it came to be, by the clock of whoever saw it.
+    /// When the state was reached, by the clock of the node that observed it.
     pub timestamp: Timestamp,
-    /// When the leader wrote it down: windows and delays count from here.
+    /// When the leader recorded it. Windows and delays count from then.
     pub applied_at: Timestamp,
     /// What is being done, for the user.
     pub message: String,
@@ -541,7 +542,7 @@ pub struct ContainerStatus {
     pub id: String,
     /// Process id on the node; 0 when it does not run.
     pub pid: i64,
-    /// Exit code once it ended.
+    /// The exit code, once it has exited.
     pub exit_code: i64,
 }
 
@@ -551,7 +552,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn ports_that_nobody_chose_follow_from_the_id() {
+    fn unspecified_ports_are_derived_from_the_task_id() {
         let ports = |task: &str| [0, 1, 2].map(|number| chosen_port(task, number));
         let mut seen = BTreeSet::new();
         for task in 0..200 {

@@ -7,13 +7,13 @@ use ipnet::IpNet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Least validity of a node certificate, as in Docker.
+/// The minimum validity of a node certificate, as in Docker.
 pub const MIN_CERT_EXPIRY: Duration = Duration::from_secs(3600);
 
-/// The specification of the cluster.
+/// Validates the cluster's spec.
 ///
 /// # Errors
-/// With Docker's text.
+/// Fails with Docker's text if the spec is invalid.
 pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
     if spec.name != CLUSTER_NAME {
         return invalid(r#"swarm spec must be named "default""#);
@@ -41,7 +41,7 @@ pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
     }
 }
 
-/// Ports that programs may ask for, as in Docker.
+/// The allowed data path ports, as in Docker.
 const DATA_PORTS: RangeInclusive<u16> = 1024..=49_151;
 /// Subnets with fewer addresses are of no use, as in Docker.
 const LONGEST_PREFIX: u8 = 29;
@@ -64,7 +64,7 @@ fn networks(defaults: &NetworkDefaults) -> Result<(), Invalid> {
     for (at, pool) in pools.iter().enumerate() {
         if pool.addr().is_ipv6() {
             return invalid(format!(
-                "the address pool {pool} is one of IPv6: name one of IPv4, IPv6 has its own"
+                "the address pool {pool} is IPv6: specify an IPv4 pool; IPv6 subnets come from a separate pool"
             ));
         }
         if pool.prefix_len() > size {
@@ -80,10 +80,10 @@ fn networks(defaults: &NetworkDefaults) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// The specification of a node.
+/// Validates a node's spec.
 ///
 /// # Errors
-/// In words for the user.
+/// Fails with a message for the user if the spec is invalid.
 pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
     if spec.name.contains('\0') {
         return invalid("the node's name must not contain a zero byte");
@@ -91,16 +91,16 @@ pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
     labels("the node", &spec.labels)
 }
 
-/// A join token with labels.
+/// Validates a labelled join token.
 ///
 /// # Errors
-/// In words for the user.
+/// Fails with a message for the user if the name or a label is invalid.
 pub fn token(token: &str, token_labels: &Labels) -> Result<(), Invalid> {
     name::secret_or_config_name(token).map_err(|e| Invalid(format!("join token: {e}")))?;
     labels("the join token", token_labels)
 }
 
-/// Keys of labels must be there.
+/// Rejects labels with an empty key.
 pub(super) fn labels(of: &str, labels: &Labels) -> Result<(), Invalid> {
     if labels.contains_key("") {
         return invalid(format!("a label of {of} has no key: use key=value"));

@@ -5,9 +5,9 @@ use crate::container::{ContainerSpec, Device, DnsConfig, Healthcheck, SeccompOpt
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Longest host name that the kernel takes.
+/// The longest host name that the kernel accepts.
 const MAX_HOSTNAME: usize = 64;
-/// Most bytes of a system call filter: Docker's own has some 12 KiB.
+/// The maximum size of a seccomp profile. Docker's default profile has about 12 KiB.
 const MAX_SECCOMP: usize = 1 << 20;
 
 pub(super) fn container(spec: &ContainerSpec, host_network: bool) -> Result<(), Invalid> {
@@ -45,7 +45,7 @@ pub(super) fn container(spec: &ContainerSpec, host_network: bool) -> Result<(), 
     Ok(())
 }
 
-/// The kernel takes no text with a zero byte in it.
+/// Rejects strings with a NUL byte, which the kernel does not accept.
 fn words(spec: &ContainerSpec) -> Result<(), Invalid> {
     let single = [
         ("Dir", &spec.dir),
@@ -72,7 +72,7 @@ fn words(spec: &ContainerSpec) -> Result<(), Invalid> {
     };
     if let Some(group) = spec.groups.iter().find(is_group) {
         return invalid(format!(
-            "ContainerSpec: {group:?} is not a group: use a name or a number"
+            "ContainerSpec: {group:?} is not a valid group: use a name or a number"
         ));
     }
     Ok(())
@@ -83,7 +83,7 @@ fn environment(env: &[String]) -> Result<(), Invalid> {
         if variable.is_empty() || variable.starts_with('=') || variable.contains('\0') {
             let shown = notation::template::service::quotable(variable);
             return invalid(format!(
-                "invalid environment variable: {shown:?}: it needs a name, and no zero byte"
+                "invalid environment variable: {shown:?}: it must have a name and must not contain a zero byte"
             ));
         }
         template::check("env", variable)?;
@@ -99,12 +99,12 @@ fn hostname(name: &str) -> Result<(), Invalid> {
     }
     if name.contains(is_odd) {
         return invalid(format!(
-            "invalid hostname format: {name:?} has a blank, a control character or a slash"
+            "invalid hostname format: {name:?} contains whitespace, a control character or a slash"
         ));
     }
     if name.len() > MAX_HOSTNAME {
         return invalid(format!(
-            "invalid hostname format: {name} has {} characters, {MAX_HOSTNAME} is the most",
+            "invalid hostname format: {name} has {} characters, the maximum is {MAX_HOSTNAME}",
             name.len()
         ));
     }
@@ -151,7 +151,7 @@ fn devices(devices: &[Device]) -> Result<(), Invalid> {
         let fits = !permissions.is_empty() && permissions.bytes().all(|b| b"rwm".contains(&b));
         if !fits || first_duplicate(permissions.bytes()).is_some() {
             return invalid(format!(
-                "invalid device permissions: {permissions:?}: use some of r, w and m"
+                "invalid device permissions: {permissions:?}: use a combination of r, w and m"
             ));
         }
     }
@@ -204,7 +204,7 @@ fn seccomp(spec: &ContainerSpec) -> Result<(), Invalid> {
     };
     if profile.is_empty() || profile.len() > MAX_SECCOMP {
         return invalid(
-            "Privileges.Seccomp: the mode custom takes a profile of at most 1 MiB in Profile",
+            "Privileges.Seccomp: custom mode requires a profile of at most 1 MiB in Profile",
         );
     }
     Ok(())

@@ -94,7 +94,7 @@ fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
             .is_some_and(|b| b.is_ascii_alphabetic() || b == b'_');
         if !starts || !bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_') {
             return invalid(format!(
-                "Starling.SecretEnv: {name:?} is not a name of a variable"
+                "Starling.SecretEnv: {name:?} is not a valid variable name"
             ));
         }
         if let Some(other) = seen.insert(name, &variable.name) {
@@ -106,7 +106,7 @@ fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
         let is_set = |env: &String| env.split('=').next() == Some(name);
         if spec.env.iter().any(is_set) {
             return invalid(format!(
-                "Starling.SecretEnv: the variable {name} is set in Env, too"
+                "Starling.SecretEnv: the variable {name} is also set in Env"
             ));
         }
     }

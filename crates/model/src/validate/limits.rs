@@ -71,7 +71,7 @@ pub(super) fn ulimits(limits: &[Ulimit]) -> Result<(), Invalid> {
     }
 }
 
-/// Parameters of the container's own namespaces: others would change the host.
+/// Allows only parameters of the container's own namespaces, because others would change the host.
 pub(super) fn sysctls(sysctls: &Labels, host_network: bool) -> Result<(), Invalid> {
     const IPC: [&str; 8] = [
         "kernel.msgmax",

@@ -4,16 +4,16 @@ use super::syslog::{self, LogAddress, LogFormat};
 use super::{Invalid, invalid};
 use crate::Driver;
 
-/// Most files that a container's log may be kept in: opening a log looks at each of them.
+/// The maximum number of files of a container's log. Opening a log examines each of them.
 pub const MAX_LOG_FILES: u32 = 1000;
 
-/// The log drivers that there are.
+/// The supported log drivers.
 pub const LOG_DRIVERS: [&str; 5] = ["journald", "json-file", "local", "none", "syslog"];
-/// Further ones that Docker has on Linux.
+/// Docker's other log drivers on Linux.
 const OTHER_DRIVERS: [&str; 5] = ["awslogs", "fluentd", "gcplogs", "gelf", "splunk"];
 
-/// Options of all drivers. The cache is the file of those that pass lines on; as in Docker, the others take its options, so
-/// that one default of the daemon fits all.
+/// Options of all drivers. The cache is the local file of drivers that forward lines. As in Docker, the other drivers
+/// accept the cache options too, so that one daemon default works for all.
 const COMMON_OPTIONS: [&str; 11] = [
     "tag",
     "labels",
@@ -34,28 +34,28 @@ const SYSLOG_OPTIONS: [&str; 3] = ["syslog-address", "syslog-facility", "syslog-
 const JOURNAL: &str = "/run/systemd/journal/socket";
 /// Docker's `max-buffer-size`, in bytes.
 const DEFAULT_BUFFER: u64 = 1 << 20;
-/// Docker's bytes of a file, and files, with the driver `local`.
+/// Docker's default file size and file count for the `local` driver.
 const LOCAL_ROTATION: (u64, u32) = (20 << 20, 5);
 
-/// What a driver and its options mean.
+/// The parsed settings of a log driver.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSettings {
-    /// Bytes of one file; [`u64::MAX`] never rotates. None leaves it to the engine.
+    /// The size of one file in bytes; [`u64::MAX`] never rotates. `None` uses the engine's default.
     pub max_size: Option<u64>,
-    /// Files, the one that is written included; 1 to [`MAX_LOG_FILES`]. None leaves it to the engine.
+    /// The number of files, including the current one; 1 to [`MAX_LOG_FILES`]. `None` uses the engine's default.
     pub max_files: Option<u32>,
     /// Rotated files are compressed.
     pub compress: bool,
     /// Clients cannot read the log.
     pub unreadable: bool,
-    /// Who gets each line.
+    /// The receiver that each line is forwarded to.
     pub receiver: Option<(LogAddress, LogFormat)>,
-    /// Bytes that are kept for a stalled receiver; none keeps all that the files hold.
+    /// The bytes kept for a stalled receiver; `None` keeps all that the files hold.
     pub buffer: Option<u64>,
 }
 
-/// The first thing that is asked for, that Docker has, and that is not built yet: the name of a driver, or `syslog over
-/// TLS`.
+/// The first requested feature that Docker has but Starling does not implement yet: a driver's name, or
+/// `syslog over TLS`.
 pub fn unbuilt_log(driver: &Driver) -> Option<String> {
     if OTHER_DRIVERS.contains(&driver.name.as_str()) {
         return Some(driver.name.clone());
@@ -71,11 +71,11 @@ pub fn unbuilt_log(driver: &Driver) -> Option<String> {
         .then(|| "syslog over TLS".into())
 }
 
-/// Reads a driver's options, but for templates and regular expressions. Without a name it is a host's default, which may be
-/// any.
+/// Parses a driver's options, except templates and regular expressions. An empty name means the host's default driver,
+/// which may be any.
 ///
 /// # Errors
-/// In Docker's words where it has some: a driver or an option that is unknown or not built yet, or a value that is none.
+/// Fails if the driver or an option is unknown or not implemented, or a value is invalid. Uses Docker's text if any.
 pub fn log_settings(driver: &Driver) -> Result<LogSettings, Invalid> {
     let name = driver.name.as_str();
     if name == "none" {
@@ -97,8 +97,8 @@ pub fn log_settings(driver: &Driver) -> Result<LogSettings, Invalid> {
         max_size: value(driver, &format!("{prefix}max-size"), size)?.or(local.map(|local| local.0)),
         max_files: value(driver, &format!("{prefix}max-file"), files)?
             .or(local.map(|local| local.1)),
-        compress: value(driver, &format!("{prefix}compress"), truth)?.unwrap_or(local.is_some()),
-        unreadable: value(driver, "cache-disabled", truth)? == Some(true) && name == "syslog",
+        compress: value(driver, &format!("{prefix}compress"), boolean)?.unwrap_or(local.is_some()),
+        unreadable: value(driver, "cache-disabled", boolean)? == Some(true) && name == "syslog",
         buffer: buffer(driver)?,
         receiver,
     })
@@ -108,7 +108,7 @@ fn check_names(driver: &Driver) -> Result<(), Invalid> {
     let drivers = || LOG_DRIVERS.join(", ");
     if let Some(what) = unbuilt_log(driver) {
         return invalid(format!(
-            "logger: {what} is not built yet (there are {})",
+            "logger: {what} is not built yet (available drivers: {})",
             drivers()
         ));
     }
@@ -119,7 +119,7 @@ fn check_names(driver: &Driver) -> Result<(), Invalid> {
         name @ "journald" => (name, Vec::new()),
         name => {
             return invalid(format!(
-                "logger: no log driver named '{name}' is registered (there are {})",
+                "logger: no log driver named '{name}' is registered (available drivers: {})",
                 drivers()
             ));
         }
@@ -131,7 +131,7 @@ fn check_names(driver: &Driver) -> Result<(), Invalid> {
         .find(|option| !known.contains(&option.as_str()))
     {
         Some(option) => invalid(format!(
-            "unknown log opt '{option}' for {name} log driver (there are {})",
+            "unknown log opt '{option}' for {name} log driver (available options: {})",
             known.join(", ")
         )),
         None => Ok(()),
@@ -150,7 +150,7 @@ fn buffer(driver: &Driver) -> Result<Option<u64>, Invalid> {
     }
 }
 
-/// `read` fails with what to use instead.
+/// Parses an option. The error of `read` describes the valid values.
 fn value<T>(
     driver: &Driver,
     option: &str,
@@ -166,8 +166,8 @@ fn value<T>(
     })
 }
 
-/// A truth value as Go's `strconv.ParseBool` reads it.
-fn truth(text: &str) -> Result<bool, String> {
+/// Parses a boolean as Go's `strconv.ParseBool` does.
+fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -182,14 +182,14 @@ fn files(text: &str) -> Result<u32, String> {
     }
 }
 
-/// A number with a unit of 1024 as Docker's `go-units` reads it: `100`, `10m`, `1.5g`, `20MB`; -1 is no bound.
+/// Parses a size with binary units as Docker's `go-units` does: `100`, `10m`, `1.5g`, `20MB`; -1 is unlimited.
 fn size(text: &str) -> Result<u64, String> {
     if text == "-1" {
         return Ok(u64::MAX);
     }
     match notation::units::parse_bytes(text) {
         Ok(bytes @ 1..) => Ok(bytes.unsigned_abs()),
-        _ => Err("a size such as 10m, or -1 for no bound".into()),
+        _ => Err("a size such as 10m, or -1 for no limit".into()),
     }
 }
 
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_named() {
+    fn unknown_drivers_and_options_are_named() {
         let said = read(&[("colour", "red")]).unwrap_err();
         assert!(
             said.contains("unknown log opt 'colour' for json-file"),

@@ -1,7 +1,7 @@
-//! Validation of what clients ask for, with Docker's texts where tools match them. Nothing is changed here.
+//! Validation of client requests, with Docker's texts where tools match them. It never modifies a request.
 //!
-//! Docker checks a part of this on the manager (`swarmkit/manager/controlapi`, `swarmkit/api/validation`) and the rest only on the
-//! node, where the task is then REJECTED. Whatever can be known to be wrong without the node is refused here.
+//! Docker checks some of this on the manager (`swarmkit/manager/controlapi`, `swarmkit/api/validation`) and the rest
+//! only on the node, where the task is then REJECTED. Every error that can be detected without the node is caught here.
 
 mod cluster;
 mod container;
@@ -27,7 +27,7 @@ pub use service::{MAX_REPLICAS, service};
 pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
 
-/// What is wrong with a request, in words for the user.
+/// An invalid request, with a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(pub String);
@@ -36,7 +36,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid(text.into()))
 }
 
-/// The first of `items` that has come before.
+/// The first item that repeats an earlier one.
 fn first_duplicate<T: Ord>(items: impl IntoIterator<Item = T>) -> Option<T> {
     let mut seen = std::collections::BTreeSet::new();
     items.into_iter().find_map(|item| seen.replace(item))

@@ -34,7 +34,7 @@ fn one(mount: &Mount) -> Result<(), Invalid> {
         MountKind::Bind(options) => bind(mount, options.as_ref()),
         MountKind::Volume(options) => volume(source, options.as_ref()),
         MountKind::Tmpfs(_) if !source.is_empty() => {
-            invalid("invalid tmpfs mount: it has no source")
+            invalid("invalid tmpfs mount: it must not have a source")
         }
         MountKind::Tmpfs(options) => options.as_ref().map_or(Ok(()), tmpfs),
     }

@@ -6,10 +6,10 @@ use crate::secret_or_config;
 /// Longest service name: a DNS label.
 pub const MAX_NAME_LEN: usize = 63;
 
-/// A name of a service: `^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`, at most 63 characters.
+/// Validates a service name: `^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`, at most 63 characters.
 ///
 /// # Errors
-/// With Docker's text.
+/// Fails with Docker's text if the name is invalid.
 pub fn service_name(name: &str) -> Result<(), Invalid> {
     if name.is_empty() {
         return invalid("meta: name must be provided");
@@ -23,10 +23,10 @@ pub fn service_name(name: &str) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// A name of a secret or a config: `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`, at most 64 characters.
+/// Validates a secret or config name: `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`, at most 64 characters.
 ///
 /// # Errors
-/// With Docker's text.
+/// Fails with Docker's text if the name is invalid.
 pub fn secret_or_config_name(name: &str) -> Result<(), Invalid> {
     if name.is_empty() {
         return invalid("name must be provided");
@@ -39,7 +39,7 @@ pub fn secret_or_config_name(name: &str) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Letters and digits of ASCII, and `inner` but for the first and the last byte.
+/// Whether `name` has only ASCII letters, digits and `inner` bytes, and starts and ends with a letter or digit.
 fn is_framed(name: &str, inner: &[u8]) -> bool {
     let bytes = name.as_bytes();
     let ends = [bytes.first(), bytes.last()];

@@ -5,17 +5,17 @@ use crate::network::{ENCRYPTED, MTU, NetworkSpec, OVERLAY, PublishMode, SubnetSp
 use crate::service::{EndpointMode, EndpointSpec};
 use std::net::IpAddr;
 
-/// Names that the engine has for networks of its own.
+/// The names of the engine's predefined networks.
 const PREDEFINED: [&str; 4] = ["bridge", "host", "none", "default"];
 
-/// What IPv4 and IPv6 ask of every link.
-const LEAST_MTU_V4: u32 = 68;
-const LEAST_MTU_V6: u32 = 1280;
+/// The minimum MTUs that IPv4 and IPv6 require of every link.
+const MIN_MTU_V4: u32 = 68;
+const MIN_MTU_V6: u32 = 1280;
 
-/// What a network is to be.
+/// Validates a network's spec.
 ///
 /// # Errors
-/// With Docker's text where it has one.
+/// Fails if the spec is invalid, with Docker's text where it has one.
 pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
     if PREDEFINED.contains(&spec.name.as_str()) {
         return invalid(format!(
@@ -27,32 +27,28 @@ pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
     cluster::labels("the network", &spec.labels)?;
     if spec.driver.name != OVERLAY {
         return invalid(format!(
-            "network driver {:?} does not reach over hosts: use {OVERLAY:?}",
+            "network driver {:?} does not span hosts: use {OVERLAY:?}",
             spec.driver.name
         ));
     }
     let mut options = spec.driver.options.keys();
-    // Whoever mistypes any other option misses it; this one would be missed too late.
+    // A typo in any other option is noticed quickly. A typo in this one would be noticed too late.
     if let Some(typo) = options
         .find(|option| option.to_lowercase().starts_with("encr") && option.as_str() != ENCRYPTED)
     {
         return invalid(format!(
-            "unknown option {typo:?} of a network: did you mean {ENCRYPTED:?}?"
+            "unknown network option {typo:?}: did you mean {ENCRYPTED:?}?"
         ));
     }
     if let Some(asked) = spec.driver.options.get(MTU) {
-        let least = if spec.ipv6 {
-            LEAST_MTU_V6
-        } else {
-            LEAST_MTU_V4
-        };
+        let least = if spec.ipv6 { MIN_MTU_V6 } else { MIN_MTU_V4 };
         let largest = u32::from(u16::MAX);
         if !spec
             .mtu()
             .is_some_and(|mtu| (least..=largest).contains(&mtu))
         {
             return invalid(format!(
-                "invalid value {asked:?} for option {MTU}: packets of this network have {least} to {largest} bytes"
+                "invalid value {asked:?} for option {MTU}: the MTU of this network must be {least} to {largest} bytes"
             ));
         }
     }
@@ -64,16 +60,16 @@ pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
         return invalid(format!("invalid network config:\n{}", faults.join("\n")));
     }
     if !spec.ipv6 && spec.subnets.iter().any(|s| s.net.addr().is_ipv6()) {
-        return invalid("a subnet of IPv6 needs a network with IPv6: add --ipv6");
+        return invalid("an IPv6 subnet requires IPv6 on the network: add --ipv6");
     }
     let families = spec.subnets.iter().map(|s| s.net.addr().is_ipv6());
     if first_duplicate(families).is_some() {
-        return invalid("a network has one subnet of each family");
+        return invalid("a network can have only one subnet of each address family");
     }
     Ok(())
 }
 
-/// All that is wrong with a subnet.
+/// Lists all errors in a requested subnet.
 fn subnet(asked: &SubnetSpec) -> Vec<String> {
     let net = asked.net;
     let mut faults = Vec::new();
@@ -90,7 +86,7 @@ fn subnet(asked: &SubnetSpec) -> Vec<String> {
         || matches!(net.addr(), IpAddr::V4(address) if address.is_link_local());
     if unusable {
         faults.push(format!(
-            "invalid subnet {net}: its addresses have another meaning"
+            "invalid subnet {net}: its addresses are reserved for special use"
         ));
         return faults;
     }
@@ -113,7 +109,7 @@ fn subnet(asked: &SubnetSpec) -> Vec<String> {
     faults
 }
 
-/// How a service is to be reached.
+/// Validates a service's endpoint mode and ports.
 pub(super) fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
     let round_robin = spec.mode == Some(EndpointMode::DnsRr);
     if round_robin && spec.publishes_everywhere() {
@@ -122,13 +118,13 @@ pub(super) fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
         );
     }
     if spec.ports.iter().any(|port| port.target == 0) {
-        return invalid("EndpointSpec: a target port is a number from 1 to 65535");
+        return invalid("EndpointSpec: a target port must be a number from 1 to 65535");
     }
     let everywhere = spec.ports.iter();
     let mut everywhere = everywhere.filter(|port| port.mode == PublishMode::Ingress);
     if let Some(address) = everywhere.find_map(|port| port.address) {
         return invalid(format!(
-            "EndpointSpec: a port that all hosts publish cannot be reached at {address} alone: publish it with mode=host"
+            "EndpointSpec: an ingress port cannot be restricted to the address {address}: publish it with mode=host"
         ));
     }
     let chosen = spec.ports.iter().filter(|port| port.published != 0);

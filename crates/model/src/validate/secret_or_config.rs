@@ -3,10 +3,10 @@
 use super::{Invalid, cluster, invalid, name};
 use crate::secret_or_config::{SecretOrConfigKind, SecretOrConfigSpec, TEMPLATING_GOLANG};
 
-/// A secret or a config that is to be made.
+/// Validates the spec of a new secret or config.
 ///
 /// # Errors
-/// With Docker's text.
+/// Fails with Docker's text if the spec is invalid.
 pub fn secret_or_config(
     kind: SecretOrConfigKind,
     spec: &SecretOrConfigSpec,
@@ -15,7 +15,7 @@ pub fn secret_or_config(
     cluster::labels(&format!("the {}", kind.name()), &spec.labels)?;
     if let Some(driver) = &spec.driver {
         return invalid(format!(
-            "{} driver {:?} is not there: secrets are kept by the cluster itself",
+            "{} driver {:?} is not supported: the cluster stores secrets itself",
             kind.name(),
             driver.name
         ));

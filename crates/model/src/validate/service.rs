@@ -4,17 +4,17 @@ use super::{Invalid, cluster, invalid, name, network, task};
 use crate::service::{Mode, ServiceSpec, UpdateConfig};
 use std::time::Duration;
 
-/// Most replicas of one service: a bound against slips of the finger, far above what is run.
+/// The maximum replicas of one service. It guards against typos and is far above normal use.
 pub const MAX_REPLICAS: u64 = 1_000_000;
-/// Least progress deadline: below it, no container starts in time.
+/// The minimum progress deadline. No container starts within a shorter one.
 const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
-/// Most dependencies of one service: the leader looks at all of them whenever one changes.
+/// The maximum dependencies of one service. The leader checks all of them whenever one changes.
 const MAX_DEPENDENCIES: usize = 256;
 
-/// The whole specification of a service.
+/// Validates a service's spec.
 ///
 /// # Errors
-/// With Docker's text where it has one.
+/// Fails if the spec is invalid, with Docker's text where it has one.
 pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     name::service_name(&spec.name)?;
     cluster::labels("the service", &spec.labels)?;
@@ -80,7 +80,7 @@ fn update_config(config: &UpdateConfig, of: &str) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// What Docker's services do not have.
+/// Validates Starling's extensions to Docker's service spec.
 fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
     if let Some(deadline) = spec.progress_deadline {
         if deadline < MIN_PROGRESS_DEADLINE {
@@ -89,7 +89,9 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
             );
         }
         if spec.mode.is_job() {
-            return invalid("Starling.ProgressDeadline: jobs are not updated, so they have none");
+            return invalid(
+                "Starling.ProgressDeadline: jobs have no rolling updates, so they cannot have a deadline",
+            );
         }
     }
     if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
@@ -97,13 +99,13 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     if spec.depends_on.len() > MAX_DEPENDENCIES {
         return invalid(format!(
-            "Starling.DependsOn names at most {MAX_DEPENDENCIES} services"
+            "Starling.DependsOn may name at most {MAX_DEPENDENCIES} services"
         ));
     }
     let mut names = spec.depends_on.iter().map(|on| &on.service);
     if let Some(bad) = names.find(|other| name::service_name(other).is_err()) {
         return invalid(format!(
-            "Starling.DependsOn: {bad:?} is not a service's name"
+            "Starling.DependsOn: {bad:?} is not a valid service name"
         ));
     }
     let Some(replicas) = spec.stopped else {
@@ -116,7 +118,7 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     if spec.replicas() > 0 {
         return invalid(
-            "Starling.Stopped: a stopped service has 0 replicas; send Stopped null to start it",
+            "Starling.Stopped: a stopped service must have 0 replicas; send Stopped null to start it",
         );
     }
     Ok(())

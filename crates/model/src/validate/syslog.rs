@@ -1,13 +1,13 @@
-//! Where a log is passed on to, and the options of the driver `syslog`.
+//! Log receivers, and the options of the `syslog` driver.
 
 use super::{Invalid, invalid};
 use crate::Driver;
 
-/// Of syslog, for UDP and TCP.
+/// The standard syslog port, for UDP and TCP.
 const PORT: u16 = 514;
 /// The longest path of a unix socket, in bytes.
 const MAX_SOCKET_PATH: usize = 107;
-/// By their numbers; four of them have no name.
+/// Syslog facilities, indexed by number. Four of them have no name.
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
     "ftp", "", "", "", "", "local0", "local1", "local2", "local3", "local4", "local5", "local6",
@@ -25,7 +25,7 @@ pub enum LogAddress {
     Unix(String),
 }
 
-/// What a receiver of logs reads.
+/// The format that a log receiver expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// The fields of systemd's journal.
@@ -34,7 +34,7 @@ pub enum LogFormat {
     Syslog {
         /// 0 to 23.
         facility: u8,
-        /// What comes before the text.
+        /// The header format.
         format: SyslogFormat,
     },
 }
@@ -42,13 +42,13 @@ pub enum LogFormat {
 /// The values of `syslog-format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyslogFormat {
-    /// As programs write to `/dev/log`: without the host's name.
+    /// The format of `/dev/log`, without the host name.
     Local,
-    /// With it.
+    /// With the host name.
     Rfc3164,
     /// With year and time zone.
     Rfc5424,
-    /// And with microseconds.
+    /// As `Rfc5424`, with microseconds.
     Rfc5424Micro,
 }
 
@@ -91,8 +91,8 @@ pub(super) fn receiver(driver: &Driver) -> Result<(LogAddress, LogFormat), Inval
 
 fn address(text: &str) -> Option<LogAddress> {
     match text.split_once("://")? {
-        ("tcp", place) => with_port(place).map(LogAddress::Tcp),
-        ("udp", place) => with_port(place).map(LogAddress::Udp),
+        ("tcp", authority) => with_port(authority).map(LogAddress::Tcp),
+        ("udp", authority) => with_port(authority).map(LogAddress::Udp),
         ("unix" | "unixgram", path) if path.starts_with('/') && path.len() <= MAX_SOCKET_PATH => {
             Some(LogAddress::Unix(path.into()))
         }
@@ -100,11 +100,14 @@ fn address(text: &str) -> Option<LogAddress> {
     }
 }
 
-fn with_port(place: &str) -> Option<String> {
-    let place = place.trim_end_matches('/');
-    let (host, port) = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
+fn with_port(authority: &str) -> Option<String> {
+    let authority = authority.trim_end_matches('/');
+    let (host, port) = match authority
+        .rsplit_once(':')
+        .filter(|_| !authority.ends_with(']'))
+    {
         Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
-        None => (place, PORT),
+        None => (authority, PORT),
     };
     let is_host = match host
         .strip_prefix('[')

@@ -4,9 +4,9 @@ use super::{Invalid, container, first_duplicate, invalid, log_settings};
 use crate::constraint;
 use crate::task::{GenericResource, GenericValue, Placement, TaskSpec};
 
-/// Least CPU that may be asked for: the kernel's quota is in steps of 1 ms per 100 ms at best.
+/// The minimum CPU request: the kernel's quota is in steps of 1 ms per 100 ms at best.
 pub const MIN_NANO_CPUS: i64 = 1_000_000;
-/// Least memory that may be asked for, as in Docker services.
+/// The minimum memory request, as in Docker services.
 pub const MIN_MEMORY_BYTES: i64 = 4 << 20;
 
 pub(super) fn task(spec: &TaskSpec) -> Result<(), Invalid> {
@@ -45,7 +45,7 @@ fn amounts(nano_cpus: i64, memory_bytes: i64) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Only numbers can be asked for; nodes have named things as well.
+/// Tasks can only request counts, although nodes also have named resources.
 fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
     for resource in resources {
         let kind = &resource.kind;
@@ -58,14 +58,14 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
             }
             GenericValue::Discrete(count) if count < 1 => {
                 return invalid(format!(
-                    "invalid argument for resource {kind}: {count} is not at least 1"
+                    "invalid argument for resource {kind}: {count} is less than 1"
                 ));
             }
             GenericValue::Discrete(_) => {}
         }
     }
     match first_duplicate(resources.iter().map(|r| &r.kind)) {
-        Some(kind) => invalid(format!("generic resource {kind} is asked for twice")),
+        Some(kind) => invalid(format!("generic resource {kind} is requested twice")),
         None => Ok(()),
     }
 }

@@ -1,8 +1,8 @@
-//! Go's templates in environment, host name and mounts, checked with nothing to expand them with: the node would refuse the
-//! task for what is wrong here.
+//! Checks Go templates in the environment, host name and mounts without expanding them. The node would reject a task
+//! with any of these errors.
 //!
-//! It looks at the form: closed braces and blocks, functions that there are, fields that there are. What depends on values
-//! (an index into what is no map) only the node finds out.
+//! Only the form is checked: balanced braces and blocks, and known functions and fields. Errors that depend on values,
+//! such as indexing something that is not a map, are detected only on the node.
 
 use super::{Invalid, invalid};
 
@@ -25,7 +25,7 @@ pub(super) fn is_in(text: &str) -> bool {
     text.contains("{{")
 }
 
-/// Every `{{…}}` of `text` is one that a node can expand; `what` names the field as Docker does.
+/// Checks that a node can expand every `{{…}}` in `text`; `what` names the field as Docker does.
 pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
     let outcome = notation::template::service::fields(text)
         .and_then(|paths| paths.iter().try_for_each(|path| field(path)));
@@ -37,7 +37,7 @@ pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
     })
 }
 
-/// A field that there is, or one that has fields.
+/// Checks that `path` is a known field or the parent of one.
 fn field(path: &str) -> Result<(), String> {
     let begins = |whole: &str| {
         let rest = whole.strip_prefix(path);

@@ -1,4 +1,4 @@
-//! Containers: texts, names of the kernel, health, mounts, templates, references.
+//! Container validation: strings, kernel names, health checks, mounts, templates and references.
 
 use super::{check_container, check_task, words};
 use crate::container::{
@@ -20,7 +20,7 @@ fn texts_of_a_container() {
     check_container("absolute path", |c| c.dir = "here".into());
     check_container("zero byte", |c| c.args = words(&["a\0b"]));
     check_container("zero byte", |c| c.user = "a\0b".into());
-    check_container("is not a group", |c| c.groups = words(&["a:b"]));
+    check_container("is not a valid group", |c| c.groups = words(&["a:b"]));
     check_container("", |c| c.groups = words(&["7", "wheel"]));
     for bad in ["a b", "a/b", &"x".repeat(65)] {
         check_container("invalid hostname format", |c| c.hostname = bad.into());
@@ -58,7 +58,7 @@ fn texts_of_a_container() {
     check_container("has no key", |c| {
         c.labels = Labels::from([(String::new(), "x".into())])
     });
-    check_container("custom takes a profile", |c| {
+    check_container("custom mode requires a profile", |c| {
         c.privileges = Some(Privileges {
             seccomp: Some(SeccompOption::Custom(Vec::new())),
             ..Default::default()
@@ -435,14 +435,14 @@ fn references_to_secrets_and_configs() {
         c.secret_env = vec![variable("", "X")]
     });
     for bad in ["", "1X", "A-B", "A=B"] {
-        check_container("not a name of a variable", |c| {
+        check_container("not a valid variable name", |c| {
             c.secret_env = vec![variable("a", bad)]
         });
     }
     check_container("conflicting target", |c| {
         c.secret_env = vec![variable("a", "X"), variable("b", "X")]
     });
-    check_container("is set in Env, too", |c| {
+    check_container("is also set in Env", |c| {
         c.env = words(&["X=1"]);
         c.secret_env = vec![variable("a", "X")];
     });

@@ -29,7 +29,7 @@ fn good() -> ServiceSpec {
     }
 }
 
-/// `change` makes a good spec one that is refused with a text that contains `text`, or a good one where that is empty.
+/// Applies `change` to a valid spec and expects an error that contains `text`, or success if `text` is empty.
 #[track_caller]
 fn check(text: &str, change: impl FnOnce(&mut ServiceSpec)) {
     let mut spec = good();
@@ -138,14 +138,14 @@ fn modes() {
 }
 
 #[test]
-fn additions_of_ours() {
+fn starling_extensions() {
     check("", |spec| {
         spec.progress_deadline = Some(Duration::from_secs(120))
     });
     check("at least 1s", |spec| {
         spec.progress_deadline = Some(Duration::from_nanos(120))
     });
-    check("jobs are not updated", |spec| {
+    check("jobs have no rolling updates", |spec| {
         spec.mode = Mode::GlobalJob;
         spec.progress_deadline = Some(Duration::from_secs(5));
     });
@@ -153,7 +153,7 @@ fn additions_of_ours() {
         spec.mode = Mode::Global;
         spec.auto_rebalance = true;
     });
-    check("a stopped service has 0 replicas", |spec| {
+    check("a stopped service must have 0 replicas", |spec| {
         spec.stopped = Some(3)
     });
     check("", |spec| {
@@ -231,7 +231,7 @@ fn resources_and_placement() {
     check_task("invalid argument for resource gpu", |t| {
         t.resources = generic(vec![("gpu", GenericValue::Named("a".into()))]);
     });
-    check_task("at least 1", |t| {
+    check_task("less than 1", |t| {
         t.resources = generic(vec![("gpu", GenericValue::Discrete(0))])
     });
     check_task("Kind", |t| {

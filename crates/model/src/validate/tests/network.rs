@@ -4,7 +4,7 @@ use crate::network::{MTU, OVERLAY};
 use crate::{Driver, NetworkSpec, validate};
 
 #[test]
-fn packets_have_a_size_that_ip_can_carry() {
+fn the_mtu_must_be_valid_for_ip() {
     let check = |mtu: &str, ipv6| {
         let spec = NetworkSpec {
             name: "shop".into(),
