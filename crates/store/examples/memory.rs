@@ -1,7 +1,7 @@
 //! Memory per task on a manager, with all indexes: `cargo run --release -p store --example memory`.
 //!
-//! Makes running tasks as a cluster has them (services of 100 tasks on 1,000 nodes, each task with a container, a
-//! message and a restart behind it), and prints how much larger the process became per task.
+//! Creates realistic running tasks (services of 100 tasks on 1,000 nodes, each task with a container, a message and
+//! one past restart), and prints how much the process grew per task.
 
 use model::node::{NodeSpec, NodeState, NodeStatus};
 use model::service::{Mode, ServiceSpec};
@@ -17,10 +17,10 @@ use store::Store;
 const TASKS: u64 = 100_000;
 const TASKS_PER_SERVICE: u64 = 100;
 const NODES: u64 = 1_000;
-/// Bytes of a page.
+/// The page size in bytes.
 const PAGE: u64 = 4096;
 
-/// Bytes of the process in memory.
+/// The process's resident memory in bytes.
 fn resident() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").expect("a Linux host");
     let pages = text.split(' ').nth(1).and_then(|n| n.parse::<u64>().ok());
@@ -38,7 +38,7 @@ fn apply(store: &mut Store, changes: Vec<Change>) {
     assert_eq!(applied.outcomes, [Ok(())]);
 }
 
-/// Text that looks like an id: the same number gives the same one.
+/// A deterministic string that looks like an ID.
 fn id(kind: u64, number: u64) -> String {
     let mixed = (kind << 56 ^ number)
         .wrapping_add(1)

@@ -1,4 +1,4 @@
-//! Applying log entries: proposals whole or not at all. What a change does to each kind of object is below.
+//! Applies log entries, each proposal atomically. The submodules handle the changes to each kind of object.
 
 mod claim;
 mod cluster;
@@ -20,17 +20,17 @@ use std::sync::Arc;
 /// What applying an entry did.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Applied {
-    /// One per proposal, in order: applied whole, or refused with nothing done.
+    /// One per proposal, in order: applied completely, or refused with no effect.
     pub outcomes: Vec<Result<(), Refusal>>,
     /// What happened to the objects, in order.
     pub events: Vec<Event>,
 }
 
 impl Store {
-    /// Applies the entry at `index`. Each proposal is applied whole or refused alone.
+    /// Applies the entry at `index`. Each proposal is applied atomically or refused, independently of the others.
     ///
-    /// A proposal with the id of a request that was applied before is not applied again and counts as applied;
-    /// what it was answered with is in [`Store::applied_request`].
+    /// A proposal whose request was already applied is skipped and counts as applied. Its response is in
+    /// [`Store::applied_request`].
     pub fn apply(&mut self, index: u64, proposals: &[Proposal]) -> Applied {
         self.index = index;
         let mut applied = Applied::default();
@@ -67,11 +67,11 @@ impl Store {
         Ok(events)
     }
 
-    /// Updates what is kept beside the objects. Only for a proposal that was applied.
+    /// Updates the state that is kept besides the objects, after a proposal was applied.
     fn remember(&mut self, proposal: &Proposal, events: &[Event]) {
         self.time = proposal.at;
         if let Some(id) = proposal.request {
-            // The network of published ports may come before the service that needs it.
+            // Take the last creation: the ingress network may be created before the service that needs it.
             let created = proposal
                 .changes
                 .iter()
@@ -117,7 +117,7 @@ impl Store {
     }
 }
 
-/// One proposal being applied; its events are also what takes it back.
+/// A proposal that is being applied. Its events also serve as the undo log.
 struct Run<'a> {
     tables: &'a mut Tables,
     index: u64,
@@ -177,7 +177,7 @@ impl Run<'_> {
             Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
                 self.change_claim(change)
             }
-            // Beside the objects: see `Store::remember`.
+            // The format is not an object; see `Store::remember`.
             Change::RaiseFormat { .. } => Ok(()),
         }
     }

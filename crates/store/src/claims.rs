@@ -31,8 +31,8 @@ impl Store {
         self.tables.claims.values()
     }
 
-    /// The claims that tie a task to the node that it is placed on. One that was placed before a claim was made elsewhere
-    /// has another volume of that name.
+    /// The claims that tie a task to its node. A task that was placed before the volume was claimed on another node has
+    /// a different volume with the same name.
     pub fn claims_held_by(&self, task: &Task) -> Vec<&Arc<Claim>> {
         let mut claims = self.tables.claims_of(task);
         claims.retain(|claim| task.placed_on() == Some(&claim.node));

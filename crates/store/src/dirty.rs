@@ -1,33 +1,33 @@
-//! What a loop has to look at again: a hint gathered from events.
+//! The objects that a control loop must check again: a hint that is collected from events.
 
 use crate::{Changed, Event};
 use model::{NodeId, ServiceId, Task, TaskId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What changed since a loop last ran. Only a hint: a loop reads the state from the store, and must come to
-/// the same end when more than necessary is marked.
+/// What changed since a loop last ran. This is only a hint: a loop reads the state from the store, and must reach the
+/// same result if more than necessary is marked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dirty {
-    /// Look at all objects: a new leader, or events that were missed.
+    /// Check all objects, after a leader change or missed events.
     pub everything: bool,
-    /// The cluster object changed (the history limit is there).
+    /// The cluster object, which holds the history limit, changed.
     pub cluster: bool,
-    /// Services that changed, were removed, or of which a task changed.
+    /// Services that changed, were removed, or have a task that changed.
     pub services: BTreeSet<ServiceId>,
-    /// Nodes that changed or were removed (not those of which only a task changed). They concern all services
-    /// that have nodes for slots ([`crate::Store::global_services`]).
+    /// Nodes that changed or were removed, excluding those where only a task changed. They affect all
+    /// [`crate::Store::global_services`].
     pub nodes: BTreeSet<NodeId>,
     /// Tasks that changed or were removed.
     pub tasks: BTreeSet<TaskId>,
     /// A volume claim changed.
     pub claims: bool,
-    /// A task gave up its place on some node: a task that found no node may find one now.
+    /// A task freed capacity on some node, so a pending task may now fit.
     pub room: bool,
 }
 
 impl Dirty {
-    /// Everything has to be looked at.
+    /// Marks everything.
     pub fn everything() -> Dirty {
         Dirty {
             everything: true,
@@ -35,12 +35,12 @@ impl Dirty {
         }
     }
 
-    /// Nothing has to be looked at.
+    /// Whether nothing is marked.
     pub fn is_empty(&self) -> bool {
         *self == Dirty::default()
     }
 
-    /// Takes what is marked, and leaves nothing marked.
+    /// Returns the marks and clears them.
     pub fn take(&mut self) -> Dirty {
         std::mem::take(self)
     }
@@ -68,9 +68,9 @@ impl Dirty {
             }
             // Services are checked for their secrets and configs when they are written; a loop needs none of them.
             Event::SecretOrConfig(_) => {}
-            // Whoever waits for an address is tried again when one is free.
+            // Tasks and services that wait for an address are retried when one may be free.
             Event::Network(_) => self.room = true,
-            // It concerns the tasks on its node, and those that wait for one.
+            // A claim affects the tasks on its node, and those that wait for a node.
             Event::Claim(Changed { old, new, .. }) => {
                 self.claims = true;
                 let claims = old.iter().chain(new);
@@ -81,15 +81,15 @@ impl Dirty {
                 if let Some(task) = new.as_ref().or(old.as_ref()) {
                     self.services.insert(task.service.clone());
                 }
-                self.room |= places(old.as_ref()) > places(new.as_ref());
+                self.room |= occupancy(old.as_ref()) > occupancy(new.as_ref());
             }
         }
     }
 }
 
-/// What a task takes on its node, as numbers that fall when it gives something up: its resources, and its
-/// place among the tasks that the scheduler spreads.
-fn places(task: Option<&Arc<Task>>) -> u8 {
+/// A measure of what a task occupies on its node. It decreases when the task releases its resources or stops counting
+/// for the scheduler's spread.
+fn occupancy(task: Option<&Arc<Task>>) -> u8 {
     task.map_or(0, |t| {
         u8::from(t.holds_resources()) + u8::from(t.holds_resources() && t.is_wanted())
     })

@@ -14,7 +14,7 @@ pub enum Event {
     Task(Changed<Task>),
     /// A node.
     Node(Changed<Node>),
-    /// A secret or a config: which of the two is in the object.
+    /// A secret or a config. The object has the kind.
     SecretOrConfig(Changed<SecretOrConfig>),
     /// A network.
     Network(Changed<Network>),

@@ -1,13 +1,13 @@
-//! Where tasks of a service failed lately, so that the scheduler can try another node.
+//! The nodes on which a service's tasks failed recently, so that the scheduler can try another node.
 //!
-//! The tasks themselves cannot tell: a slot keeps few of them. Docker's leader remembers this in memory and
-//! forgets it when the leader changes; here it is part of the replicated state.
+//! This cannot be derived from the tasks, because a slot keeps only a few. Docker's leader keeps it in memory and loses
+//! it on a leader change; here it is part of the replicated state.
 
 use model::snapshot::NodeFailures;
 use model::{NodeId, ServiceId, Task, TaskState, Timestamp};
 use std::collections::BTreeMap;
 
-/// Failures remembered per service and node, the newest: the scheduler asks whether there are this many.
+/// The number of recent failures kept per service and node. The scheduler checks whether it has been reached.
 pub const MAX_FAILURES_PER_NODE: usize = 5;
 
 #[derive(Clone, Debug, Default)]
@@ -22,10 +22,10 @@ struct OfService {
 }
 
 impl Failures {
-    /// Notes that `task`, which was not over before, ended.
+    /// Records that `task` has just ended.
     pub(crate) fn note_end(&mut self, task: &Task, at: Timestamp) {
         let failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
-        // A task of a global service can only go to its node: its failures say nothing about other tasks.
+        // A global task can only run on its own node, so its failures are irrelevant to other tasks.
         let counts = failed && task.slot > 0;
         let Some(node) = task.node.as_ref().filter(|_| counts) else {
             return;

@@ -1,4 +1,4 @@
-//! What a user writes for an object: a full id, else a full name, else a unique prefix of an id (Docker's rule).
+//! Resolves a user's reference to an object as Docker does: a full ID, then a full name, then a unique ID prefix.
 
 use crate::Store;
 use model::{Network, Node, SecretOrConfig, SecretOrConfigKind, Service, Task};
@@ -6,7 +6,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Why a reference names no object. The texts are Docker's.
+/// Why a reference could not be resolved. The texts are Docker's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FindError {
     /// Nothing has this id, name, or prefix.
@@ -14,17 +14,17 @@ pub enum FindError {
     NotFound {
         /// `service`, `task`, `node`, `secret`, `config`.
         kind: &'static str,
-        /// What was looked for.
+        /// The reference.
         reference: String,
     },
-    /// More than one object has it as its name, or begins with it.
+    /// More than one object has this name or ID prefix.
     #[error("{kind} {reference} is ambiguous ({matches} matches found)")]
     Ambiguous {
         /// `service`, `task`, `node`, `secret`, `config`.
         kind: &'static str,
-        /// What was looked for.
+        /// The reference.
         reference: String,
-        /// How many there are.
+        /// The number of matches.
         matches: usize,
     },
 }

@@ -37,7 +37,7 @@ pub(crate) fn ensure(holds: bool, text: &'static str) -> Result<(), Refusal> {
     holds.then_some(()).ok_or(Refusal::Invariant(text))
 }
 
-/// The client read the version that is there.
+/// Checks that the client read the current version.
 pub(crate) fn version(is: u64, read: u64) -> Result<(), Refusal> {
     if is == read {
         Ok(())
@@ -54,8 +54,8 @@ pub(crate) fn slot_key(new: &NewTask) -> SlotKey {
     }
 }
 
-/// Labelled join tokens have names of their own, and are not too many.
-pub(crate) fn tokens_are_sound(tokens: &[LabelledToken]) -> Result<(), Refusal> {
+/// Checks that labelled join tokens have unique names and do not exceed the limit.
+pub(crate) fn tokens_are_valid(tokens: &[LabelledToken]) -> Result<(), Refusal> {
     ensure(
         tokens.len() <= MAX_LABELLED_TOKENS,
         "there are too many join tokens: remove those that are not used any more",
@@ -97,8 +97,8 @@ impl Tables {
         network.ok_or_else(|| not_found("network", id.as_str()))
     }
 
-    /// Its name, its number and its addresses are its own.
-    pub(crate) fn network_is_apart(&self, new: &Network) -> Result<(), Refusal> {
+    /// Checks that the network's name, VNI and subnets are not in use.
+    pub(crate) fn network_has_no_conflict(&self, new: &Network) -> Result<(), Refusal> {
         if self.indexes.network_names.contains_key(&new.spec.name) {
             return Err(Refusal::NameTaken {
                 kind: "network",
@@ -106,7 +106,7 @@ impl Tables {
             });
         }
         for other in self.networks.values() {
-            ensure(other.vni != new.vni, "two networks have the same number")?;
+            ensure(other.vni != new.vni, "two networks have the same VXLAN ID")?;
             let mut pairs = other
                 .subnets
                 .iter()
@@ -125,13 +125,13 @@ impl Tables {
         let mut taken = self.indexes.taken_on(id);
         let ends = |holder: &Holder| match holder {
             Holder::Node(_) => true,
-            // A node that is down cannot say that its containers have ended.
+            // A down node cannot report that its containers have exited.
             Holder::StandaloneContainer(node, _) => self
                 .nodes
                 .get(node)
                 .is_none_or(|node| node.status.state == NodeState::Down),
             Holder::Service(_) => false,
-            // It may take a while until it has ended; its host keeps the network for so long.
+            // The task may take a while to stop. Its host keeps the network until then.
             Holder::Task(task) => !self.is_meant_to_run(task),
         };
         ensure(
@@ -140,13 +140,13 @@ impl Tables {
         )
     }
 
-    /// The tasks of a service that was just removed still count as wanted, until the orchestrator has had its turn.
+    /// Checks the service too: a removed service's tasks still count as wanted until the orchestrator runs.
     pub(crate) fn is_meant_to_run(&self, id: &TaskId) -> bool {
         let task = self.tasks.get(id);
         task.is_some_and(|task| task.is_wanted() && self.services.contains_key(&task.service))
     }
 
-    /// Addresses that an object is to have are those of their networks, and nobody else has them.
+    /// Checks that the addresses belong to their networks and have no other holder.
     pub(crate) fn addresses_are_free(
         &self,
         attachments: &[Attachment],
@@ -161,31 +161,31 @@ impl Tables {
                     subnets
                         .iter()
                         .any(|s| s.net.contains(&address) && s.gateway != address),
-                    "an address is not one of its network",
+                    "an address does not belong to its network",
                 )?;
                 let taken = (attachment.network.clone(), address);
                 let other = self.indexes.taken.get(&taken);
                 ensure(
                     other.is_none_or(|other| other == holder),
-                    "two have the same address on a network",
+                    "an address is already in use on the network",
                 )?;
             }
         }
         Ok(())
     }
 
-    /// The same for hosts.
-    pub(crate) fn host_places_are_free(
+    /// As `addresses_are_free`, for host endpoints.
+    pub(crate) fn host_addresses_are_free(
         &self,
         network: &Network,
         hosts: &[HostPlace],
     ) -> Result<(), Refusal> {
-        hosts.iter().try_for_each(|place| {
+        hosts.iter().try_for_each(|host| {
             let attachment = Attachment {
                 network: network.id.clone(),
-                addresses: place.addresses.clone(),
+                addresses: host.addresses.clone(),
             };
-            let holder = Holder::Node(place.node.clone());
+            let holder = Holder::Node(host.node.clone());
             self.addresses_are_free(&[attachment], &holder)
         })
     }
@@ -198,7 +198,7 @@ impl Tables {
         self.known_node(&standalone_container.node)?;
         ensure(
             network.spec.attachable,
-            "only tasks join a network that is not attachable",
+            "only tasks can join a network that is not attachable",
         )?;
         let known = network
             .standalone_containers
@@ -218,7 +218,7 @@ impl Tables {
         self.addresses_are_free(&[attachment], &holder)
     }
 
-    /// Nobody else has the ports that all hosts publish for a service.
+    /// Checks that no other service has these ingress ports.
     pub(crate) fn ports_are_free(
         &self,
         service: &ServiceId,
@@ -252,8 +252,8 @@ impl Tables {
         Ok(())
     }
 
-    /// All secrets and configs that tasks of `spec` need exist.
-    pub(crate) fn secrets_and_configs_are_there(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
+    /// Checks that all secrets and configs that `spec` needs exist.
+    pub(crate) fn secrets_and_configs_exist(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
         let used = secret_or_config::used_by(&spec.task.container);
         used.iter().try_for_each(|id| {
             self.known_secret_or_config(id)?;
@@ -293,7 +293,7 @@ impl Tables {
         if service.spec.mode.is_global() {
             ensure(
                 new.slot == 0,
-                "a task of a global service has a node for its slot",
+                "a task of a global service cannot have a slot number",
             )?;
             let node = new.node.as_ref();
             let node = node.ok_or(Refusal::Invariant(
@@ -309,11 +309,11 @@ impl Tables {
         }
         ensure(
             new.desired <= DesiredState::Complete,
-            "a task that nobody wants is not created",
+            "a task cannot be created with the desired state shutdown or remove",
         )?;
         ensure(
             new.desired != DesiredState::Complete || service.spec.mode.is_job(),
-            "only a task of a job is to run to its end",
+            "only a task of a job can have the desired state complete",
         )?;
         Ok(service)
     }
@@ -336,11 +336,11 @@ impl Tables {
         )?;
         ensure(
             task.is_wanted(),
-            "a task that is not wanted any more is not assigned to a node",
+            "a task that is not wanted any more cannot be assigned to a node",
         )?;
         ensure(
             task.node.as_ref().is_none_or(|own| own == node),
-            "a task that has to go to one node is not assigned to another one",
+            "a task that is bound to one node cannot be assigned to another",
         )?;
         let node = self.known_node(node)?;
         ensure(
@@ -349,11 +349,11 @@ impl Tables {
         )?;
         ensure(
             node.spec.availability == Availability::Active,
-            "the node of an assignment takes no new tasks",
+            "the node of an assignment accepts no new tasks",
         )?;
         ensure(
             self.claims_of(task).iter().all(|c| c.node == node.id),
-            "a task is not assigned to another node than the one that has its claimed volume",
+            "a task can only be assigned to the node that has its claimed volume",
         )?;
         let on_node = self.indexes.nodes.get(&node.id);
         let mut usage = on_node.map(|n| n.usage).unwrap_or_default();
@@ -366,20 +366,20 @@ impl Tables {
         }
         ensure(
             fits(&node, usage.reserved, task.spec.reservations()),
-            "the node of an assignment has not enough resources left",
+            "the node of an assignment does not have enough resources left",
         )?;
         ensure(
             covers(generic, task.spec.generic_reservations()),
-            "the generic resources of an assignment are not those that the task asks for",
+            "the generic resources of an assignment do not match the task's request",
         )?;
         ensure(
             in_use.is_free(&node, generic),
-            "the generic resources of an assignment are not there, or another task has them",
+            "the generic resources of an assignment do not exist or are in use by another task",
         )?;
         Ok(node)
     }
 
-    /// A node that is down learns of it when it returns: a task that its assignments do not name is stopped.
+    /// A task on a down node may be removed: when the node returns, it stops any task that its assignments do not name.
     pub(crate) fn task_may_be_removed(&self, task: &Task) -> Result<(), Refusal> {
         let is_down = |id: &NodeId| {
             let node = self.nodes.get(id);
@@ -387,7 +387,7 @@ impl Tables {
         };
         ensure(
             task.status.state.is_terminal() || task.placed_on().is_none_or(is_down),
-            "a task that may run on its node cannot be forgotten",
+            "a task that may still run on its node cannot be removed",
         )
     }
 
@@ -399,11 +399,11 @@ impl Tables {
         let on_node = self.indexes.nodes.get(&node.id);
         ensure(
             on_node.is_none_or(|n| n.tasks.values().all(|t| !t.may_run())),
-            "a node with tasks that are not over cannot be removed",
+            "a node with tasks that have not ended cannot be removed",
         )
     }
 
-    /// No slot has more wanted tasks than an update in the order start-first needs.
+    /// Checks that the slot has no more wanted tasks than a start-first update needs.
     pub(crate) fn slot_is_not_crowded(
         &self,
         service: &ServiceId,
@@ -414,7 +414,7 @@ impl Tables {
         let wanted = tasks.map_or(0, |tasks| tasks.iter().filter(|t| t.is_wanted()).count());
         ensure(
             wanted <= MAX_WANTED_PER_SLOT,
-            "a slot would have more tasks than one and its replacement",
+            "a slot cannot have more than one task and its replacement",
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Indexes over the tables: all of them follow from the objects, so a snapshot does not carry them.
+//! Indexes over the tables. All are derived from the objects, so a snapshot does not carry them.
 
 use crate::{GenericUse, Usage};
 use model::network::{Attachment, Endpoint, Protocol, PublishMode};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub(crate) struct Indexes {
     /// Services by lower-case name.
     pub(crate) names: BTreeMap<String, ServiceId>,
-    /// Services that have nodes for slots.
+    /// Global services and global jobs.
     pub(crate) global: BTreeSet<ServiceId>,
     /// Services that wait for their dependencies.
     pub(crate) held: BTreeSet<ServiceId>,
@@ -22,15 +22,15 @@ pub(crate) struct Indexes {
     pub(crate) secret_or_config_names: BTreeMap<(SecretOrConfigKind, String), SecretOrConfigId>,
     /// Networks by name.
     pub(crate) network_names: BTreeMap<String, NetworkId>,
-    /// Who has which address on a network.
+    /// The holder of each address on each network.
     pub(crate) taken: BTreeMap<(NetworkId, IpAddr), Holder>,
-    /// Ports that all hosts publish, with their service.
+    /// Ingress ports, with their service.
     pub(crate) ports: BTreeMap<(Protocol, u16), ServiceId>,
-    /// Services whose present specification uses a secret or config; no entry is none.
+    /// The services whose current spec uses each secret or config. Unused ones have no entry.
     pub(crate) secret_or_config_users: BTreeMap<SecretOrConfigId, BTreeSet<ServiceId>>,
-    /// Tasks by service, also of services that are gone.
+    /// Tasks by service, including removed services.
     pub(crate) services: BTreeMap<ServiceId, OfService>,
-    /// Tasks by node, also of nodes that are gone.
+    /// Tasks by node, including removed nodes.
     pub(crate) nodes: BTreeMap<NodeId, OnNode>,
     /// Wanted tasks in state NEW.
     pub(crate) new: BTreeMap<TaskId, Arc<Task>>,
@@ -38,16 +38,16 @@ pub(crate) struct Indexes {
     pub(crate) pending: BTreeMap<(ServiceId, u64), Group>,
 }
 
-/// Who has an address.
+/// The holder of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// It is a virtual address.
+    /// A service, as its virtual address.
     Service(ServiceId),
     /// A task that may run.
     Task(TaskId),
     /// A host itself.
     Node(NodeId),
-    /// The container with this id on a node, which is no task.
+    /// The standalone container with this ID on a node.
     StandaloneContainer(NodeId, String),
 }
 
@@ -55,7 +55,7 @@ pub enum Holder {
 pub(crate) struct OfService {
     /// Per slot, oldest first.
     pub(crate) slots: BTreeMap<SlotKey, Vec<Arc<Task>>>,
-    /// Active tasks per node; no entry is none.
+    /// Active tasks per node. Nodes with none have no entry.
     pub(crate) active: BTreeMap<NodeId, u64>,
 }
 
@@ -76,10 +76,10 @@ fn addresses(attachments: &[Attachment]) -> impl Iterator<Item = (NetworkId, IpA
     })
 }
 
-/// Those that are written in the network itself.
+/// The addresses that are stored in the network object itself.
 fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, Holder)> {
     let hosts = network.hosts.iter();
-    let hosts = hosts.map(|place| (&place.addresses, Holder::Node(place.node.clone())));
+    let hosts = hosts.map(|host| (&host.addresses, Holder::Node(host.node.clone())));
     let standalone_containers = network.standalone_containers.iter();
     let standalone_containers = standalone_containers.map(|(id, g)| {
         (
@@ -95,7 +95,7 @@ fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, 
         })
 }
 
-/// What all hosts publish for a service.
+/// A service's ingress ports.
 fn published(endpoint: &Endpoint) -> impl Iterator<Item = (Protocol, u16)> {
     let ports = endpoint.ports.iter();
     let ports = ports.filter(|port| port.mode == PublishMode::Ingress);
@@ -141,7 +141,7 @@ impl Indexes {
         }
     }
 
-    fn give_addresses_back(&mut self, attachments: &[Attachment]) {
+    fn release_addresses(&mut self, attachments: &[Attachment]) {
         for taken in addresses(attachments) {
             self.taken.remove(&taken);
         }
@@ -150,7 +150,7 @@ impl Indexes {
     pub(crate) fn service_changed(&mut self, old: Option<&Service>, new: Option<&Service>) {
         if let Some(old) = old {
             self.names.remove(&old.spec.name.to_ascii_lowercase());
-            self.give_addresses_back(&old.endpoint.addresses);
+            self.release_addresses(&old.endpoint.addresses);
             for port in published(&old.endpoint) {
                 self.ports.remove(&port);
             }
@@ -207,7 +207,7 @@ impl Indexes {
         if let Some(old) = old {
             self.leave_queues(old);
             if old.may_run() {
-                self.give_addresses_back(&old.attachments);
+                self.release_addresses(&old.attachments);
             }
             self.leave_node(old, new.and_then(|n| n.node.as_ref()));
             if new.is_none() {
@@ -265,7 +265,7 @@ impl Indexes {
         }
     }
 
-    /// Takes the task off its node's sums, and off its list unless it stays there.
+    /// Subtracts the task from its node's usage, and removes it from the node's list unless it stays there.
     fn leave_node(&mut self, task: &Task, next: Option<&NodeId>) {
         let Some(node) = &task.node else { return };
         if let Some(on_node) = self.nodes.get_mut(node) {
@@ -302,11 +302,11 @@ impl Indexes {
             }
             TaskState::Pending => {
                 let group = (task.service.clone(), task.spec_version);
-                let place = (task.slot, task.id.clone());
+                let key = (task.slot, task.id.clone());
                 self.pending
                     .entry(group)
                     .or_default()
-                    .insert(place, task.clone());
+                    .insert(key, task.clone());
             }
             _ => {}
         }

@@ -1,8 +1,8 @@
 //! Replicated tables with indexes: applies changes at a log index, emits events, gives read views. Pure.
 //!
-//! One [`Store`] per manager. [`Store::apply`] is its only writer: it takes what the log says, applies each
-//! proposal whole or refuses it alone, and gives the same result on every manager, since it reads no clock,
-//! makes no ids and keeps only ordered maps. Objects are shared ([`std::sync::Arc`]) and never changed in place.
+//! Each manager has one [`Store`]. [`Store::apply`] is its only writer: it applies each proposal of a log entry
+//! atomically or refuses it. The result is the same on every manager, because it reads no clock, generates no IDs and
+//! uses only ordered maps. Objects are shared ([`std::sync::Arc`]) and never changed in place.
 #![forbid(unsafe_code)]
 
 mod apply;
@@ -60,7 +60,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// A store to which nothing has been applied.
+    /// An empty store.
     pub fn new() -> Store {
         Store::default()
     }
@@ -75,7 +75,7 @@ impl Store {
         self.time
     }
 
-    /// The newest format of entries and snapshots that all managers read; 0 as long as it was never raised.
+    /// The newest format of entries and snapshots that all managers can read; 0 until it is first raised.
     pub fn format(&self) -> u32 {
         self.format
     }

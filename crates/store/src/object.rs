@@ -1,4 +1,4 @@
-//! What all replicated objects have in common: one table, one kind of event and one way to write for each of them.
+//! What all replicated objects have in common: each type has one table, one kind of event and one write path.
 
 use crate::Event;
 use crate::tables::Tables;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 /// An object of the replicated state.
 pub trait Object: Clone {
-    /// What names it.
+    /// The type of its ID.
     type Id: Clone + Ord + fmt::Debug;
     /// Its id.
     fn id(&self) -> &Self::Id;
     /// Its versions and times.
     fn meta(&self) -> &Meta;
-    /// The same, for the store alone.
+    /// Its mutable metadata. Only the store uses this.
     fn meta_mut(&mut self) -> &mut Meta;
 }
 
@@ -52,34 +52,34 @@ objects! {
 /// What happened to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It is new.
+    /// It was created.
     Created,
-    /// It was there before and still is.
+    /// It was updated.
     Updated {
         /// Its specification was written (and its version is new); otherwise only its status was.
         spec: bool,
     },
-    /// It is gone.
+    /// It was removed.
     Removed,
 }
 
-/// One change of one object, with the object before and after it. `old` is absent for a new object, `new` for a removed one.
+/// A change to one object. `old` is absent for a new object, and `new` for a removed one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Changed<T: Object> {
-    /// Which.
+    /// The object's ID.
     pub id: T::Id,
     /// What happened.
     pub kind: Kind,
-    /// Before.
+    /// The object before the change.
     pub old: Option<Arc<T>>,
-    /// After.
+    /// The object after the change.
     pub new: Option<Arc<T>>,
 }
 
 /// Objects of one kind.
 pub(crate) type Table<T> = BTreeMap<<T as Object>::Id, Arc<T>>;
 
-/// Puts `new` in the place of what is there.
+/// Replaces the table's entry for `id` with `new`.
 pub(crate) fn replace<T: Object>(
     table: &mut Table<T>,
     id: T::Id,
@@ -100,6 +100,6 @@ pub(crate) fn replace<T: Object>(
 
 /// An object with its table.
 pub(crate) trait Stored: Object {
-    /// Puts `new` in its place and keeps the indexes: the only way into the tables.
+    /// Stores `new` and updates the indexes. This is the only write path to the tables.
     fn set(tables: &mut Tables, id: Self::Id, new: Option<Arc<Self>>) -> Event;
 }

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 impl Store {
-    /// The cluster object; absent before the first entry of a cluster's life.
+    /// The cluster object; absent before the cluster's first entry.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.tables.cluster()
     }
@@ -24,7 +24,7 @@ impl Store {
     pub fn services(&self) -> impl ExactSizeIterator<Item = &Arc<Service>> {
         self.tables.services.values()
     }
-    /// The service with this name, compared without case.
+    /// The service with this name, ignoring case.
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
         let id = self.tables.indexes.names.get(&name.to_ascii_lowercase())?;
         self.tables.services.get(id)
@@ -36,8 +36,7 @@ impl Store {
         ids.filter_map(|id| self.tables.services.get(id))
     }
 
-    /// Services that have nodes for slots (global services and global jobs), by id: a node that changed concerns
-    /// all of them.
+    /// Global services and global jobs, by ID. A change to any node affects all of them.
     pub fn global_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         let ids = self.tables.indexes.global.iter();
         ids.filter_map(|id| self.tables.services.get(id))
@@ -56,19 +55,19 @@ impl Store {
         let id = self.tables.indexes.network_names.get(name)?;
         self.tables.networks.get(id)
     }
-    /// Who has an address on a network.
+    /// The holder of an address on a network.
     pub fn holder_of(&self, network: &NetworkId, address: IpAddr) -> Option<&Holder> {
         let taken = (network.clone(), address);
         self.tables.indexes.taken.get(&taken)
     }
-    /// Addresses on a network that somebody has, in their order.
+    /// The addresses in use on a network, in order.
     pub fn taken_on<'a>(
         &'a self,
         network: &NetworkId,
     ) -> impl Iterator<Item = (IpAddr, &'a Holder)> + use<'a> {
         self.tables.indexes.taken_on(network)
     }
-    /// The service for which all hosts publish a port.
+    /// The service that publishes this ingress port.
     pub fn publisher(&self, protocol: Protocol, port: u16) -> Option<&ServiceId> {
         self.tables.indexes.ports.get(&(protocol, port))
     }
@@ -85,7 +84,7 @@ impl Store {
         let secrets_and_configs = self.tables.secrets_and_configs.values();
         secrets_and_configs.filter(move |p| p.kind == kind)
     }
-    /// The secret or config with this name, compared without case.
+    /// The secret or config with this name, ignoring case.
     pub fn secret_or_config_by_name(
         &self,
         kind: SecretOrConfigKind,
@@ -95,7 +94,7 @@ impl Store {
         let id = self.tables.indexes.secret_or_config_names.get(&key)?;
         self.tables.secrets_and_configs.get(id)
     }
-    /// Services whose present specification uses a secret or config, by id.
+    /// The services whose current spec uses a secret or config, by ID.
     pub fn services_using<'a>(
         &'a self,
         id: &SecretOrConfigId,
@@ -113,7 +112,7 @@ impl Store {
     pub fn is_meant_to_run(&self, id: &TaskId) -> bool {
         self.tables.is_meant_to_run(id)
     }
-    /// The [`Task::predecessor`] whose end `task` still waits for, and whose ports and reservations it may therefore count on.
+    /// The [`Task::predecessor`] that `task` still waits for, and whose ports and reservations it may therefore share.
     pub fn predecessor(&self, task: &Task) -> Option<&Arc<Task>> {
         self.tables.predecessor(task)
     }
@@ -121,7 +120,7 @@ impl Store {
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Arc<Task>> {
         self.tables.tasks.values()
     }
-    /// Tasks of a service (also of one that is gone), by slot, oldest first within a slot.
+    /// The tasks of a service (even a removed one), by slot, oldest first within a slot.
     pub fn tasks_of_service<'a>(
         &'a self,
         id: &ServiceId,
@@ -144,11 +143,11 @@ impl Store {
             .and_then(|s| s.slots.get(slot))
             .map_or(&[], Vec::as_slice)
     }
-    /// Ids of services that have tasks, in order; among them services that are gone.
+    /// The IDs of the services that have tasks, in order, including removed services.
     pub fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
         self.tables.indexes.services.keys()
     }
-    /// Tasks that are or were placed on a node (also on one that is gone), and those that have to go there, by id.
+    /// The tasks that are or were placed on a node (even a removed one), or are bound to it, by ID.
     pub fn tasks_on_node<'a>(
         &'a self,
         id: &NodeId,
@@ -181,17 +180,17 @@ impl Store {
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Arc<Node>> {
         self.tables.nodes.values()
     }
-    /// What the tasks on a node take together.
+    /// The total usage of the tasks on a node.
     pub fn node_usage(&self, id: &NodeId) -> Usage {
         let on_node = self.tables.indexes.nodes.get(id);
         on_node.map(|n| n.usage).unwrap_or_default()
     }
-    /// Generic resources of a node that its tasks have; absent when they have none.
+    /// The generic resources that a node's tasks use; absent if they use none.
     pub fn generic_use(&self, id: &NodeId) -> Option<&GenericUse> {
         let on_node = self.tables.indexes.nodes.get(id)?;
         Some(&on_node.generic).filter(|generic| !generic.is_empty())
     }
-    /// Tasks of a service that are placed on a node, not over, and still wanted.
+    /// The number of a service's tasks on a node that are placed, not terminal, and still wanted.
     pub fn active_on(&self, service: &ServiceId, node: &NodeId) -> u64 {
         let of_service = self.tables.indexes.services.get(service);
         of_service
@@ -199,7 +198,7 @@ impl Store {
             .copied()
             .unwrap_or(0)
     }
-    /// Nodes that have tasks of a service as in [`Store::active_on`], by id, each with how many.
+    /// The nodes with active tasks of a service, by ID, each with its [`Store::active_on`] count.
     pub fn active_nodes<'a>(
         &'a self,
         service: &ServiceId,
@@ -208,8 +207,8 @@ impl Store {
         let active = of_service.into_iter().flat_map(|s| &s.active);
         active.map(|(node, count)| (node, *count))
     }
-    /// Nodes of which something changed after `index` that placement depends on: the object itself, or what is
-    /// placed there; with each comes whether it was the object. A node may come more than once. Absent when that is not known any more, or not yet.
+    /// The nodes with a change after `index` that affects placement, each with whether the node object itself changed
+    /// rather than its tasks. A node may appear more than once. Absent if `index` is too old or in the future.
     pub fn nodes_touched_since(&self, index: u64) -> Option<impl Iterator<Item = (&NodeId, bool)>> {
         self.touched.since(index).filter(|_| index <= self.index)
     }
@@ -232,8 +231,8 @@ impl Store {
         self.failures.at(service, spec_version, node)
     }
 
-    /// A client's request that was applied, if it is one of the last [`crate::MAX_REQUESTS`]. Whoever repeats
-    /// a request asks here before anything else: it may have been carried out although nobody heard of it.
+    /// An applied client request, if it is one of the last [`crate::MAX_REQUESTS`]. A retry must check this first,
+    /// because the request may have been applied although its response was lost.
     pub fn applied_request(&self, id: RequestId) -> Option<&AppliedRequest> {
         self.requests.get(id)
     }

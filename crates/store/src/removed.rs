@@ -13,14 +13,14 @@ pub const REMEMBERED_BEYOND: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Removed(BTreeMap<NodeId, Timestamp>);
 
 impl Removed {
-    /// A node was removed at `at`. Those whose time has come are forgotten.
+    /// Records that a node was removed at `at`, and drops expired entries.
     pub(crate) fn insert(&mut self, node: NodeId, at: Timestamp, spec: &ClusterSpec) {
         self.0.retain(|_, until| *until > at);
         self.0
             .insert(node, at + spec.node_cert_expiry + REMEMBERED_BEYOND);
     }
 
-    /// It came back with a join token, as the same node.
+    /// Drops the entry of a node that has rejoined with a join token under the same ID.
     pub(crate) fn forget(&mut self, node: &NodeId) {
         self.0.remove(node);
     }

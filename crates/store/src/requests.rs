@@ -1,11 +1,11 @@
-//! Which clients' requests have been applied: the same request is applied once, however often it is proposed.
+//! The client requests that have been applied. A request is applied only once, however often it is proposed.
 
 use model::change::RequestId;
 use model::snapshot::AppliedRequest;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Applied requests that are remembered. A client tries again for some seconds at most; at 2,000 writes per
-/// second this is a quarter of a minute, and it takes about 2 MiB.
+/// The number of applied requests that are kept. A client retries for a few seconds at most; at 2,000 writes per second
+/// this covers a quarter of a minute, and takes about 2 MiB.
 pub const MAX_REQUESTS: usize = 32_768;
 
 /// The last [`MAX_REQUESTS`] applied requests. Refused ones are not kept: they had no effect, and may be tried again.

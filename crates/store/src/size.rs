@@ -1,21 +1,22 @@
-//! About how large the state is: a running sum, so that it can be refused to grow long before a snapshot of it is more than
-//! managers can hold and send.
+//! A running estimate of the state's size, so that growth can be refused long before a snapshot is too large for
+//! managers to hold and send.
 //!
-//! The sum is an upper estimate of a snapshot's bytes. Specifications are measured by the length of their debug text: every field
-//! that they will ever have is in it, names and all.
+//! The sum is an upper estimate of a snapshot's size. A spec is measured by the length of its `Debug` output, which
+//! includes every current and future field, with its name.
 
 use crate::{Changed, Event, Store};
 use model::{Change, Claim, Network, Node, SecretOrConfig, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
-/// Most bytes that clients may fill: a new manager gets as much within seconds on a usual network, and a manager needs some
-/// times as much memory while it takes the state in. It is thousands of services, or a thousand secrets of the largest size.
+/// The maximum size of the state. A new manager receives this much within seconds on a typical network, and needs
+/// several times as much memory while loading it. It fits thousands of services, or a thousand secrets of the largest
+/// size.
 pub const MAX_STATE_BYTES: u64 = 512 << 20;
 
-/// An object besides its texts: ids, times, numbers.
+/// The size of an object without its strings: IDs, times and numbers.
 const OBJECT: u64 = 256;
-/// A task besides the texts of its status; its specification is its service's.
+/// The size of a task without its status strings. Its spec is counted with its service.
 const TASK: u64 = 600;
 
 struct Length(u64);
@@ -38,7 +39,7 @@ fn spec(spec: &ServiceSpec) -> u64 {
     length(spec)
 }
 
-/// The specifications that a snapshot has of a service, some of them more than once.
+/// The specs that a snapshot stores for a service, some of them more than once.
 fn specs(service: &Service) -> impl Iterator<Item = &Arc<ServiceSpec>> {
     let history = service.history.iter().map(|revision| &revision.spec);
     let others = history.chain(&service.previous_spec);
@@ -46,13 +47,13 @@ fn specs(service: &Service) -> impl Iterator<Item = &Arc<ServiceSpec>> {
     others.chain([&service.spec, &service.spec])
 }
 
-/// All that depends on the specifications; progress is within the constant.
+/// The size of a service. The constant covers its update status.
 fn service(service: &Service) -> u64 {
     OBJECT + specs(service).map(|s| spec(s)).sum::<u64>()
 }
 
-/// The same before and after a change, without what is in both: measuring a specification takes microseconds, and an update
-/// changes one of many.
+/// A service's size before and after a change, without the specs that are in both. Measuring a spec takes microseconds,
+/// and an update changes only one of many.
 fn both_services(old: Option<&Service>, new: Option<&Service>) -> (u64, u64) {
     let mut left: Vec<&Arc<ServiceSpec>> = old.into_iter().flat_map(specs).collect();
     let mut added = Vec::new();
@@ -99,7 +100,7 @@ fn claim(claim: &Claim) -> u64 {
     OBJECT + (claim.volume.len() + claim.host.len() + claim.service.len()) as u64
 }
 
-/// Bytes of what an event is about, before and after.
+/// The size of an event's object before and after the change.
 fn of_event(event: &Event) -> (u64, u64) {
     fn both<T>(old: Option<&T>, new: Option<&T>, size: fn(&T) -> u64) -> (u64, u64) {
         (old.map_or(0, size), new.map_or(0, size))
@@ -124,13 +125,13 @@ fn of_event(event: &Event) -> (u64, u64) {
 }
 
 impl Store {
-    /// About the bytes of a snapshot; compare with [`MAX_STATE_BYTES`].
+    /// The approximate size of a snapshot in bytes; compare with [`MAX_STATE_BYTES`].
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// About how much the state grows by these changes, with the tasks that will come of them. Nothing for what only
-    /// removes.
+    /// The approximate growth of the state from these changes, including the tasks that they will cause. Changes that
+    /// only remove count as zero.
     pub fn growth(&self, changes: &[Change]) -> u64 {
         changes.iter().map(|change| self.growth_by(change)).sum()
     }

@@ -67,7 +67,7 @@ impl Store {
         }
         store.size = store.measure();
         if store.time == Timestamp::default() {
-            // Snapshots of 0.1.0 do not say it; it was not before this.
+            // Snapshots of 0.1.0 have no time, so use the newest change as a lower bound.
             store.time = store.newest_change();
         }
         store

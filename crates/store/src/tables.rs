@@ -81,7 +81,7 @@ impl Tables {
         self.clusters.values().next()
     }
 
-    /// Takes back what `event` says was done. Events are taken back newest first.
+    /// Undoes `event`. Events must be undone newest first.
     pub(crate) fn undo(&mut self, event: Event) {
         match event {
             Event::Cluster(changed) => Cluster::set(self, changed.id, changed.old),

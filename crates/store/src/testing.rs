@@ -1,4 +1,4 @@
-//! A store with short words for what tests do to it.
+//! A test fixture: a store with shorthands for common changes.
 
 use crate::{Applied, Store};
 use model::cluster::{JoinSecret, RootCa};
@@ -11,7 +11,7 @@ use model::{
 };
 use std::sync::Arc;
 
-pub(crate) struct Lab {
+pub(crate) struct Fixture {
     pub(crate) store: Store,
     pub(crate) last: Applied,
 }
@@ -106,26 +106,26 @@ pub(crate) fn set_desired(id: &str, desired: DesiredState) -> Change {
     }
 }
 
-impl Lab {
+impl Fixture {
     /// Service `s` (spec version 1), nodes `n1` and `n2`.
-    pub(crate) fn new() -> Lab {
-        Lab::with(spec("web"))
+    pub(crate) fn new() -> Fixture {
+        Fixture::with(spec("web"))
     }
 
-    pub(crate) fn with(spec: Arc<ServiceSpec>) -> Lab {
-        let mut lab = Lab {
+    pub(crate) fn with(spec: Arc<ServiceSpec>) -> Fixture {
+        let mut fixture = Fixture {
             store: Store::new(),
             last: Applied::default(),
         };
-        lab.must([Change::CreateService {
+        fixture.must([Change::CreateService {
             id: "s".into(),
             spec,
         }]);
-        lab.must([
+        fixture.must([
             Change::CreateNode(Box::new(node("n1"))),
             Change::CreateNode(Box::new(node("n2"))),
         ]);
-        lab
+        fixture
     }
 
     /// Applies one entry with one proposal. Its index is also its time in seconds.
@@ -153,7 +153,7 @@ impl Lab {
         assert_eq!(self.apply(changes), Ok(()));
     }
 
-    /// It is refused with a text that contains `text`, and nothing is changed.
+    /// Checks that the changes are refused with a message that contains `text`, and have no effect.
     #[track_caller]
     pub(crate) fn refused(&mut self, changes: impl Into<Vec<Change>>, text: &str) {
         let before = self.store.clone();
@@ -214,7 +214,7 @@ impl Lab {
     }
 }
 
-/// The first change of a cluster's life.
+/// The change that creates the cluster.
 pub(crate) fn cluster() -> Change {
     Change::CreateCluster(Box::new(Cluster {
         id: "c".into(),

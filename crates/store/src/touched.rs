@@ -1,24 +1,24 @@
-//! Nodes of which something changed that placement depends on, newest last: whoever keeps an order of all nodes
-//! follows it from here instead of looking at all of them again.
+//! A log of the nodes with changes that affect placement, newest last. Code that keeps all nodes in order can follow it
+//! instead of checking every node again.
 
 use crate::{Changed, Event};
 use model::{NodeId, Task};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Changes that are kept: some decisions of the scheduler, which looks after each of them; about 2 MiB.
+/// The number of changes kept (about 2 MiB): enough for several scheduler decisions, after each of which it is read.
 pub const MAX_TOUCHED: usize = 65_536;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Touched {
-    /// What happened after this index is here.
+    /// The ring has all changes after this index.
     after: u64,
     /// Index, node, and whether the node itself changed.
     ring: VecDeque<(u64, NodeId, bool)>,
 }
 
 impl Touched {
-    /// Nothing is known of what happened up to `index`.
+    /// An empty log that starts after `index`.
     pub(crate) fn from(index: u64) -> Touched {
         Touched {
             after: index,
@@ -60,7 +60,7 @@ impl Touched {
         }
     }
 
-    /// Absent when not all of it is known any more.
+    /// The changes after `index`; absent if some of them have been dropped.
     pub(crate) fn since(&self, index: u64) -> Option<impl Iterator<Item = (&NodeId, bool)>> {
         let begin = self.ring.partition_point(|(at, ..)| *at <= index);
         (index >= self.after).then(|| {
@@ -70,7 +70,7 @@ impl Touched {
     }
 }
 
-/// What a task takes on its node: where, and whether it is wanted there.
+/// The node on which a task holds resources, and whether the task is wanted.
 fn load(task: Option<&Arc<Task>>) -> Option<(&NodeId, bool)> {
     let task = task.filter(|t| t.holds_resources())?;
     Some((task.node.as_ref()?, task.is_wanted()))

@@ -1,15 +1,15 @@
-//! What tasks take on a node.
+//! The resources that tasks use on a node.
 
 use model::task::{GenericResource, GenericValue, Resources};
 use model::{Node, Task};
 use std::collections::BTreeMap;
 
-/// What the tasks on a node take together; generic resources are in [`GenericUse`].
+/// The total usage of the tasks on a node. Generic resources are in [`GenericUse`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Sum of the reservations of all tasks that are placed there and not over.
+    /// The sum of the reservations of all placed, non-terminal tasks.
     pub reserved: Resources,
-    /// Tasks that are placed there, not over, and still wanted: what the scheduler spreads.
+    /// The number of placed, non-terminal, wanted tasks. The scheduler spreads by it.
     pub active: u64,
 }
 
@@ -21,7 +21,7 @@ impl Usage {
         self.active += u64::from(task.is_wanted());
     }
 
-    /// Takes out what `task` counts for.
+    /// Subtracts the usage of `task`.
     pub fn subtract(&mut self, task: &Task) {
         let asked = task.spec.reservations();
         self.reserved.nano_cpus -= asked.nano_cpus;
@@ -30,8 +30,8 @@ impl Usage {
     }
 }
 
-/// Whether `node` can set aside `asked` beside what is `reserved` there. What is not asked for always fits,
-/// also on a node that has come back smaller than what was set aside on it.
+/// Whether `node` can reserve `asked` in addition to `reserved`. A resource that is not requested always fits, even on
+/// a node that has come back with less than is reserved on it.
 pub fn fits(node: &Node, reserved: Resources, asked: Resources) -> bool {
     let description = node.description.as_ref();
     let has = description.map(|d| d.resources).unwrap_or_default();
@@ -45,11 +45,11 @@ pub fn leaves_room(has: Resources, reserved: Resources, asked: Resources) -> boo
         && one(has.memory_bytes, reserved.memory_bytes, asked.memory_bytes)
 }
 
-/// Generic resources of a node that tasks have: of each kind the number taken, and the names taken.
+/// The generic resources that a node's tasks use: for each kind, the count and the names in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GenericUse(BTreeMap<String, OfKind>);
 
-/// A name maps to the tasks that have it: two for a task and its predecessor, or while a proposal is taken back.
+/// The usage of one kind. A name has two users for a task and its predecessor, or while a proposal is being undone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct OfKind {
     discrete: i64,
@@ -57,12 +57,12 @@ struct OfKind {
 }
 
 impl GenericUse {
-    /// Nothing is taken.
+    /// Whether nothing is in use.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Counts what a task was given.
+    /// Adds the resources that a task was given.
     pub fn add(&mut self, given: &[GenericResource]) {
         for resource in given {
             let of_kind = self.0.entry(resource.kind.clone()).or_default();
@@ -73,7 +73,7 @@ impl GenericUse {
         }
     }
 
-    /// Takes back [`GenericUse::add`].
+    /// Reverses [`GenericUse::add`].
     pub fn subtract(&mut self, given: &[GenericResource]) {
         for resource in given {
             let Some(of_kind) = self.0.get_mut(&resource.kind) else {
@@ -94,8 +94,8 @@ impl GenericUse {
         }
     }
 
-    /// What `node` can give to a task that asks for `asked`: of each kind the first names that are free, or a
-    /// number where the node has no names of that kind. Absent when it has not enough.
+    /// Selects resources of `node` for a task that requests `asked`: for each kind, the first free names, or a count if
+    /// the node has no names of that kind. Absent if the node does not have enough.
     pub fn claim(&self, node: &Node, asked: &[GenericResource]) -> Option<Vec<GenericResource>> {
         let mut taken = None;
         let mut given = Vec::new();
@@ -138,7 +138,7 @@ impl GenericUse {
         })
     }
 
-    /// Whether `node` has what `given` names, and nobody else has it.
+    /// Whether `node` has the resources in `given`, and no other task uses them.
     pub(crate) fn is_free(&self, node: &Node, given: &[GenericResource]) -> bool {
         let mut after = self.clone();
         after.add(given);
@@ -168,7 +168,7 @@ fn of_kind<'a>(node: &'a Node, kind: &'a str) -> impl Iterator<Item = &'a Generi
     has.iter().filter(move |resource| resource.kind == kind)
 }
 
-/// How many of each kind; asking for nothing of a kind is not asking.
+/// The count of each kind, without kinds whose count is zero.
 fn counts(resources: &[GenericResource]) -> BTreeMap<&str, i64> {
     let mut counts = BTreeMap::new();
     for resource in resources {
@@ -183,7 +183,7 @@ fn counts(resources: &[GenericResource]) -> BTreeMap<&str, i64> {
     counts
 }
 
-/// Whether `given` is as much of each kind as `asked` says, and nothing else.
+/// Whether `given` has exactly the counts that `asked` requests.
 pub(crate) fn covers(given: &[GenericResource], asked: &[GenericResource]) -> bool {
     counts(given) == counts(asked)
 }

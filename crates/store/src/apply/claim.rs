@@ -4,7 +4,7 @@ use super::Run;
 use crate::guard::{ensure, exists, not_found};
 use model::{Change, Claim, ClaimState, Refusal};
 
-/// What refusals call a claim.
+/// The name of this kind of object in refusals.
 const KIND: &str = "claim of volume";
 
 impl Run<'_> {
@@ -25,7 +25,7 @@ impl Run<'_> {
                 let mut new = self.known_claim(volume)?;
                 ensure(
                     new.task == *task,
-                    "the volume was marked for a claim that was released since",
+                    "the volume was marked for a claim that has since been released",
                 )?;
                 new.state = ClaimState::Marked;
                 self.put(new);
@@ -39,7 +39,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Claims that nobody follows would soon name the wrong nodes.
+    /// Removes all claims. Once they are not enforced, they would soon name the wrong nodes.
     pub(super) fn remove_all_claims(&mut self) {
         let volumes: Vec<String> = self.tables.claims.keys().cloned().collect();
         for volume in &volumes {

@@ -1,7 +1,7 @@
 //! Changes of the cluster object.
 
 use super::Run;
-use crate::guard::{exists, tokens_are_sound, version};
+use crate::guard::{exists, tokens_are_valid, version};
 use model::{Change, Cluster, Refusal};
 
 impl Run<'_> {
@@ -40,7 +40,7 @@ impl Run<'_> {
             Change::SetTokens { if_version, tokens } => {
                 let old = self.tables.known_cluster()?;
                 version(old.meta.version, *if_version)?;
-                tokens_are_sound(tokens)?;
+                tokens_are_valid(tokens)?;
                 let mut new = Cluster::clone(&old);
                 new.tokens = tokens.clone();
                 self.write_spec(&mut new.meta);

@@ -1,4 +1,4 @@
-//! Changes of networks: only the addresses of hosts and standalone containers change in the life of one.
+//! Changes to networks. After creation, only the host endpoints and standalone containers change.
 
 use super::Run;
 use crate::guard::exists;
@@ -11,14 +11,14 @@ impl Run<'_> {
                 if self.tables.networks.contains_key(&network.id) {
                     return Err(exists("network", network.id.as_str()));
                 }
-                self.tables.network_is_apart(network)?;
+                self.tables.network_has_no_conflict(network)?;
                 let mut new = Network::clone(network);
                 new.meta = self.new_meta();
                 self.put(new);
             }
             Change::SetNetworkHosts { id, hosts } => {
                 let old = self.tables.known_network(id)?;
-                self.tables.host_places_are_free(&old, hosts)?;
+                self.tables.host_addresses_are_free(&old, hosts)?;
                 let mut new = Network::clone(&old);
                 new.hosts.clone_from(hosts);
                 self.put(new);

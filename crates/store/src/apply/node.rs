@@ -1,4 +1,4 @@
-//! Changes of nodes. What changes nothing makes no event.
+//! Changes to nodes. A change with no effect emits no event.
 
 use super::Run;
 use crate::guard::{exists, version};

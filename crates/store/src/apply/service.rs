@@ -35,7 +35,7 @@ impl Run<'_> {
                 let mut new = Service::clone(&*self.tables.known_service(id)?);
                 ensure(
                     new.spec_version == *if_spec_version,
-                    "the progress is of an update that another one has replaced",
+                    "the progress belongs to an update that has been superseded",
                 )?;
                 new.update_status = status.clone();
                 self.put(new);
@@ -48,7 +48,7 @@ impl Run<'_> {
                 let mut new = Service::clone(&*self.tables.known_service(id)?);
                 ensure(
                     new.spec_version == *if_spec_version && new.hold.is_some(),
-                    "the dependencies were met for a specification that no longer waits",
+                    "the dependencies were met for a specification that is no longer held",
                 )?;
                 new.hold = None;
                 new.update_status = None;
@@ -87,7 +87,7 @@ impl Run<'_> {
             return Err(exists("service", id.as_str()));
         }
         self.tables.name_is_free(spec)?;
-        self.tables.secrets_and_configs_are_there(spec)?;
+        self.tables.secrets_and_configs_exist(spec)?;
         let new = Service {
             id: id.clone(),
             meta: self.new_meta(),
@@ -119,12 +119,12 @@ impl Run<'_> {
             old.spec.mode.is_same_kind(&spec.mode),
             "service mode change is not allowed",
         )?;
-        // Nobody is there to ask when an update failed: tasks of the old specification wait for what is missing.
+        // An automatic rollback has no client to refuse. Tasks of the old spec wait for any missing secret or config.
         if cause != RevisionCause::FailedUpdate {
-            self.tables.secrets_and_configs_are_there(spec)?;
+            self.tables.secrets_and_configs_exist(spec)?;
         }
         let mut new = Service::clone(old);
-        // What has only waited is nothing to go back to.
+        // A spec that was held and never ran is not a rollback target.
         new.previous_spec = Some(match old.hold {
             Some(_) => Arc::new(old.spec.back_to(old.serving_spec())),
             None => old.spec.clone(),

@@ -1,4 +1,4 @@
-//! Changes of tasks: two ladders that only climb, and a place on a node.
+//! Changes to tasks: the observed and desired states, which only move forward, and the assignment to a node.
 
 use super::Run;
 use crate::Holder;
@@ -26,11 +26,11 @@ impl Run<'_> {
                 let other = self.tables.known_task(predecessor)?;
                 ensure(
                     old.placed_on().is_none() && old.desired == DesiredState::Ready,
-                    "a task gets its predecessor before it is placed or to run",
+                    "a task's predecessor must be set before the task is placed or desired to run",
                 )?;
                 ensure(
                     (&other.service, other.slot_key()) == (&old.service, old.slot_key()),
-                    "a task and its predecessor are of the same slot",
+                    "a task and its predecessor must be in the same slot",
                 )?;
                 self.write_task(&old, |task| task.predecessor = Some(predecessor.clone()))
             }
@@ -48,7 +48,7 @@ impl Run<'_> {
                 let old = self.tables.known_task(id)?;
                 ensure(
                     old.status.state == TaskState::New && status.state == TaskState::Pending,
-                    "a task gets its addresses once, before it is scheduled",
+                    "a task's addresses can only be set once, before it is scheduled",
                 )?;
                 let holder = Holder::Task(id.clone());
                 self.tables.addresses_are_free(attachments, &holder)?;
@@ -72,7 +72,7 @@ impl Run<'_> {
         }
     }
 
-    /// What changes nothing makes no event.
+    /// Writes a task. A change with no effect emits no event.
     fn write_task(&mut self, old: &Task, write: impl FnOnce(&mut Task)) -> Result<(), Refusal> {
         let mut new = old.clone();
         write(&mut new);
@@ -112,7 +112,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The service's name and labels as all tasks of one spec version share them.
+    /// The service's name and labels, shared by all tasks of one spec version.
     fn shared_names(&self, service: &Service, spec_version: u64) -> (Arc<str>, Arc<Labels>) {
         let of_service = self.tables.indexes.services.get(&service.id);
         let newest = of_service
@@ -148,7 +148,7 @@ impl Run<'_> {
         let node = self.tables.task_may_be_assigned(&old, node, generic)?;
         ensure(
             status.state == TaskState::Assigned,
-            "an assignment has the state assigned",
+            "an assignment must have the state assigned",
         )?;
         let mut new = Task::clone(&old);
         new.node = Some(node.id.clone());
@@ -178,7 +178,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// `applied_at` belongs to the state: another message of the same state does not move it.
+    /// Writes a status. `applied_at` changes only with the state, not with a new message.
     fn write_status(&self, task: &mut Task, status: &TaskStatus) {
         let applied_at = if status.state == task.status.state {
             task.status.applied_at

@@ -23,20 +23,20 @@ fn update(version: u64, name: &str) -> Change {
 
 #[test]
 fn a_cluster_is_created_once_and_updated_from_its_version() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let update = |version| Change::UpdateCluster {
         if_version: version,
         spec: ClusterSpec::default(),
         worker_token: Some(JoinSecret("new".into())),
         manager_token: None,
     };
-    lab.refused([update(1)], "cluster default not found");
-    lab.must([cluster()]);
-    lab.refused([cluster()], "cluster c exists already");
-    let version = lab.store.cluster().unwrap().meta.version;
-    lab.refused([update(version - 1)], "update out of sequence");
-    lab.must([update(version)]);
-    let cluster = lab.store.cluster().unwrap();
+    fixture.refused([update(1)], "cluster default not found");
+    fixture.must([cluster()]);
+    fixture.refused([cluster()], "cluster c already exists");
+    let version = fixture.store.cluster().unwrap().meta.version;
+    fixture.refused([update(version - 1)], "update out of sequence");
+    fixture.must([update(version)]);
+    let cluster = fixture.store.cluster().unwrap();
     assert_eq!(cluster.worker_token.0, "new");
     assert_eq!(cluster.manager_token.0, "m");
     assert!(cluster.meta.version > version);
@@ -44,38 +44,41 @@ fn a_cluster_is_created_once_and_updated_from_its_version() {
 
 #[test]
 fn service_names_are_unique_without_case() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let create = |id: &str, name: &str| Change::CreateService {
         id: id.into(),
         spec: spec(name),
     };
-    lab.refused(
+    fixture.refused(
         [create("s2", "WEB")],
         "name conflicts with an existing object: service WEB already exists",
     );
-    lab.refused([create("s", "other")], "service s exists already");
-    lab.refused([create("a", "same"), create("b", "Same")], "already exists");
-    lab.must([Change::RemoveService { id: "s".into() }]);
-    lab.must([create("s2", "WEB")]);
-    assert_eq!(lab.store.service_by_name("web").unwrap().id.as_str(), "s2");
+    fixture.refused([create("s", "other")], "service s already exists");
+    fixture.refused([create("a", "same"), create("b", "Same")], "already exists");
+    fixture.must([Change::RemoveService { id: "s".into() }]);
+    fixture.must([create("s2", "WEB")]);
+    assert_eq!(
+        fixture.store.service_by_name("web").unwrap().id.as_str(),
+        "s2"
+    );
 }
 
 #[test]
 fn a_service_is_updated_from_its_version_only() {
-    let mut lab = Lab::new();
-    lab.refused([update(0, "web")], "update out of sequence");
-    lab.refused([update(1, "WEB")], "renaming services is not supported");
-    lab.must([update(1, "web")]);
-    let service = lab.store.service(&"s".into()).unwrap().clone();
-    assert_eq!(service.meta.version, lab.store.index());
-    assert_eq!(service.spec_version, lab.store.index());
+    let mut fixture = Fixture::new();
+    fixture.refused([update(0, "web")], "update out of sequence");
+    fixture.refused([update(1, "WEB")], "renaming services is not supported");
+    fixture.must([update(1, "web")]);
+    let service = fixture.store.service(&"s".into()).unwrap().clone();
+    assert_eq!(service.meta.version, fixture.store.index());
+    assert_eq!(service.spec_version, fixture.store.index());
     assert!(service.previous_spec.is_some());
-    lab.refused([update(1, "web")], "update out of sequence");
+    fixture.refused([update(1, "web")], "update out of sequence");
 }
 
 #[test]
-fn progress_of_an_update_is_void_when_another_one_came() {
-    let mut lab = Lab::new();
+fn progress_of_a_superseded_update_is_refused() {
+    let mut fixture = Fixture::new();
     let progress = |version| Change::SetUpdateStatus {
         id: "s".into(),
         if_spec_version: version,
@@ -90,195 +93,198 @@ fn progress_of_an_update_is_void_when_another_one_came() {
             progressed_at: None,
         }),
     };
-    lab.must([progress(1)]);
-    let service = lab.store.service(&"s".into()).unwrap().clone();
+    fixture.must([progress(1)]);
+    let service = fixture.store.service(&"s".into()).unwrap().clone();
     assert_eq!(
         service.meta.version, 1,
         "a status does not touch the version"
     );
-    lab.must([update(1, "web")]);
-    let service = lab.store.service(&"s".into()).unwrap().clone();
+    fixture.must([update(1, "web")]);
+    let service = fixture.store.service(&"s".into()).unwrap().clone();
     assert_eq!(service.update_status, None, "an update resets the progress");
-    lab.refused([progress(1)], "another one has replaced");
+    fixture.refused([progress(1)], "has been superseded");
 }
 
 #[test]
 fn tasks_are_created_for_the_present_spec_only() {
-    let mut lab = Lab::new();
-    lab.must([update(1, "web")]);
+    let mut fixture = Fixture::new();
+    fixture.must([update(1, "web")]);
     let new = |change: &dyn Fn(&mut NewTask)| {
         let mut task = new_task("t", "s", 3);
         change(&mut task);
         [Change::CreateTask(task)]
     };
-    lab.refused(new(&|t| t.spec_version = 1), "no longer has");
-    lab.refused(new(&|t| t.service = "x".into()), "service x not found");
-    lab.refused(new(&|t| t.slot = 0), "counted from 1");
-    lab.refused(new(&|t| t.desired = DesiredState::Shutdown), "nobody wants");
-    lab.must(new(&|_| {}));
-    lab.refused(new(&|_| {}), "task t exists already");
+    fixture.refused(new(&|t| t.spec_version = 1), "no longer has");
+    fixture.refused(new(&|t| t.service = "x".into()), "service x not found");
+    fixture.refused(new(&|t| t.slot = 0), "counted from 1");
+    fixture.refused(
+        new(&|t| t.desired = DesiredState::Shutdown),
+        "desired state shutdown or remove",
+    );
+    fixture.must(new(&|_| {}));
+    fixture.refused(new(&|_| {}), "task t already exists");
 }
 
 #[test]
 fn a_slot_has_one_task_and_its_replacement_at_most() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let create = |id: &str| Change::CreateTask(new_task(id, "s", 1));
-    lab.must([create("a"), create("b")]);
-    lab.refused([create("c")], "more tasks than one and its replacement");
-    lab.must([create("c"), set_desired("a", DesiredState::Shutdown)]);
+    fixture.must([create("a"), create("b")]);
+    fixture.refused([create("c")], "more than one task and its replacement");
+    fixture.must([create("c"), set_desired("a", DesiredState::Shutdown)]);
 }
 
 #[test]
-fn observed_and_desired_states_only_climb() {
-    let mut lab = Lab::new();
-    lab.running("t", "n1");
-    lab.refused([set_state("t", TaskState::Starting)], "never goes back");
-    lab.must([set_state("t", TaskState::Failed)]);
-    lab.refused([set_state("t", TaskState::Complete)], "never goes back");
-    lab.must([set_desired("t", DesiredState::Shutdown)]);
-    lab.refused([set_desired("t", DesiredState::Running)], "never goes back");
-    lab.refused([set_state("x", TaskState::Failed)], "task x not found");
-    lab.refused([set_desired("x", DesiredState::Remove)], "task x not found");
+fn observed_and_desired_states_only_advance() {
+    let mut fixture = Fixture::new();
+    fixture.running("t", "n1");
+    fixture.refused([set_state("t", TaskState::Starting)], "never goes back");
+    fixture.must([set_state("t", TaskState::Failed)]);
+    fixture.refused([set_state("t", TaskState::Complete)], "never goes back");
+    fixture.must([set_desired("t", DesiredState::Shutdown)]);
+    fixture.refused([set_desired("t", DesiredState::Running)], "never goes back");
+    fixture.refused([set_state("x", TaskState::Failed)], "task x not found");
+    fixture.refused([set_desired("x", DesiredState::Remove)], "task x not found");
 }
 
 #[test]
 fn a_task_without_a_node_does_not_run() {
-    let mut lab = Lab::new();
-    lab.pending("t");
-    lab.refused([set_state("t", TaskState::Running)], "without a node");
-    lab.refused([set_state("t", TaskState::Assigned)], "without a node");
-    lab.must([set_state("t", TaskState::Shutdown)]);
+    let mut fixture = Fixture::new();
+    fixture.pending("t");
+    fixture.refused([set_state("t", TaskState::Running)], "without a node");
+    fixture.refused([set_state("t", TaskState::Assigned)], "without a node");
+    fixture.must([set_state("t", TaskState::Shutdown)]);
 }
 
 #[test]
 fn only_pending_wanted_tasks_are_assigned() {
-    let mut lab = Lab::new();
-    lab.must([Change::CreateTask(new_task("t", "s", 1))]);
-    lab.refused([assign("t", "n1")], "only a pending task");
-    lab.must([set_state("t", TaskState::Pending)]);
-    lab.refused([assign("t", "x")], "node x not found");
+    let mut fixture = Fixture::new();
+    fixture.must([Change::CreateTask(new_task("t", "s", 1))]);
+    fixture.refused([assign("t", "n1")], "only a pending task");
+    fixture.must([set_state("t", TaskState::Pending)]);
+    fixture.refused([assign("t", "x")], "node x not found");
     let mut wrong = assign("t", "n1");
     if let Change::AssignTask { status, .. } = &mut wrong {
         status.state = TaskState::Running;
     }
-    lab.refused([wrong], "has the state assigned");
-    lab.must([assign("t", "n1")]);
-    lab.refused([assign("t", "n2")], "only a pending task");
-    lab.pending("u");
-    lab.must([set_desired("u", DesiredState::Shutdown)]);
-    lab.refused([assign("u", "n1")], "not wanted any more");
+    fixture.refused([wrong], "must have the state assigned");
+    fixture.must([assign("t", "n1")]);
+    fixture.refused([assign("t", "n2")], "only a pending task");
+    fixture.pending("u");
+    fixture.must([set_desired("u", DesiredState::Shutdown)]);
+    fixture.refused([assign("u", "n1")], "not wanted any more");
 }
 
 #[test]
 fn a_node_that_is_not_ready_or_not_active_gets_no_task() {
-    let mut lab = Lab::new();
-    lab.pending("t");
+    let mut fixture = Fixture::new();
+    fixture.pending("t");
     for state in [NodeState::Down, NodeState::Unknown, NodeState::Disconnected] {
-        lab.change_node("n1", Availability::Active, state);
-        lab.refused([assign("t", "n1")], "is not ready");
+        fixture.change_node("n1", Availability::Active, state);
+        fixture.refused([assign("t", "n1")], "is not ready");
     }
     for availability in [Availability::Drain, Availability::Pause] {
-        lab.change_node("n1", availability, NodeState::Ready);
-        lab.refused([assign("t", "n1")], "takes no new tasks");
+        fixture.change_node("n1", availability, NodeState::Ready);
+        fixture.refused([assign("t", "n1")], "accepts no new tasks");
     }
-    lab.change_node("n1", Availability::Active, NodeState::Ready);
-    lab.must([assign("t", "n1")]);
+    fixture.change_node("n1", Availability::Active, NodeState::Ready);
+    fixture.must([assign("t", "n1")]);
 }
 
 #[test]
 fn a_node_is_never_above_its_reservations() {
-    let mut lab = Lab::with(heavy("web", 600));
-    lab.running("a", "n1");
-    lab.pending("b");
-    lab.refused([assign("b", "n1")], "not enough resources");
-    lab.must([set_state("a", TaskState::Failed)]);
-    lab.must([assign("b", "n1")]);
+    let mut fixture = Fixture::with(heavy("web", 600));
+    fixture.running("a", "n1");
+    fixture.pending("b");
+    fixture.refused([assign("b", "n1")], "not have enough resources");
+    fixture.must([set_state("a", TaskState::Failed)]);
+    fixture.must([assign("b", "n1")]);
     assert_eq!(
-        lab.store.node_usage(&"n1".into()).reserved.memory_bytes,
+        fixture.store.node_usage(&"n1".into()).reserved.memory_bytes,
         600
     );
 }
 
 #[test]
-fn a_task_that_may_run_is_not_forgotten() {
-    let mut lab = Lab::new();
+fn a_task_that_may_run_is_not_removed() {
+    let mut fixture = Fixture::new();
     let remove = |id: &str| [Change::RemoveTask { id: id.into() }];
-    lab.running("t", "n1");
-    lab.refused(remove("t"), "cannot be forgotten");
-    lab.must([set_state("t", TaskState::Shutdown)]);
-    lab.must(remove("t"));
-    lab.refused(remove("t"), "task t not found");
-    lab.pending("u");
-    lab.must(remove("u"));
-    lab.running("v", "n1");
-    lab.change_node("n1", Availability::Active, NodeState::Disconnected);
-    lab.refused(remove("v"), "cannot be forgotten");
-    lab.change_node("n1", Availability::Active, NodeState::Down);
-    lab.must(remove("v"));
+    fixture.running("t", "n1");
+    fixture.refused(remove("t"), "may still run on its node");
+    fixture.must([set_state("t", TaskState::Shutdown)]);
+    fixture.must(remove("t"));
+    fixture.refused(remove("t"), "task t not found");
+    fixture.pending("u");
+    fixture.must(remove("u"));
+    fixture.running("v", "n1");
+    fixture.change_node("n1", Availability::Active, NodeState::Disconnected);
+    fixture.refused(remove("v"), "may still run on its node");
+    fixture.change_node("n1", Availability::Active, NodeState::Down);
+    fixture.must(remove("v"));
 }
 
 #[test]
 fn nodes_are_created_once_and_updated_from_their_version() {
-    let mut lab = Lab::new();
-    lab.refused(
+    let mut fixture = Fixture::new();
+    fixture.refused(
         [Change::CreateNode(Box::new(node("n1")))],
-        "node n1 exists already",
+        "node n1 already exists",
     );
     let update = |version| Change::UpdateNodeSpec {
         id: "n1".into(),
         if_version: version,
         spec: NodeSpec::default(),
     };
-    lab.refused([update(1)], "update out of sequence");
-    lab.change_node("n1", Availability::Drain, NodeState::Ready);
-    let version = lab.store.node(&"n1".into()).unwrap().meta.version;
-    assert_eq!(version, lab.store.index());
-    lab.must([update(version)]);
+    fixture.refused([update(1)], "update out of sequence");
+    fixture.change_node("n1", Availability::Drain, NodeState::Ready);
+    let version = fixture.store.node(&"n1".into()).unwrap().meta.version;
+    assert_eq!(version, fixture.store.index());
+    fixture.must([update(version)]);
 }
 
 #[test]
 fn a_node_is_removed_only_without_live_tasks_and_membership() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let remove = Change::RemoveNode { id: "n1".into() };
-    lab.running("t", "n1");
-    lab.refused([remove.clone()], "tasks that are not over");
+    fixture.running("t", "n1");
+    fixture.refused([remove.clone()], "tasks that have not ended");
     let member = |manager| Change::SetNodeManager {
         id: "n1".into(),
         manager,
     };
-    lab.must([member(Some(ManagerStatus::default()))]);
+    fixture.must([member(Some(ManagerStatus::default()))]);
     let orphaned = set_state("t", TaskState::Orphaned);
-    lab.refused([orphaned.clone(), remove.clone()], "Raft group");
-    lab.must([member(None)]);
-    lab.must([orphaned, remove]);
-    assert!(lab.store.node(&"n1".into()).is_none());
-    assert_eq!(lab.store.tasks_on_node(&"n1".into()).count(), 1);
-    lab.must([Change::RemoveTask { id: "t".into() }]);
-    assert_eq!(lab.store.tasks_on_node(&"n1".into()).count(), 0);
+    fixture.refused([orphaned.clone(), remove.clone()], "Raft group");
+    fixture.must([member(None)]);
+    fixture.must([orphaned, remove]);
+    assert!(fixture.store.node(&"n1".into()).is_none());
+    assert_eq!(fixture.store.tasks_on_node(&"n1".into()).count(), 1);
+    fixture.must([Change::RemoveTask { id: "t".into() }]);
+    assert_eq!(fixture.store.tasks_on_node(&"n1".into()).count(), 0);
 }
 
 #[test]
 fn a_repeated_request_is_applied_once_and_known() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let create = |id: &str, name: &str| {
         [Change::CreateService {
             id: id.into(),
             spec: spec(name),
         }]
     };
-    assert_eq!(lab.propose(Some(7), create("a", "x")), Ok(()));
-    assert_eq!(lab.propose(Some(7), create("b", "x")), Ok(()));
-    assert_eq!(lab.last.events, []);
-    assert!(lab.store.service(&"b".into()).is_none());
-    let restored = Store::restore(lab.store.snapshot());
-    for store in [&lab.store, &restored] {
+    assert_eq!(fixture.propose(Some(7), create("a", "x")), Ok(()));
+    assert_eq!(fixture.propose(Some(7), create("b", "x")), Ok(()));
+    assert_eq!(fixture.last.events, []);
+    assert!(fixture.store.service(&"b".into()).is_none());
+    let restored = Store::restore(fixture.store.snapshot());
+    for store in [&fixture.store, &restored] {
         let known = store.applied_request(model::change::RequestId(7)).unwrap();
         assert_eq!(known.written, Written::Service("a".into()));
     }
-    let taken = lab.propose(Some(8), create("c", "x"));
+    let taken = fixture.propose(Some(8), create("c", "x"));
     assert!(matches!(taken, Err(Refusal::NameTaken { .. })));
     assert_eq!(
-        lab.propose(Some(8), create("c", "y")),
+        fixture.propose(Some(8), create("c", "y")),
         Ok(()),
         "a refused one may be tried again"
     );
@@ -302,7 +308,7 @@ fn the_memory_of_requests_is_bounded() {
 
 #[test]
 fn proposals_of_one_entry_are_refused_one_by_one() {
-    let mut lab = Lab::new();
+    let mut fixture = Fixture::new();
     let proposal = |changes: Vec<Change>| Proposal {
         request: None,
         at: Timestamp(5),
@@ -317,10 +323,10 @@ fn proposals_of_one_entry_are_refused_one_by_one() {
         ]),
         proposal(vec![Change::CreateNode(Box::new(node("n3")))]),
     ];
-    let applied = lab.store.apply(9, &entry);
+    let applied = fixture.store.apply(9, &entry);
     let ok: Vec<bool> = applied.outcomes.iter().map(Result::is_ok).collect();
     assert_eq!(ok, [true, false, false, true]);
     assert_eq!(applied.events.len(), 2);
-    let web = lab.store.service_by_name("web").map(Arc::as_ref);
+    let web = fixture.store.service_by_name("web").map(Arc::as_ref);
     assert_eq!(web.unwrap().spec_version, 9);
 }

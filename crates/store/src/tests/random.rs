@@ -1,5 +1,5 @@
-//! Random entries: whatever is proposed, the indexes and a restored snapshot say what the objects say, and what
-//! was refused has left no trace.
+//! Random entries. Whatever is proposed, the indexes and a restored snapshot agree with the objects, and refused
+//! proposals leave no trace.
 
 use crate::testing::*;
 use crate::usage::Usage;
@@ -34,7 +34,7 @@ fn gpu(value: GenericValue) -> GenericResource {
     }
 }
 
-/// A node with two named things.
+/// A node with two named generic resources.
 fn rich_node(id: &str) -> Node {
     let mut node = node(id);
     if let Some(description) = &mut node.description {
@@ -45,8 +45,8 @@ fn rich_node(id: &str) -> Node {
     node
 }
 
-/// `s0` and `s1` are replicated, `s2` global, `s3` a job. Tasks of `s1` ask for a named thing; odd `version`s use
-/// the secret `p0`.
+/// `s0` and `s1` are replicated, `s2` is global, and `s3` is a job. Tasks of `s1` request a named resource; odd
+/// `version`s use the secret `p0`.
 fn service_spec(id: &str, version: u64) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec::clone(&heavy(id, 300));
     spec.mode = match id {
@@ -271,7 +271,7 @@ fn check_slots_and_users(store: &Store) {
     }
 }
 
-/// Services, nodes and a secret to begin with.
+/// The initial store, with services, nodes and a secret.
 fn beginning() -> Store {
     let mut store = Store::new();
     let secret = SecretOrConfig {

@@ -58,8 +58,8 @@ fn user(name: &str, secret: &str) -> Arc<ServiceSpec> {
     })
 }
 
-fn update(lab: &Lab, spec: Arc<ServiceSpec>, cause: RevisionCause) -> Change {
-    let service = lab.store.service_by_name(&spec.name).expect("service");
+fn update(fixture: &Fixture, spec: Arc<ServiceSpec>, cause: RevisionCause) -> Change {
+    let service = fixture.store.service_by_name(&spec.name).expect("service");
     Change::UpdateService {
         id: service.id.clone(),
         if_version: service.meta.version,
@@ -69,112 +69,124 @@ fn update(lab: &Lab, spec: Arc<ServiceSpec>, cause: RevisionCause) -> Change {
     }
 }
 
-fn users(lab: &Lab, id: &str) -> Vec<String> {
-    let users = lab.store.services_using(&SecretOrConfigId::from(id));
+fn users(fixture: &Fixture, id: &str) -> Vec<String> {
+    let users = fixture.store.services_using(&SecretOrConfigId::from(id));
     users.map(|s| s.spec.name.clone()).collect()
 }
 
 #[test]
 fn names_are_unique_among_a_kind_without_case() {
-    let mut lab = Lab::new();
-    lab.must([create("a", SecretOrConfigKind::Secret, "Key")]);
-    lab.must([create("b", SecretOrConfigKind::Config, "key")]);
-    lab.refused(
+    let mut fixture = Fixture::new();
+    fixture.must([create("a", SecretOrConfigKind::Secret, "Key")]);
+    fixture.must([create("b", SecretOrConfigKind::Config, "key")]);
+    fixture.refused(
         [create("c", SecretOrConfigKind::Secret, "KEY")],
         "secret KEY already exists",
     );
-    lab.refused(
+    fixture.refused(
         [create("a", SecretOrConfigKind::Config, "x")],
         "secret a exists",
     );
     let by_name = |kind, name| {
-        let secret_or_config = lab.store.secret_or_config_by_name(kind, name);
+        let secret_or_config = fixture.store.secret_or_config_by_name(kind, name);
         secret_or_config.map(|p| p.id.as_str())
     };
     assert_eq!(by_name(SecretOrConfigKind::Secret, "key"), Some("a"));
     assert_eq!(by_name(SecretOrConfigKind::Config, "KEY"), Some("b"));
     assert_eq!(
-        lab.store
+        fixture
+            .store
             .secrets_and_configs(SecretOrConfigKind::Config)
             .count(),
         1
     );
-    lab.must([remove("a")]);
-    lab.must([create("c", SecretOrConfigKind::Secret, "KEY")]);
-    lab.refused([remove("a")], "secret or config a not found");
+    fixture.must([remove("a")]);
+    fixture.must([create("c", SecretOrConfigKind::Secret, "KEY")]);
+    fixture.refused([remove("a")], "secret or config a not found");
 }
 
 #[test]
 fn only_labels_change_and_from_their_version() {
-    let mut lab = Lab::new();
-    lab.must([create("a", SecretOrConfigKind::Secret, "key")]);
-    let version = lab.store.index();
+    let mut fixture = Fixture::new();
+    fixture.must([create("a", SecretOrConfigKind::Secret, "key")]);
+    let version = fixture.store.index();
     let labels = Labels::from([("x".into(), "y".into())]);
     let update = |if_version| Change::UpdateSecretOrConfig {
         id: "a".into(),
         if_version,
         labels: labels.clone(),
     };
-    lab.refused([update(version - 1)], "update out of sequence");
-    lab.must([update(version)]);
-    let Event::SecretOrConfig(Changed { kind, old, new, .. }) = &lab.last.events[0] else {
-        panic!("{:?}", lab.last.events)
+    fixture.refused([update(version - 1)], "update out of sequence");
+    fixture.must([update(version)]);
+    let Event::SecretOrConfig(Changed { kind, old, new, .. }) = &fixture.last.events[0] else {
+        panic!("{:?}", fixture.last.events)
     };
     assert_eq!(*kind, Kind::Updated { spec: true });
     let (old, new) = (old.as_ref().unwrap(), new.as_ref().unwrap());
     assert_eq!(old.spec.labels, Labels::new());
     assert_eq!(new.spec.labels, labels);
     assert!(Arc::ptr_eq(&old.spec.data.0, &new.spec.data.0));
-    assert_eq!(lab.store.secret_or_config(&"a".into()), Some(new));
+    assert_eq!(fixture.store.secret_or_config(&"a".into()), Some(new));
 }
 
 #[test]
-fn what_a_service_uses_is_there_and_stays() {
-    let mut lab = Lab::new();
+fn secrets_in_use_must_exist_and_cannot_be_removed() {
+    let mut fixture = Fixture::new();
     let create_user = || Change::CreateService {
         id: "u".into(),
         spec: user("user", "a"),
     };
-    lab.refused([create_user()], "secret or config a not found");
-    lab.must([
+    fixture.refused([create_user()], "secret or config a not found");
+    fixture.must([
         create("a", SecretOrConfigKind::Secret, "key"),
         create_user(),
     ]);
-    lab.must([create("b", SecretOrConfigKind::Secret, "newer")]);
+    fixture.must([create("b", SecretOrConfigKind::Secret, "newer")]);
     assert_eq!(
-        (users(&lab, "a"), users(&lab, "b")),
+        (users(&fixture, "a"), users(&fixture, "b")),
         (vec!["user".into()], vec![])
     );
-    lab.refused([remove("a")], "a service uses cannot be removed");
-    lab.refused(
-        [update(&lab, user("user", "x"), RevisionCause::Update)],
+    fixture.refused([remove("a")], "a service uses cannot be removed");
+    fixture.refused(
+        [update(&fixture, user("user", "x"), RevisionCause::Update)],
         "secret or config x not found",
     );
-    lab.must([update(&lab, user("user", "b"), RevisionCause::Update)]);
+    fixture.must([update(&fixture, user("user", "b"), RevisionCause::Update)]);
     assert_eq!(
-        (users(&lab, "a"), users(&lab, "b")),
+        (users(&fixture, "a"), users(&fixture, "b")),
         (vec![], vec!["user".into()])
     );
-    lab.must([remove("a")]);
-    lab.refused(
-        [update(&lab, user("user", "a"), RevisionCause::Rollback(0))],
+    fixture.must([remove("a")]);
+    fixture.refused(
+        [update(
+            &fixture,
+            user("user", "a"),
+            RevisionCause::Rollback(0),
+        )],
         "secret or config a not found",
     );
-    lab.must([update(&lab, user("user", "a"), RevisionCause::FailedUpdate)]);
-    lab.must([Change::RemoveService { id: "u".into() }]);
-    assert_eq!((users(&lab, "a"), users(&lab, "b")), (vec![], vec![]));
-    lab.must([remove("b")]);
+    fixture.must([update(
+        &fixture,
+        user("user", "a"),
+        RevisionCause::FailedUpdate,
+    )]);
+    fixture.must([Change::RemoveService { id: "u".into() }]);
+    assert_eq!(
+        (users(&fixture, "a"), users(&fixture, "b")),
+        (vec![], vec![])
+    );
+    fixture.must([remove("b")]);
 }
 
 #[test]
 fn references_name_one_kind_only() {
-    let mut lab = Lab::new();
-    lab.must([
+    let mut fixture = Fixture::new();
+    fixture.must([
         create("abc", SecretOrConfigKind::Secret, "one"),
         create("abd", SecretOrConfigKind::Config, "one"),
         create("abe", SecretOrConfigKind::Config, "two"),
     ]);
-    let find = |kind, reference| match lab.store.find_secret_or_config(kind, reference) {
+    let find = |kind, reference| match fixture.store.find_secret_or_config(kind, reference) {
         Ok(secret_or_config) => secret_or_config.id.to_string(),
         Err(error) => error.to_string(),
     };
@@ -193,11 +205,11 @@ fn references_name_one_kind_only() {
 
 #[test]
 fn a_repeated_request_finds_the_secret_or_config_that_it_made() {
-    let mut lab = Lab::new();
-    let made = lab.propose(Some(5), [create("a", SecretOrConfigKind::Secret, "key")]);
+    let mut fixture = Fixture::new();
+    let made = fixture.propose(Some(5), [create("a", SecretOrConfigKind::Secret, "key")]);
     assert_eq!(made, Ok(()));
-    let restored = Store::restore(lab.store.snapshot());
-    for store in [&lab.store, &restored] {
+    let restored = Store::restore(fixture.store.snapshot());
+    for store in [&fixture.store, &restored] {
         let known = store.applied_request(RequestId(5)).expect("known");
         assert_eq!(known.written, Written::SecretOrConfig("a".into()));
         assert!(

@@ -1,7 +1,7 @@
 //! The running estimate of the state's size.
 
 use crate::Store;
-use crate::testing::{Lab, new_task, spec};
+use crate::testing::{Fixture, new_task, spec};
 use model::secret_or_config::{
     SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
 };
@@ -30,54 +30,54 @@ fn replicas(name: &str, replicas: u64) -> Arc<ServiceSpec> {
     })
 }
 
-/// What is counted change by change is what a new count gives.
+/// Checks that the running sum equals a fresh measurement.
 #[track_caller]
 fn is_exact(store: &Store) {
     assert_eq!(store.size(), Store::restore(store.snapshot()).size());
 }
 
 #[test]
-fn it_follows_each_change_and_takes_back_what_was_refused() {
-    let mut lab = Lab::new();
-    let empty = lab.store.size();
-    is_exact(&lab.store);
-    lab.must([config("c", 1 << 20)]);
-    assert!(lab.store.size() > empty + (1 << 20));
-    is_exact(&lab.store);
-    let before = lab.store.size();
-    lab.refused([config("d", 1 << 20), config("c", 1)], "exists already");
-    assert_eq!(lab.store.size(), before);
+fn the_size_follows_each_change_and_ignores_refused_ones() {
+    let mut fixture = Fixture::new();
+    let empty = fixture.store.size();
+    is_exact(&fixture.store);
+    fixture.must([config("c", 1 << 20)]);
+    assert!(fixture.store.size() > empty + (1 << 20));
+    is_exact(&fixture.store);
+    let before = fixture.store.size();
+    fixture.refused([config("d", 1 << 20), config("c", 1)], "already exists");
+    assert_eq!(fixture.store.size(), before);
 
-    lab.running("t", "n1");
-    is_exact(&lab.store);
-    lab.must([crate::testing::set_state("t", TaskState::Complete)]);
-    let version = lab.store.service(&"s".into()).unwrap().meta.version;
-    lab.must([Change::UpdateService {
+    fixture.running("t", "n1");
+    is_exact(&fixture.store);
+    fixture.must([crate::testing::set_state("t", TaskState::Complete)]);
+    let version = fixture.store.service(&"s".into()).unwrap().meta.version;
+    fixture.must([Change::UpdateService {
         id: "s".into(),
         if_version: version,
         spec: replicas("web", 9),
         cause: model::service::RevisionCause::Update,
         status: None,
     }]);
-    is_exact(&lab.store);
-    lab.must([Change::RemoveSecretOrConfig { id: "c".into() }]);
-    is_exact(&lab.store);
-    assert!(lab.store.size() < 1 << 20);
+    is_exact(&fixture.store);
+    fixture.must([Change::RemoveSecretOrConfig { id: "c".into() }]);
+    is_exact(&fixture.store);
+    assert!(fixture.store.size() < 1 << 20);
 }
 
 #[test]
 fn growth_counts_the_tasks_to_come_and_nothing_for_fewer() {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let create = |count| {
         let spec = replicas("many", count);
-        lab.store.growth(&[Change::CreateService {
+        fixture.store.growth(&[Change::CreateService {
             id: "many".into(),
             spec,
         }])
     };
     assert!(create(1_000_000) > create(1) + 300_000_000);
     let scale = |count| {
-        lab.store.growth(&[Change::UpdateService {
+        fixture.store.growth(&[Change::UpdateService {
             id: "s".into(),
             if_version: 1,
             spec: replicas("web", count),
@@ -89,7 +89,8 @@ fn growth_counts_the_tasks_to_come_and_nothing_for_fewer() {
     assert_eq!(scale(1), 0);
     let remove = Change::RemoveService { id: "s".into() };
     assert_eq!(
-        lab.store
+        fixture
+            .store
             .growth(&[remove, Change::CreateTask(new_task("t", "s", 1))]),
         0
     );
