@@ -1,14 +1,14 @@
-//! Claims of tasks that are placed already: the scheduler makes those of a first placement.
+//! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
-use crate::plan::{Place, Plan};
+use crate::plan::{PlacementState, ServicePlan};
 use model::{Change, Claim, ClaimState, Service, Task, TaskState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
 
-/// Claims the volumes of running tasks that have come to need it, such as the last replica of several, and notes which claimed
-/// volumes their nodes have marked.
-pub(crate) fn keep(plan: &mut Plan<'_>) {
+/// Claims the volumes of running tasks that now need a claim, such as the last remaining replica, and records which
+/// claimed volumes their nodes have marked.
+pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     let view = plan.view;
     if !view.claims_are_on() {
         return;
@@ -25,7 +25,7 @@ pub(crate) fn keep(plan: &mut Plan<'_>) {
                 });
             }
         }
-        if member.is_wanted() && member.is_running() && member.place == Place::Held {
+        if member.is_wanted() && member.is_running() && member.placement == PlacementState::Held {
             let knows = plan.node(member).is_some_and(|node| node.has_claims());
             let claims = adopted(view, plan.service, task).into_iter();
             let new = claims.filter(|claim| knows && decided.insert(claim.volume.clone()));
@@ -35,13 +35,13 @@ pub(crate) fn keep(plan: &mut Plan<'_>) {
     plan.decision.changes.extend(changes);
 }
 
-/// Its node was told of the claim with the task, and has made the task's container.
+/// Whether the node received the claim with the task and has created the task's container.
 fn has_marked(task: &Task, claim: &Claim) -> bool {
-    let was_told = task.meta.version > claim.meta.version
+    let was_sent = task.meta.version > claim.meta.version
         || (claim.state == ClaimState::New && claim.task == task.id);
     let prepared = (TaskState::Ready..=TaskState::Running).contains(&task.status.state)
         || task.status.container.is_some();
-    claim.state != ClaimState::Marked && was_told && prepared
+    claim.state != ClaimState::Marked && was_sent && prepared
 }
 
 /// The claims that are missing for a task that has used its volumes.
@@ -56,8 +56,8 @@ fn adopted(view: &Store, service: &Service, task: &Task) -> Vec<Claim> {
         .collect()
 }
 
-/// What is to be claimed when claims are turned on: for each slot the volumes of the task that runs, or that ran last. A volume
-/// comes more than once when several tasks use its name.
+/// The claims to create when claims are enabled: for each slot, the volumes of the running task or of the last one that
+/// ran. A volume appears more than once if several tasks use its name.
 pub fn claims_to_adopt(view: &Store) -> Vec<Claim> {
     let mut claims = Vec::new();
     for service in view.services() {

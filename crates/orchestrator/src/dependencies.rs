@@ -1,7 +1,7 @@
-//! Whether a service that is held may go on. Its update status says what it waits for: `updating` while that is on its way,
-//! `paused` when it will not come unless somebody acts. Either way the service goes on by itself once it has come.
+//! Decides whether a held service may proceed. Its update status names the unmet dependency, and is `updating` while
+//! that makes progress or `paused` if an operator must act. Either way, the service proceeds once it is met.
 
-use crate::plan::{Member, Place, Plan};
+use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Decision, global, jobs, slot};
 use model::dependency::{Condition, Dependency};
 use model::service::{UpdateState, UpdateStatus};
@@ -17,7 +17,7 @@ enum Unmet {
     Stuck(String),
 }
 
-/// The service as its tasks are to follow it in this decision; none when they are left alone.
+/// The service as this decision should reconcile it; `None` if its tasks must be left alone.
 pub(crate) fn admit<'a>(
     now: Timestamp,
     view: &Store,
@@ -48,7 +48,7 @@ pub(crate) fn admit<'a>(
         });
     }
     let mut seen = service.clone();
-    // To the updater it is a paused update: it neither replaces tasks nor writes the status.
+    // The updater sees a paused update, so it neither replaces tasks nor writes the status.
     status.state = UpdateState::Paused;
     seen.update_status = Some(status);
     match &hold.meanwhile {
@@ -56,20 +56,20 @@ pub(crate) fn admit<'a>(
             seen.spec = Arc::new(service.spec.back_to(spec));
             seen.spec_version = *version;
         }
-        // It has earlier runs to end.
+        // A job still has to stop its earlier runs.
         None if service.spec.mode.is_job() => {}
         None => return None,
     }
     Some(Cow::Owned(seen))
 }
 
-/// The status of a service that has to wait; what is stuck is named before what is on its way.
+/// The update status of a service that must wait. A stuck dependency is reported before a pending one.
 fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
     let all = needs(view, &service.spec).into_iter();
     let unmet = all.filter_map(|on| Some((on, check(now, view, on).err()?)));
-    // Requests that close a circle are refused, but a rollback or two requests at once can close one. Its members would
-    // copy each other's status for ever.
-    let (on, why) = match circle_through(view, &service.spec, |other| other.hold.is_some()) {
+    // Requests that create a cycle are refused, but a rollback or two concurrent requests can still create one. Its
+    // members would copy each other's status forever.
+    let (on, why) = match cycle_through(view, &service.spec, |other| other.hold.is_some()) {
         Some(on) => (
             on,
             Unmet::Stuck("they wait for each other; update one with --depends-on ''".into()),
@@ -94,7 +94,8 @@ fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStat
     })
 }
 
-/// Its own dependencies, and the jobs that those wait for in turn: a migration may be new while what lies between is not.
+/// The direct dependencies, plus the jobs that they wait for transitively: a migration may have changed although the
+/// services in between have not.
 fn needs<'a>(view: &'a Store, spec: &'a ServiceSpec) -> Vec<&'a Dependency> {
     let mut all = Vec::from_iter(&spec.depends_on);
     if circular(view, spec).is_some() {
@@ -106,7 +107,7 @@ fn needs<'a>(view: &'a Store, spec: &'a ServiceSpec) -> Vec<&'a Dependency> {
             .service_by_name(&on.service)
             .filter(|other| seen.insert(&other.id));
         for next in other.into_iter().flat_map(|other| &other.spec.depends_on) {
-            // A job that was removed after its work holds up only those that name it.
+            // A job that was removed after it completed blocks only its direct dependents.
             if next.condition == Condition::Completed
                 && view.service_by_name(&next.service).is_some()
             {
@@ -134,9 +135,9 @@ fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
         (None, _) if other.spec.stopped.is_some() => return stuck("it is stopped"),
         (None, _) => {}
     }
-    // A plan is how slots are read; nothing is decided in this one.
-    let (mut decision, mut moves, mut rooms) = Default::default();
-    let plan = Plan::new(now, view, other, &mut decision, &mut moves, &mut rooms);
+    // The plan is only used to read the slots; its decision is discarded.
+    let (mut decision, mut moves, mut capacity) = Default::default();
+    let plan = ServicePlan::new(now, view, other, &mut decision, &mut moves, &mut capacity);
     let watched =
         on.condition == Condition::Healthy && state.is_some_and(UpdateState::is_under_way);
     match check_tasks(&plan, on.condition) {
@@ -146,7 +147,7 @@ fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
     }
 }
 
-fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
+fn check_tasks(plan: &ServicePlan<'_>, condition: Condition) -> Result<(), Unmet> {
     let spec = &plan.service.spec;
     let (slots, needed) = if spec.mode.is_global() {
         let slots = global::wanted_slots(plan);
@@ -161,7 +162,8 @@ fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
     for members in slots.iter().filter_map(|slot| plan.slots.get(slot)) {
         let is_done = slot::is_done(members);
         let has_reached = |m: &Member| {
-            let lives = m.is_wanted() && !matches!(m.place, Place::Lost | Place::Silent);
+            let lives = m.is_wanted()
+                && !matches!(m.placement, PlacementState::Lost | PlacementState::Silent);
             match m.state() {
                 TaskState::Starting => lives && condition == Condition::Started,
                 TaskState::Running => lives && condition != Condition::Completed,
@@ -187,12 +189,12 @@ fn check_tasks(plan: &Plan<'_>, condition: Condition) -> Result<(), Unmet> {
     }
 }
 
-/// The dependency of `spec` by way of which it would wait for itself.
+/// The dependency through which `spec` would wait for itself.
 pub fn circular<'a>(view: &Store, spec: &'a ServiceSpec) -> Option<&'a Dependency> {
-    circle_through(view, spec, |_| true)
+    cycle_through(view, spec, |_| true)
 }
 
-fn circle_through<'a>(
+fn cycle_through<'a>(
     view: &Store,
     spec: &'a ServiceSpec,
     counts: fn(&Service) -> bool,

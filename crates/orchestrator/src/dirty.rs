@@ -1,12 +1,12 @@
-//! Which services to look at, and when a task is out of date.
+//! Which services need reconciling, and when a task is out of date.
 
 use crate::drain;
 use model::{Node, Service, ServiceId, Task, TaskSpec, constraint};
 use std::collections::BTreeSet;
 use store::{Dirty, Store};
 
-/// Services that something happened to: themselves, one of their tasks, or a node that is a slot of theirs, has a
-/// task of theirs, or gives them a turn to leave; or a service that they wait for.
+/// The services affected by a change to themselves, to one of their tasks, to a dependency, or to a node that is one of
+/// their slots, runs one of their tasks, or gives them a turn to leave.
 pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if dirty.everything || dirty.cluster {
         let living = view.services().map(|s| s.id.clone());
@@ -30,13 +30,13 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if services.is_empty() {
         return services;
     }
-    // One service's move that has ended is another one's turn.
-    for node in view.nodes().filter(|node| drain::is_in_turns(node)) {
+    // When one service's move finishes, another service gets its turn.
+    for node in view.nodes().filter(|node| drain::drains_gradually(node)) {
         let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
         services.extend(waiting.map(|t| t.service.clone()));
     }
-    // Also those who wait for these, or for one that has dependencies itself: far from them a job may have ended, or a circle
-    // may have closed or opened.
+    // Add held services that wait for one of these, or for a service with dependencies of its own: further down the
+    // chain, a job may have ended or a cycle may have appeared or disappeared.
     let concerned = view.held_services().filter(|held| {
         held.spec.depends_on.iter().any(|on| {
             let other = view.service_by_name(&on.service);
@@ -52,8 +52,9 @@ pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
 
 /// Whether `task` must be replaced for `service`'s spec: swarmkit's `IsTaskDirty`.
 ///
-/// Equal spec versions are equal specs. A change of nothing but the placement keeps a task that is on a node which
-/// satisfies the new constraints; one that only has to go there would be placed by the old ones. Everything else in the template counts, and so does the endpoint.
+/// Equal spec versions mean equal specs. If only the placement changed, a task stays if its node satisfies the new
+/// constraints; a task that is not assigned yet is replaced, because it would be placed by the old ones. Any other
+/// change to the template or the endpoint counts.
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     match difference(service, task) {
         Difference::None => false,
@@ -65,11 +66,11 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     }
 }
 
-/// How far the template of a task is from its service's. Tasks of one spec version have the same answer.
+/// How a task's template differs from its service's. The result is the same for all tasks of one spec version.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Difference {
     None,
-    /// In nothing but the placement: it depends on the node.
+    /// Only the placement differs, so the outcome depends on the node.
     Placement,
     Whole,
 }

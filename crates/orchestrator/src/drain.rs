@@ -1,9 +1,9 @@
-//! Nodes that are drained in turns: so many of a node's tasks are on the move at once, over all services.
+//! Gradual drains: only a limited number of a node's tasks, across all services, move at the same time.
 //!
-//! A task is on the move from the creation of its replacement until that has run. This is read from the tasks, so that a
-//! new leader knows it, too.
+//! A task is moving from the creation of its replacement until the replacement has run. This is derived from the tasks,
+//! so a new leader can resume the drain.
 
-use crate::plan::{Member, Place, Plan};
+use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Context, updater};
 use model::service::UpdateOrder;
 use model::{Availability, DesiredState, Node, NodeId, NodeState, SlotKey, Task, TaskState};
@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// Tasks on the move, per node that is drained in turns: those that were when the decision began, and those that it
-/// has begun to move.
+/// The number of moving tasks for each gradually drained node: those that were moving before this decision, plus those
+/// that it has started to move.
 #[derive(Default)]
 pub(crate) struct Moves(BTreeMap<NodeId, u64>);
 
@@ -24,18 +24,19 @@ impl Moves {
     }
 }
 
-/// It is being drained, and its tasks leave in turns.
-pub(crate) fn is_in_turns(node: &Node) -> bool {
+/// Whether the node is being drained gradually.
+pub(crate) fn drains_gradually(node: &Node) -> bool {
     node.spec.availability == Availability::Drain
         && node.spec.drain.is_some()
         && node.status.state != NodeState::Down
 }
 
 /// Moves tasks whose turn it is.
-pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     for slot in plan.keys() {
         let members = &plan.slots[&slot];
-        let leaving = |m: &&Member| m.is_wanted() && !m.is_over() && m.place == Place::Leaving;
+        let leaving =
+            |m: &&Member| m.is_wanted() && !m.is_over() && m.placement == PlacementState::Leaving;
         let Some(node) = members.iter().find(leaving).and_then(|m| plan.node(m)) else {
             continue;
         };
@@ -43,13 +44,13 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
             continue;
         };
         if let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
-            // Its move has begun. The order may have been changed since.
+            // The move has started. The order may have been changed since.
             if drain.order == UpdateOrder::StopFirst {
                 plan.dismiss(&slot, DesiredState::Shutdown, Some(new));
             }
             continue;
         }
-        // A replacement that has become useless leaves its turn to the next one of its slot.
+        // A replacement that has become useless passes its turn to the next task in its slot.
         let tasks = plan.view.tasks_in_slot(&plan.service.id, &slot);
         let has_turn = is_moving(tasks, &node.id);
         let under_way = plan.moves.under_way(plan.view, &node.id);
@@ -60,15 +61,15 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     }
 }
 
-/// The order in which a slot's tasks are replaced, when it is the drained node that says so.
-pub(crate) fn order_of(plan: &Plan<'_>, members: &[Member]) -> Option<UpdateOrder> {
+/// The order in which a slot's tasks are replaced, if a drained node's configuration sets it.
+pub(crate) fn order_of(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
     let leaving = members
         .iter()
-        .find(|m| m.is_wanted() && m.place == Place::Leaving)?;
+        .find(|m| m.is_wanted() && m.placement == PlacementState::Leaving)?;
     plan.node(leaving)?.spec.drain.map(|drain| drain.order)
 }
 
-/// Slots that are nodes do not move, nor do tasks with a claim.
+/// Counts the tasks that are moving off `node`. Global tasks and tasks with a claim do not move.
 fn on_the_move(view: &Store, node: &NodeId) -> u64 {
     let slots: BTreeSet<(_, SlotKey)> = view
         .tasks_on_node(node)
@@ -81,15 +82,15 @@ fn on_the_move(view: &Store, node: &NodeId) -> u64 {
     moving.count() as u64
 }
 
-/// It runs there, or was stopped there: what ended by itself did not make room for anything, and what is to be
-/// forgotten has no successor.
+/// Whether the task still runs on its node or was stopped there. A task that exited by itself did not make room for a
+/// replacement, and a task that is being removed has none.
 fn left_it(task: &Task) -> bool {
     let stopped = !task.status.state.is_terminal() || task.status.state == TaskState::Shutdown;
     stopped && task.desired != DesiredState::Remove
 }
 
-/// After the last task on `node` come others, of which one is wanted and none has run. A job that runs again replaces
-/// nothing: it begins anew, wherever its last run was.
+/// Whether the last task on `node` has successors, of which one is wanted and none has run. A job's next run replaces
+/// nothing: it starts from scratch, wherever the last run was.
 fn is_moving(tasks: &[Arc<Task>], node: &NodeId) -> bool {
     let there = |task: &Arc<Task>| task.node.as_ref() == Some(node) && left_it(task);
     let Some(last) = tasks.iter().rposition(there) else {

@@ -1,4 +1,4 @@
-//! Tasks whose node has changed so that it no longer suits them: swarmkit's constraint enforcer.
+//! Evicts tasks whose node has changed and no longer suits them: swarmkit's constraint enforcer.
 
 use crate::suits::Needs;
 use model::task::{GenericResource, GenericValue, Resources};
@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// What the task says that has to go.
+/// The status error of an evicted task.
 const MESSAGE: &str = "assigned node no longer meets constraints";
 
-/// Whether a task has to leave its node, which keeps its tasks otherwise.
+/// Whether a task must leave a node that otherwise keeps its tasks.
 ///
-/// Only for what the node has become: a change of the service is the updater's business, which goes in steps.
+/// Only changes to the node count. The updater handles changes to the service, step by step.
 pub(crate) fn is_unfit(
     view: &Store,
-    rooms: &mut Rooms,
+    capacity: &mut CapacityCache,
     service: &Service,
     needs: &Needs<'_>,
     task: &Task,
@@ -33,10 +33,11 @@ pub(crate) fn is_unfit(
     }
     breaks_constraints(service, needs, task, node)
         || reads_another_volume(view, task, node)
-        || rooms.lack(view, task, node)
+        || capacity.lack(view, task, node)
 }
 
-/// The task was placed before the volume that it reads was claimed on another node. A writer stays: its own volume has data.
+/// The task was placed before the volume that it reads was claimed on another node. A writer stays: its own volume has
+/// data.
 fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
     let is_elsewhere = |name: &str| {
         let claim = view.claim(name);
@@ -49,18 +50,18 @@ fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
     volumes.iter().all(|v| !v.writable) && volumes.iter().any(|v| is_elsewhere(&v.name))
 }
 
-/// The node breaks the service's present constraints, and it is the node that has changed: it satisfied them when the
-/// task was placed by them or kept under them, or it breaks the task's own ones, too.
+/// Whether the node violates the service's current constraints because the node changed: it satisfied them when the
+/// task was placed or kept under them, or it also violates the task's own constraints.
 ///
-/// What the operator says of a node, such as its labels, has a version. Of what the node says of itself and has changed
-/// since a task was kept, nothing tells when: then the updater moves that task.
+/// A node's spec, such as its labels, is versioned. Its description is not, so the time of a change to it is unknown;
+/// if it changed after a task was kept, the updater moves that task.
 fn breaks_constraints(service: &Service, needs: &Needs<'_>, task: &Task, node: &Node) -> bool {
     let placed_by_them = task.spec_version == service.spec_version;
     let changed_since = node.meta.version > service.spec_version;
     needs.forbid(node) && (placed_by_them || changed_since || Needs::of(&task.spec).forbid(node))
 }
 
-/// Why a task leaves. Its agent does not know it, and what it reports from now on leaves it.
+/// Records why a task is evicted. Its agent does not know the reason, and its later reports do not overwrite it.
 pub(crate) fn notice(task: &Task) -> Change {
     Change::SetTaskStatus {
         id: task.id.clone(),
@@ -71,12 +72,12 @@ pub(crate) fn notice(task: &Task) -> Change {
     }
 }
 
-/// Tasks for which their nodes have no room any more, by node; found once in a decision, however many services ask.
+/// The tasks that no longer fit on their node, by node. Computed once per decision and shared by all services.
 #[derive(Default)]
-pub(crate) struct Rooms(BTreeMap<NodeId, BTreeSet<TaskId>>);
+pub(crate) struct CapacityCache(BTreeMap<NodeId, BTreeSet<TaskId>>);
 
-impl Rooms {
-    /// The node cannot set aside what `task` reserves any more. When it cannot do so for all, the newest tasks leave.
+impl CapacityCache {
+    /// Whether the node can no longer provide what `task` reserves. If not all tasks fit, the newest ones leave.
     fn lack(&mut self, view: &Store, task: &Task, node: &Node) -> bool {
         let asked = task.spec.reservations();
         let asks = asked.nano_cpus > 0 || asked.memory_bytes > 0 || !task.generic.is_empty();
@@ -97,7 +98,7 @@ impl Rooms {
     }
 }
 
-/// The tasks for which there is no room, when room is given to the oldest first.
+/// The tasks that do not fit when resources are given to the oldest tasks first.
 fn without_room(
     view: &Store,
     node: &Node,
@@ -114,7 +115,7 @@ fn without_room(
         .collect();
     holders.sort_by_key(|t| (t.meta.version, &t.id));
     let mut left = total;
-    let mut generic = Shelf::of(generic);
+    let mut generic = FreeGeneric::of(generic);
     let mut without = BTreeSet::new();
     for task in holders {
         let asked = task.spec.reservations();
@@ -132,27 +133,27 @@ fn without_room(
     without
 }
 
-/// Generic resources of a node that no older task has.
-struct Shelf<'a> {
+/// The generic resources of a node that older tasks have not taken.
+struct FreeGeneric<'a> {
     discrete: BTreeMap<&'a str, i64>,
     named: Vec<&'a GenericResource>,
 }
 
-impl<'a> Shelf<'a> {
-    fn of(generic: &'a [GenericResource]) -> Shelf<'a> {
-        let mut shelf = Shelf {
+impl<'a> FreeGeneric<'a> {
+    fn of(generic: &'a [GenericResource]) -> FreeGeneric<'a> {
+        let mut free = FreeGeneric {
             discrete: BTreeMap::new(),
             named: Vec::new(),
         };
         for resource in generic {
             match resource.value {
                 GenericValue::Discrete(count) => {
-                    *shelf.discrete.entry(&resource.kind).or_default() += count;
+                    *free.discrete.entry(&resource.kind).or_default() += count;
                 }
-                GenericValue::Named(_) => shelf.named.push(resource),
+                GenericValue::Named(_) => free.named.push(resource),
             }
         }
-        shelf
+        free
     }
 
     /// Takes all of `given`, or nothing.

@@ -1,12 +1,12 @@
-//! Where a failed update goes back to.
+//! Selects the spec that a failed update rolls back to.
 
 use model::{Service, ServiceSpec};
 use std::sync::Arc;
 
-/// The specification before the failed one: the previous one, whole, as in Docker.
+/// The spec to roll back to: the complete previous spec, as in Docker.
 ///
-/// When it has the same template (somebody scaled the service in the middle of the update), it would fail as well:
-/// then it is the template of the newest older revision that has another one.
+/// If that has the same template (the service was scaled during the update), it would fail too. The template then comes
+/// from the newest older revision that has a different one.
 pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     let differs =
         |old: &ServiceSpec| old.task != service.spec.task || old.endpoint != service.spec.endpoint;

@@ -1,26 +1,26 @@
 //! Global services: one task on each node that suits them. The node is the slot.
 
-use crate::plan::Plan;
+use crate::plan::ServicePlan;
 use crate::slot::{self, Refill};
 use crate::{Context, enforcer, silence, updater};
 use model::node::Away;
 use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 
-/// How a node stands to a service whose slots are nodes.
+/// Whether a node should run a task of a global service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It is to have a task.
+    /// It should have a task.
     Takes,
-    /// It keeps the task that it has as it is: it is paused, or down and waited for.
+    /// It keeps its current task unchanged: it is paused, or it is down and the service waits for it.
     Keeps,
-    /// It is to have none: it is drained or down, or does not suit.
+    /// It should have no task: it is drained, down or unsuitable.
     Leaves,
-    /// There is no such node any more.
+    /// The node no longer exists.
     Gone,
 }
 
-/// A node that is disconnected or not heard of keeps its task: only DOWN is a reason to give it up.
-fn standing(plan: &Plan<'_>, node: &Node) -> Standing {
+/// A disconnected or unknown node keeps its task. Only DOWN is a reason to give the task up.
+fn standing(plan: &ServicePlan<'_>, node: &Node) -> Standing {
     let is_down = node.status.state == NodeState::Down;
     if is_down && silence::wait(plan.service, node, plan.now).is_some() {
         return Standing::Keeps;
@@ -34,8 +34,8 @@ fn standing(plan: &Plan<'_>, node: &Node) -> Standing {
     }
 }
 
-/// How the node of a slot stands to the service.
-pub(crate) fn standing_of(plan: &Plan<'_>, slot: &SlotKey) -> Standing {
+/// The standing of a slot's node.
+pub(crate) fn standing_of(plan: &ServicePlan<'_>, slot: &SlotKey) -> Standing {
     let SlotKey::Node(id) = slot else {
         return Standing::Gone;
     };
@@ -45,23 +45,23 @@ pub(crate) fn standing_of(plan: &Plan<'_>, slot: &SlotKey) -> Standing {
     }
 }
 
-/// Slots of nodes that are to have a task.
-pub(crate) fn wanted_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
+/// The slots of the nodes that should have a task.
+pub(crate) fn wanted_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     let takes = |node: &&std::sync::Arc<Node>| standing(plan, node) == Standing::Takes;
     let nodes = plan.view.nodes().filter(takes);
     nodes.map(|node| SlotKey::Node(node.id.clone())).collect()
 }
 
-/// Brings the tasks of a service nearer to its spec, in the same steps as a replicated one.
-pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
-    if updater::watch(ctx, plan) == updater::Watch::GoesBack {
+/// Reconciles a global service's tasks with its spec, in the same steps as for a replicated service.
+pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
+    if updater::watch(ctx, plan) == updater::Watch::RollsBack {
         return;
     }
     let stopped = plan.service.spec.stopped.is_some();
     for key in plan.keys() {
         match standing_of(plan, &key) {
-            _ if stopped => plan.bury(&key),
-            Standing::Gone => plan.bury(&key),
+            _ if stopped => plan.remove_all(&key),
+            Standing::Gone => plan.remove_all(&key),
             Standing::Leaves => leave(plan, &key),
             Standing::Keeps => slot::renew(ctx, plan, &key, Refill::No),
             Standing::Takes => slot::renew(ctx, plan, &key, Refill::Yes),
@@ -78,8 +78,8 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     slot::finish(ctx, plan, updater::advance);
 }
 
-/// The tasks of a slot whose node is to have none are stopped, and kept as history.
-pub(crate) fn leave(plan: &mut Plan<'_>, slot: &SlotKey) {
+/// Stops the tasks of a slot whose node should have none, and keeps them as history.
+pub(crate) fn leave(plan: &mut ServicePlan<'_>, slot: &SlotKey) {
     let members = plan.slots.get(slot).into_iter().flatten();
     let notices: Vec<_> = members
         .filter(|m| m.is_evicted())

@@ -1,19 +1,19 @@
-//! Jobs: tasks that run to their end. Each update of the service begins another run; what still runs of older ones is
-//! stopped, and they are kept as history.
+//! Jobs: tasks that run to completion. Each update of the service starts a new run. Tasks of older runs are stopped and
+//! kept as history.
 //!
-//! A slot of a run is done when a task of it has completed, and spent when its restart policy allows no further try. A
-//! replicated job has a slot for each completion that is asked for, a global job one for each node. Jobs are not
-//! updated in steps, and what is left of an update under way is said to be completed.
+//! A slot of a run is done when one of its tasks has completed, and exhausted when its restart policy allows no more
+//! attempts. A replicated job has one slot for each requested completion, and a global job has one for each node. Jobs
+//! have no rolling updates, so an update in progress is marked as completed.
 
 use crate::Context;
 use crate::global::{self, Standing};
-use crate::plan::{Member, Place, Plan, Start};
+use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::slot::{self, Refill};
 use model::service::UpdateState;
 use model::{DesiredState, SlotKey, TaskState};
 
-/// Brings the tasks of a job nearer to its spec.
-pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+/// Reconciles a job's tasks with its spec.
+pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     close_update(ctx, plan);
     retire_older_runs(plan);
     let stopped = plan.service.spec.stopped.is_some();
@@ -23,13 +23,13 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
             SlotKey::Node(_) => global::standing_of(plan, &key),
         };
         if let Some(done) = completed(plan, &key) {
-            // One that was given up with its node may have ended well all the same: its successor is not needed.
+            // A task that was given up with its node may still have succeeded. Its successor is then not needed.
             plan.dismiss(&key, DesiredState::Shutdown, Some(done));
             continue;
         }
         match standing {
-            _ if stopped => plan.bury(&key),
-            Standing::Gone => plan.bury(&key),
+            _ if stopped => plan.remove_all(&key),
+            Standing::Gone => plan.remove_all(&key),
             Standing::Leaves => global::leave(plan, &key),
             Standing::Keeps => slot::renew(ctx, plan, &key, Refill::No),
             Standing::Takes => {
@@ -44,8 +44,8 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     slot::finish(ctx, plan, |_, _| {});
 }
 
-/// A client may have asked to go back; a job has nothing to replace step by step.
-fn close_update(ctx: &Context<'_>, plan: &mut Plan<'_>) {
+/// Completes an update in progress, such as a client's rollback. A job has nothing to replace step by step.
+fn close_update(ctx: &Context<'_>, plan: &mut ServicePlan<'_>) {
     let Some(mut status) = plan.status().cloned().filter(|s| s.state.is_under_way()) else {
         return;
     };
@@ -58,14 +58,14 @@ fn close_update(ctx: &Context<'_>, plan: &mut Plan<'_>) {
     plan.set_status(status);
 }
 
-pub(crate) fn is_of_this_run(plan: &Plan<'_>, member: &Member) -> bool {
+pub(crate) fn is_of_this_run(plan: &ServicePlan<'_>, member: &Member) -> bool {
     let run = plan.service.job.map(|job| job.iteration);
     let task = member.task.as_ref();
     task.is_none_or(|task| task.job_iteration == run)
 }
 
-/// Their results and logs are what an operator looks at before and after running a job again.
-fn retire_older_runs(plan: &mut Plan<'_>) {
+/// Stops the tasks of older runs but keeps them: operators read their results and logs before and after a rerun.
+fn retire_older_runs(plan: &mut ServicePlan<'_>) {
     for key in plan.keys() {
         for index in 0..plan.slots[&key].len() {
             if !is_of_this_run(plan, &plan.slots[&key][index]) {
@@ -76,15 +76,15 @@ fn retire_older_runs(plan: &mut Plan<'_>) {
 }
 
 /// The task of this run that has completed in a slot.
-fn completed(plan: &Plan<'_>, slot: &SlotKey) -> Option<usize> {
+fn completed(plan: &ServicePlan<'_>, slot: &SlotKey) -> Option<usize> {
     let members = plan.slots.get(slot)?;
     members
         .iter()
         .position(|m| m.state() == TaskState::Complete && is_of_this_run(plan, m))
 }
 
-/// Nothing of this run was tried in a slot yet, or what was tried was stopped by us.
-fn is_free(plan: &Plan<'_>, slot: &SlotKey) -> bool {
+/// Whether a slot has had no attempt in this run, or only attempts that the orchestrator stopped.
+fn is_free(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
     let Some(members) = plan.slots.get(slot) else {
         return true;
     };
@@ -92,9 +92,9 @@ fn is_free(plan: &Plan<'_>, slot: &SlotKey) -> bool {
     !(of_this_run && (slot::is_occupied(plan, slot) || completed(plan, slot).is_some()))
 }
 
-/// Starts what is missing: in a replicated job as much as may run at the same time. What is still being stopped
-/// counts as running.
-fn start(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+/// Starts the missing tasks, up to the concurrency limit of a replicated job. Tasks that are still stopping count as
+/// running.
+fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let Some((concurrent, total)) = plan.service.spec.completions() else {
         for key in global::wanted_slots(plan) {
             if is_free(plan, &key) {
@@ -104,7 +104,7 @@ fn start(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
         }
         return;
     };
-    // A task that could not be prepared ahead of its turn is over, and its slot waits for that turn all the same.
+    // A task that failed to prepare ahead of its turn is terminal, but its slot still waits for that turn.
     let is_live = |m: &Member| (m.is_wanted() && m.state() != TaskState::Complete) || m.may_run();
     let live = |members: &Vec<Member>| members.iter().any(is_live);
     let mut running = plan.slots.values().filter(|members| live(members)).count() as u64;
@@ -115,8 +115,8 @@ fn start(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
         }
         let members = plan.slots.get(&key);
         let is_counted = members.is_some_and(live);
-        // The next try comes in the place of the last one, also when fewer may run by now; the next run does not. Its
-        // slots may be full before a node comes back that still has tasks of the last run.
+        // A retry takes over from the last attempt even if the concurrency limit has been lowered; a new run does not.
+        // Its slots may be full before a node that still has tasks of the last run comes back.
         let is_next_try = members.is_some_and(|members| {
             let mut members = members.iter();
             members.any(|m| is_live(m) && is_of_this_run(plan, m))
@@ -131,11 +131,12 @@ fn start(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     }
 }
 
-/// A task that somebody wants to run again is stopped, and its slot starts anew. One that leaves a drained node in
-/// turns does so when its turn comes.
-fn replace_marked(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey) {
-    let marked =
-        |m: &Member| m.is_wanted() && !m.is_over() && m.is_marked() && m.place != Place::Leaving;
+/// Stops a task that is marked for replacement and starts its slot again. A task on a gradually drained node waits for
+/// its turn.
+fn replace_marked(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, slot: &SlotKey) {
+    let marked = |m: &Member| {
+        m.is_wanted() && !m.is_over() && m.is_marked() && m.placement != PlacementState::Leaving
+    };
     if plan.slots[slot].iter().any(marked) {
         plan.dismiss(slot, DesiredState::Shutdown, None);
         plan.create(ctx, slot, Start::default());

@@ -1,16 +1,16 @@
 //! Which tasks should exist: services of all modes, updates, restarts, reaping, drained and lost nodes. Pure.
 //!
-//! [`reconcile`] looks at what is dirty and says what has to change. It may be called at any time and
-//! any number of times: when nothing has to change, it says nothing. All progress lies in the objects
-//! themselves, so a new leader goes on where the old one stopped.
+//! [`reconcile`] examines the dirty objects and returns the necessary changes. It may be called at any time and any
+//! number of times: if nothing has to change, it returns no changes. All progress is stored in the objects themselves,
+//! so a new leader resumes where the old one stopped.
 //!
-//! There is one owner per slot: one pass over a service decides about restart, move, update and removal of each of its slots
-//! together, so that they cannot race. [`replicated`], [`global`] and [`jobs`] say which slots there should be;
-//! what becomes of a slot's task ([`slot`], [`restart`], [`updater`], [`drain`], [`enforcer`], [`reaper`]) is common to them.
+//! Each slot has one owner: a single pass over a service decides on the restart, move, update and removal of each slot,
+//! so these cannot race. [`replicated`], [`global`] and [`jobs`] decide which slots should exist. They share the rules
+//! for a slot's task: [`slot`], [`restart`], [`updater`], [`drain`], [`enforcer`] and [`reaper`].
 //!
-//! Who calls it keeps what is due in a map from service to time: [`Decision::wake`] has the next time for each service
-//! that was looked at and has one, and replaces what the map has for it. When a time has come, its service is to be
-//! marked in [`Dirty`]; an entry that is out of date costs a look and does no harm. A new leader marks everything.
+//! The caller keeps a map from service to wake-up time. [`Decision::wake`] holds the next time, if any, of each
+//! reconciled service, and replaces its entry in that map. When a time is reached, the caller marks the service in
+//! [`Dirty`]. A stale entry only costs an extra pass. A new leader marks everything.
 #![forbid(unsafe_code)]
 
 mod claims;
@@ -37,20 +37,20 @@ pub use restart::waiting_reason;
 pub use silence::silence_reason;
 
 use drain::Moves;
-use enforcer::Rooms;
+use enforcer::CapacityCache;
 use model::{Change, IdSource, Mode, ServiceId, Timestamp};
-use plan::Plan;
+use plan::ServicePlan;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::{Dirty, Store};
 
-/// Bounds of the orchestrator.
+/// The orchestrator's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Changes in one decision, so that one entry of the log stays well below the largest message between
-    /// managers (4 MiB at about 200 bytes a change). What is left over is decided next.
+    /// The maximum changes in one decision, so that a log entry stays well below the largest message between managers
+    /// (4 MiB, at about 200 bytes per change). The rest is left for the next decision.
     pub changes_per_decision: usize,
-    /// How long a node may be down before its tasks count as lost for good: Docker's 24 hours.
+    /// How long a node may be down before its tasks count as permanently lost: Docker's 24 hours.
     pub orphan_after: Duration,
 }
 
@@ -63,29 +63,29 @@ impl Default for Limits {
     }
 }
 
-/// What a decision is made with, besides the state.
+/// The inputs of a decision, besides the state.
 pub struct Context<'a> {
     /// The leader's clock.
     pub now: Timestamp,
-    /// For the ids of new tasks.
+    /// The source of IDs for new tasks.
     pub ids: &'a mut dyn IdSource,
-    /// Bounds.
+    /// The limits.
     pub limits: &'a Limits,
 }
 
-/// What has to change, and when to look again though nothing happened.
+/// The necessary changes, and when to reconcile again even if nothing happens.
 #[derive(Debug, Default)]
 pub struct Decision {
-    /// In the order of application.
+    /// The changes, in the order in which they are applied.
     pub changes: Vec<Change>,
-    /// Where the changes of each service begin. Those of one service belong together; what is refused for one
-    /// service must not hold up the others.
+    /// The index at which each service's changes start. One service's changes belong together, and their refusal must
+    /// not block other services.
     begins: Vec<usize>,
-    /// The next point in time at which something is due, of all services: the least in `wake`.
+    /// The earliest time in `wake`.
     pub wake_at: Option<Timestamp>,
-    /// The next point in time at which something is due, for each service that was looked at and has one.
+    /// The next wake-up time of each reconciled service that has one.
     pub wake: BTreeMap<ServiceId, Timestamp>,
-    /// Services that were not looked at because the decision was full: still dirty.
+    /// Services that were skipped because the decision was full. They are still dirty.
     pub postponed: Vec<ServiceId>,
 }
 
@@ -107,11 +107,11 @@ impl Decision {
     }
 }
 
-/// Decides about everything that is dirty.
+/// Reconciles everything that is dirty.
 pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
     let mut decision = Decision::default();
     let mut moves = Moves::default();
-    let mut rooms = Rooms::default();
+    let mut capacity = CapacityCache::default();
     for id in dirty::services(view, dirty) {
         if decision.changes.len() >= ctx.limits.changes_per_decision {
             decision.postponed.push(id);
@@ -122,13 +122,13 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         match service.map(|service| dependencies::admit(ctx.now, view, service, &mut decision)) {
             Some(None) => {}
             Some(Some(service)) => {
-                let mut plan = Plan::new(
+                let mut plan = ServicePlan::new(
                     ctx.now,
                     view,
                     &service,
                     &mut decision,
                     &mut moves,
-                    &mut rooms,
+                    &mut capacity,
                 );
                 match service.spec.mode {
                     Mode::Replicated { .. } => replicated::reconcile(ctx, &mut plan),
@@ -136,7 +136,7 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
                     Mode::ReplicatedJob { .. } | Mode::GlobalJob => jobs::reconcile(ctx, &mut plan),
                 }
             }
-            None => reaper::bury(view, &id, &mut decision),
+            None => reaper::remove_all(view, &id, &mut decision),
         }
         if decision.changes.len() > begin {
             decision.begins.push(begin);

@@ -1,8 +1,8 @@
-//! A service as it will be once the changes decided so far are applied: what the rules read and write.
+//! A service as it will be once the changes decided so far are applied. The rules read and write this view.
 
 use crate::dirty::{Difference, difference};
 use crate::drain::Moves;
-use crate::enforcer::{self, Rooms};
+use crate::enforcer::{self, CapacityCache};
 use crate::silence::{self, Until};
 use crate::suits::Needs;
 use crate::{Context, Decision};
@@ -24,13 +24,13 @@ pub(crate) struct Member {
     pub(crate) task: Option<Arc<Task>>,
     pub(crate) desired: DesiredState,
     pub(crate) start_after: Option<Timestamp>,
-    /// Its template is not the service's.
+    /// Whether its template differs from the service's.
     pub(crate) dirty: bool,
     pub(crate) counted: bool,
-    pub(crate) place: Place,
+    pub(crate) placement: PlacementState,
     /// See [`Task::predecessor`].
     pub(crate) predecessor: Option<TaskId>,
-    /// Its node has changed so that it has to leave it.
+    /// Whether its node has changed so that the task must leave it.
     unfit: bool,
 }
 
@@ -50,23 +50,23 @@ impl Member {
     pub(crate) fn is_running(&self) -> bool {
         self.state() == TaskState::Running
     }
-    /// Somebody wants it replaced though its template is right.
+    /// Whether it is marked for replacement although its template is current.
     pub(crate) fn is_marked(&self) -> bool {
         self.task.as_ref().is_some_and(|t| t.replace.is_some())
     }
-    /// It has to make room for another one, for whatever reason.
+    /// Whether it must be replaced, for any reason.
     pub(crate) fn is_stale(&self) -> bool {
-        self.dirty || self.is_marked() || self.place == Place::Leaving
+        self.dirty || self.is_marked() || self.placement == PlacementState::Leaving
     }
-    /// It has to leave its node at once, for what that node has become.
+    /// Whether it must leave its node immediately because the node has changed.
     pub(crate) fn is_evicted(&self) -> bool {
         self.unfit && self.is_wanted()
     }
-    /// A process of it may exist, or come to exist, on a node that counts.
+    /// Whether it has, or may yet have, a process on a node that is not lost.
     pub(crate) fn may_run(&self) -> bool {
-        !self.is_over() && !matches!(self.place, Place::None | Place::Lost)
+        !self.is_over() && !matches!(self.placement, PlacementState::None | PlacementState::Lost)
     }
-    /// It is of this spec version.
+    /// Whether it has this spec version.
     pub(crate) fn is_of(&self, spec_version: u64) -> bool {
         self.task
             .as_ref()
@@ -74,70 +74,70 @@ impl Member {
     }
 }
 
-/// Where a task stands with its node.
+/// The state of a task's placement on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum PlacementState {
     /// Not placed yet.
     None,
     /// On a node that keeps it.
     Held,
-    /// On a node that is being drained: it has to go at once.
+    /// On a node that is being drained: it must leave immediately.
     Draining,
-    /// On a node that is being drained in turns: it goes when its turn comes.
+    /// On a node that is being drained gradually: it leaves when its turn comes.
     Leaving,
-    /// On a node that is down and is waited for: it may still run there, and is not given up.
+    /// On a down node that the service waits for: it may still run there, and is not given up.
     Silent,
-    /// On a node that is down or gone: no process of it counts any more.
+    /// On a node that is down or removed: its process no longer counts.
     Lost,
 }
 
-fn place_of(now: Timestamp, view: &Store, service: &Service, task: &Task) -> Place {
+fn placement_of(now: Timestamp, view: &Store, service: &Service, task: &Task) -> PlacementState {
     let Some(node) = task.placed_on() else {
-        return Place::None;
+        return PlacementState::None;
     };
     let is_claimed = || !view.claims_held_by(task).is_empty();
     match view.node(node) {
-        None => Place::Lost,
+        None => PlacementState::Lost,
         Some(node) if node.status.state == NodeState::Down => {
             match is_claimed() || silence::wait(service, node, now).is_some() {
-                true => Place::Silent,
-                false => Place::Lost,
+                true => PlacementState::Silent,
+                false => PlacementState::Lost,
             }
         }
-        // Whatever its operator wishes: the host stops them.
-        Some(node) if node.status.away == Away::Host => Place::Draining,
+        // The host stops its tasks, whatever the node's availability is.
+        Some(node) if node.status.away == Away::Host => PlacementState::Draining,
         Some(node) if node.spec.availability == Availability::Drain => match node.spec.drain {
             // A task with a claim has nowhere to go: its turn would never end.
-            Some(_) if !is_claimed() => Place::Leaving,
-            _ => Place::Draining,
+            Some(_) if !is_claimed() => PlacementState::Leaving,
+            _ => PlacementState::Draining,
         },
-        Some(_) => Place::Held,
+        Some(_) => PlacementState::Held,
     }
 }
 
-/// All slots of one service, and the changes to come.
-pub(crate) struct Plan<'a> {
+/// All slots of one service, and the pending changes.
+pub(crate) struct ServicePlan<'a> {
     pub(crate) now: Timestamp,
     pub(crate) view: &'a Store,
     pub(crate) service: &'a Service,
-    /// What its template asks of a node.
+    /// What its template requires of a node.
     pub(crate) needs: Needs<'a>,
-    /// Members of each slot, oldest first: by log index, as the store gives them. Clocks of leaders differ.
+    /// The members of each slot, oldest first. The store orders them by log index, because leaders' clocks differ.
     pub(crate) slots: BTreeMap<SlotKey, Vec<Member>>,
     pub(crate) decision: &'a mut Decision,
     pub(crate) moves: &'a mut Moves,
     status: Option<UpdateStatus>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ServicePlan<'a> {
     pub(crate) fn new(
         now: Timestamp,
         view: &'a Store,
         service: &'a Service,
         decision: &'a mut Decision,
         moves: &'a mut Moves,
-        rooms: &mut Rooms,
-    ) -> Plan<'a> {
+        capacity: &mut CapacityCache,
+    ) -> ServicePlan<'a> {
         let needs = Needs::of(&service.spec.task);
         let mut differences: BTreeMap<u64, Difference> = BTreeMap::new();
         let mut slots: BTreeMap<SlotKey, Vec<Member>> = BTreeMap::new();
@@ -161,15 +161,15 @@ impl<'a> Plan<'a> {
                         Difference::Whole => true,
                     },
                     counted: task.failure_counted,
-                    place: place_of(now, view, service, task),
+                    placement: placement_of(now, view, service, task),
                     predecessor: task.predecessor.clone(),
-                    unfit: enforcer::is_unfit(view, rooms, service, &needs, task),
+                    unfit: enforcer::is_unfit(view, capacity, service, &needs, task),
                     task: Some(task.clone()),
                 }
             });
             slots.insert(key, members.collect());
         }
-        Plan {
+        ServicePlan {
             now,
             view,
             service,
@@ -192,13 +192,13 @@ impl<'a> Plan<'a> {
         self.slots.keys().cloned().collect()
     }
 
-    /// Asks to look at the service again at this time.
+    /// Requests another pass over the service at this time.
     pub(crate) fn wake_at(&mut self, at: Timestamp) {
         self.decision.wake_at(&self.service.id, at);
     }
 
-    /// What is wanted of a task whose turn has come.
-    pub(crate) fn on_duty(&self) -> DesiredState {
+    /// The desired state of a task whose turn has come.
+    pub(crate) fn active_state(&self) -> DesiredState {
         if self.service.spec.mode.is_job() {
             DesiredState::Complete
         } else {
@@ -211,7 +211,7 @@ impl<'a> Plan<'a> {
         self.status.as_ref()
     }
 
-    /// Writes the progress of the update; once in a decision, with what came last.
+    /// Writes the update's progress. A decision contains only the last status that was set.
     pub(crate) fn set_status(&mut self, status: UpdateStatus) {
         if self.status.as_ref() == Some(&status) {
             return;
@@ -249,7 +249,7 @@ impl<'a> Plan<'a> {
         });
     }
 
-    /// Raises the desired state of all wanted tasks of a slot but one.
+    /// Raises the desired state of all wanted tasks of a slot except `kept`.
     pub(crate) fn dismiss(&mut self, slot: &SlotKey, desired: DesiredState, kept: Option<usize>) {
         let Some(members) = self.slots.get(slot) else {
             return;
@@ -264,15 +264,15 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Everything in a slot is stopped and forgotten.
-    pub(crate) fn bury(&mut self, slot: &SlotKey) {
+    /// Stops and removes all tasks of a slot.
+    pub(crate) fn remove_all(&mut self, slot: &SlotKey) {
         for index in 0..self.slots.get(slot).map_or(0, Vec::len) {
             self.set_desired(slot, index, DesiredState::Remove);
         }
     }
 
-    /// Creates a task of the service's current spec in `slot`. It is to run at once, unless an older one may
-    /// still run there or its time has not come: then it is only prepared.
+    /// Creates a task from the service's current spec in `slot`. It runs immediately, unless an older task may still be
+    /// running there or its start time is in the future; then it is only prepared.
     pub(crate) fn create(&mut self, ctx: &mut Context<'_>, slot: &SlotKey, start: Start) {
         let start_after = start.after.filter(|at| *at > ctx.now);
         let blocked = !start.beside_the_old
@@ -283,7 +283,7 @@ impl<'a> Plan<'a> {
         let desired = if start_after.is_some() || blocked {
             DesiredState::Ready
         } else {
-            self.on_duty()
+            self.active_state()
         };
         let (number, node) = match slot {
             SlotKey::Replica(number) => (*number, None),
@@ -311,7 +311,7 @@ impl<'a> Plan<'a> {
             .as_ref()
             .is_some_and(EndpointSpec::publishes_everywhere);
         if !publishes && spec.task.joined_networks().next().is_none() {
-            // The allocator has nothing for it, and the scheduler need not wait for one more write.
+            // The task needs no allocation, so the scheduler need not wait for another write.
             self.decision.changes.push(Change::SetTaskStatus {
                 id: id.clone(),
                 status: TaskStatus::new(TaskState::Pending, ctx.now, PENDING_MESSAGE),
@@ -327,7 +327,7 @@ impl<'a> Plan<'a> {
             start_after,
             dirty: false,
             counted: false,
-            place: Place::None,
+            placement: PlacementState::None,
             predecessor: start.predecessor,
             unfit: false,
         });
@@ -339,15 +339,15 @@ impl<'a> Plan<'a> {
 pub(crate) struct Start {
     /// Not before this time.
     pub(crate) after: Option<Timestamp>,
-    /// Restarts of the slot that it remembers.
+    /// The slot's restart history, which the task carries.
     pub(crate) restarts: Vec<Timestamp>,
-    /// It does not wait for the task that it replaces.
+    /// Whether it starts without waiting for the task that it replaces.
     pub(crate) beside_the_old: bool,
-    /// The task that runs on until this one is prepared.
+    /// The task that keeps running until this one is prepared.
     pub(crate) predecessor: Option<TaskId>,
 }
 
-/// A status that the orchestrator writes for a task that no agent speaks for.
+/// A status that the orchestrator writes for a task on which no agent reports.
 pub(crate) fn closing_status(
     task: &Task,
     state: TaskState,

@@ -1,21 +1,21 @@
-//! Forgets tasks: of removed services, of removed slots, and what exceeds the history limit.
+//! Deletes the tasks of removed services and removed slots, and tasks beyond the history limit.
 
 use crate::Decision;
-use crate::plan::{Member, Place, Plan};
+use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{drain, jobs};
 use model::{Change, ClusterSpec, DesiredState, NodeState, ServiceId, Task, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
 
-/// Failed tasks that are kept per slot where the history limit does not say how many. What a job's run left is its result
-/// and is not trimmed otherwise, and of a bounded number of attempts all are kept, as in Docker; what fails every five
-/// minutes for ever must end somewhere. The attempts are counted without their tasks.
+/// The number of failed tasks kept per slot where the history limit does not apply. The tasks of a job's run are its
+/// result and are not trimmed otherwise, and with limited attempts all of them are kept, as in Docker. But a task that
+/// fails every five minutes forever needs some bound. Attempts are counted independently of their tasks.
 const FAILURES_PER_SLOT: usize = 100;
 
-/// The service is gone: its tasks are stopped and forgotten.
-pub(crate) fn bury(view: &Store, service: &ServiceId, decision: &mut Decision) {
+/// Stops and deletes the tasks of a removed service.
+pub(crate) fn remove_all(view: &Store, service: &ServiceId, decision: &mut Decision) {
     for task in view.tasks_of_service(service) {
-        if may_be_forgotten(view, task) {
+        if may_be_removed(view, task) {
             decision.changes.push(Change::RemoveTask {
                 id: task.id.clone(),
             });
@@ -28,10 +28,10 @@ pub(crate) fn bury(view: &Store, service: &ServiceId, decision: &mut Decision) {
     }
 }
 
-/// No process of it is there to be stopped. A node that is down learns of it when it comes back: a task that
-/// its assignments do not name is stopped and removed there. One with a claim is remembered until it has stopped, so that the
-/// next task with that volume can wait for it.
-fn may_be_forgotten(view: &Store, task: &Task) -> bool {
+/// Whether the task has no process to stop. A down node catches up when it returns: it stops and removes any task that
+/// its assignments do not name. A task with a claim is kept until it has stopped, so that the next task with that
+/// volume can wait for it.
+fn may_be_removed(view: &Store, task: &Task) -> bool {
     let Some(node) = task.placed_on() else {
         return true;
     };
@@ -41,8 +41,8 @@ fn may_be_forgotten(view: &Store, task: &Task) -> bool {
         })
 }
 
-/// How many tasks the cluster wants a slot to keep, the live one included; none when all are kept.
-fn history_limit(plan: &Plan<'_>) -> Option<usize> {
+/// How many tasks the cluster keeps per slot, including the live one; `None` if all are kept.
+fn history_limit(plan: &ServicePlan<'_>) -> Option<usize> {
     let cluster = plan.view.cluster();
     let limit = cluster.map_or(ClusterSpec::default().task_history_limit, |c| {
         c.spec.task_history_limit
@@ -51,19 +51,19 @@ fn history_limit(plan: &Plan<'_>) -> Option<usize> {
 }
 
 /// How many tasks a slot of a service keeps: the attempts that its policy allows are counted by their tasks.
-fn limit(plan: &Plan<'_>) -> Option<usize> {
+fn limit(plan: &ServicePlan<'_>) -> Option<usize> {
     let limit = history_limit(plan)?;
     let attempts = plan.service.spec.task.restart_policy().max_attempts;
     let limit = match usize::try_from(attempts) {
         Ok(0) => limit,
         attempts => attempts.map_or(FAILURES_PER_SLOT, |n| n.min(FAILURES_PER_SLOT)) + 1,
     };
-    // The youngest stays whatever the limit is: it says whether the slot is done.
+    // The newest task is always kept, because it shows whether the slot is done.
     Some(limit.max(1))
 }
 
-/// Forgets tasks of removed slots and the oldest of each slot beyond the history limit.
-pub(crate) fn trim(plan: &mut Plan<'_>) {
+/// Deletes the tasks of removed slots, and each slot's oldest tasks beyond the history limit.
+pub(crate) fn trim(plan: &mut ServicePlan<'_>) {
     let limit = limit(plan);
     let is_job = plan.service.spec.mode.is_job();
     let oldest_run = is_job.then(|| oldest_run(plan)).flatten();
@@ -73,7 +73,7 @@ pub(crate) fn trim(plan: &mut Plan<'_>) {
         let (removed, kept): (Vec<&Member>, Vec<&Member>) = members
             .iter()
             .partition(|m| m.desired == DesiredState::Remove);
-        forget.extend(removed.into_iter().filter(|m| is_trace(m)));
+        forget.extend(removed.into_iter().filter(|m| is_only_a_record(m)));
         let Some(limit) = limit else { continue };
         if is_job {
             let (run, older): (Vec<&Member>, Vec<&Member>) = kept
@@ -86,19 +86,19 @@ pub(crate) fn trim(plan: &mut Plan<'_>) {
             let surplus = older.len().saturating_sub(history);
             let older = older.into_iter().enumerate();
             let older = older.filter(|(at, m)| *at < surplus || run_of(m) < oldest_run);
-            forget.extend(older.map(|(_, m)| m).filter(|m| is_trace(m)));
+            forget.extend(older.map(|(_, m)| m).filter(|m| is_only_a_record(m)));
             continue;
         }
         let surplus = kept.len().saturating_sub(limit);
         let youngest = kept.last().map(|m| m.id.clone());
         let newest_run = kept.iter().rposition(|m| has_run(m));
-        // An update's progress is when its slots ran for the first time.
+        // An update's progress is derived from when each slot first ran.
         let of_this_update = |m: &&Member| m.is_of(plan.service.spec_version) && has_run(m);
         let first_run = kept.iter().position(of_this_update).filter(|_| under_way);
         let history = kept.into_iter().enumerate().filter(|(index, m)| {
             let is_turn = is_turn(plan, m) && newest_run.is_none_or(|run| run <= *index);
             let is_read = is_turn || first_run == Some(*index);
-            !m.is_wanted() && Some(&m.id) != youngest.as_ref() && is_trace(m) && !is_read
+            !m.is_wanted() && Some(&m.id) != youngest.as_ref() && is_only_a_record(m) && !is_read
         });
         forget.extend(history.take(surplus).map(|(_, m)| m));
     }
@@ -114,9 +114,9 @@ fn run_of(member: &Member) -> Option<u64> {
     member.task.as_ref().and_then(|task| task.job_iteration)
 }
 
-/// The oldest run of a job of which tasks are kept: as many runs as tasks of a slot. A slot that later runs do not have
-/// would keep its tasks for ever otherwise.
-fn oldest_run(plan: &Plan<'_>) -> Option<u64> {
+/// The oldest run of a job whose tasks are kept; the history limit also limits the number of runs. Otherwise, a slot
+/// that later runs do not have would keep its tasks forever.
+fn oldest_run(plan: &ServicePlan<'_>) -> Option<u64> {
     let limit = history_limit(plan)?;
     let present = plan.service.job.map(|job| job.iteration);
     let members = plan.slots.values().flatten();
@@ -124,9 +124,13 @@ fn oldest_run(plan: &Plan<'_>) -> Option<u64> {
     runs.into_iter().rev().take(limit.max(1)).next_back()
 }
 
-/// Nothing but the memory of it is left.
-fn is_trace(member: &Member) -> bool {
-    let over = member.is_over() || matches!(member.place, Place::None | Place::Lost);
+/// Whether only the task's record is left.
+fn is_only_a_record(member: &Member) -> bool {
+    let over = member.is_over()
+        || matches!(
+            member.placement,
+            PlacementState::None | PlacementState::Lost
+        );
     member.task.is_some() && over
 }
 
@@ -139,10 +143,11 @@ fn has_run(member: &Member) -> bool {
     task.is_some_and(|t| t.running_at.is_some())
 }
 
-/// It left a node that is drained in turns: its turn lasts until its replacement has run, and is read from it.
-fn is_turn(plan: &Plan<'_>, member: &Member) -> bool {
-    let is_in_turns = plan
+/// Whether the task left a gradually drained node. Its turn lasts until its replacement has run, and is derived from
+/// it.
+fn is_turn(plan: &ServicePlan<'_>, member: &Member) -> bool {
+    let drains_gradually = plan
         .node(member)
-        .is_some_and(|node| drain::is_in_turns(node));
-    is_in_turns && member.state() == TaskState::Shutdown
+        .is_some_and(|node| drain::drains_gradually(node));
+    drains_gradually && member.state() == TaskState::Shutdown
 }

@@ -1,15 +1,14 @@
 //! Replicated services: N slots, each with one task that should run.
 
-use crate::plan::{Plan, Start};
+use crate::plan::{ServicePlan, Start};
 use crate::slot::{self, Refill};
 use crate::{Context, updater};
 use model::{NodeId, SlotKey};
 use std::collections::BTreeMap;
 
-/// Brings the tasks of a service nearer to its spec. The steps read like a table of contents; each works
-/// on what the ones before it have decided.
-pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
-    if updater::watch(ctx, plan) == updater::Watch::GoesBack {
+/// Reconciles a replicated service's tasks with its spec. Each step sees the changes of the steps before it.
+pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
+    if updater::watch(ctx, plan) == updater::Watch::RollsBack {
         return;
     }
     let replicas = match plan.service.spec.stopped {
@@ -24,20 +23,20 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     slot::finish(ctx, plan, updater::advance);
 }
 
-/// Removes the slots that leave the rest best spread: before anything is done for them.
-fn shrink(plan: &mut Plan<'_>, replicas: u64) {
+/// Removes surplus slots so that the rest are best spread. This runs first, so that no work is spent on those slots.
+fn shrink(plan: &mut ServicePlan<'_>, replicas: u64) {
     let occupied = occupied(plan);
     let surplus = (occupied.len() as u64).saturating_sub(replicas);
     let surplus = usize::try_from(surplus).unwrap_or(usize::MAX);
     if surplus > 0 {
         for key in least_needed(plan, occupied, surplus) {
-            plan.bury(&key);
+            plan.remove_all(&key);
         }
     }
 }
 
-/// Adds tasks in the lowest free slots. The history of slots that nobody fills any more is forgotten.
-fn grow(ctx: &mut Context<'_>, plan: &mut Plan<'_>, replicas: u64) {
+/// Adds tasks in the lowest free slots, and deletes the history of slots that stay empty.
+fn grow(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, replicas: u64) {
     let occupied = occupied(plan);
     let mut missing = replicas.saturating_sub(occupied.len() as u64);
     let mut number = 1;
@@ -51,19 +50,20 @@ fn grow(ctx: &mut Context<'_>, plan: &mut Plan<'_>, replicas: u64) {
     }
     for key in plan.keys() {
         if !slot::is_occupied(plan, &key) {
-            plan.bury(&key);
+            plan.remove_all(&key);
         }
     }
 }
 
-fn occupied(plan: &Plan<'_>) -> Vec<SlotKey> {
+fn occupied(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     let keys = plan.slots.keys();
     let occupied = keys.filter(|key| slot::is_occupied(plan, key));
     occupied.cloned().collect()
 }
 
-/// Slots that do not run go first, then the highest copies on each node, then high slot numbers: swarmkit's order.
-fn least_needed(plan: &Plan<'_>, mut slots: Vec<SlotKey>, surplus: usize) -> Vec<SlotKey> {
+/// Selects slots to remove, in swarmkit's order: those not running, then the highest copies on each node, then high
+/// slot numbers.
+fn least_needed(plan: &ServicePlan<'_>, mut slots: Vec<SlotKey>, surplus: usize) -> Vec<SlotKey> {
     // After a stop, or in a new service, slots are filled from 1 on: those must be the ones whose volumes were in use.
     let volumes = plan.service.spec.local_volumes(&plan.service.id);
     if plan.view.claims_are_on() && volumes.iter().any(|v| v.per_slot && v.writable) {

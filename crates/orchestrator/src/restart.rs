@@ -1,46 +1,46 @@
-//! When a task that ended is replaced: the restart policy of its own spec, as swarmkit's restart supervisor reads it,
-//! and a back-off for crash loops, which swarmkit has not.
+//! Decides when a task that ended is replaced. It applies the restart policy of the task's own spec as swarmkit's
+//! restart supervisor does, and adds a back-off for crash loops, which swarmkit lacks.
 
 use crate::words;
 use model::task::{RestartCondition, RestartPolicy};
 use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
 use std::time::Duration;
 
-/// Restarts that come after the policy's delay as in Docker, before the delay begins to double: what a start-up
-/// order that is not right yet costs at most.
+/// The number of restarts that use the policy's plain delay, as in Docker, before the delay starts to double. It covers
+/// the failures that a wrong start-up order causes.
 const RESTARTS_WITHOUT_BACKOFF: usize = 3;
-/// What doubles when the policy's delay is less, since a delay of zero would stay zero; and the least wait after an end
-/// without an error, which has no back-off: a service that does nothing shall not do so as fast as it can.
-const LEAST_BACKOFF: Duration = Duration::from_secs(1);
-/// The delay is not made longer than this: an operator who mended the cause should not wait long.
-const MOST_BACKOFF: Duration = Duration::from_secs(5 * 60);
-/// A task that ran for this long was no part of a crash loop.
+/// The base of the back-off if the policy's delay is shorter, since zero would stay zero. It is also the minimum delay
+/// after a successful exit, which has no back-off, so that a service that exits immediately does not spin.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum back-off. An operator who has fixed the cause should not have to wait long.
+const MAX_BACKOFF: Duration = Duration::from_secs(5 * 60);
+/// A task that ran for this long is not part of a crash loop.
 const STABLE_RUN: Duration = Duration::from_secs(10 * 60);
-/// Restarts that a task remembers when its policy does not count more of them: the back-off has reached its bound
-/// before, whatever the delay was.
+/// The number of restarts that a task records unless its policy needs more. With any delay, the back-off reaches its
+/// maximum within this many.
 const REMEMBERED_RESTARTS: usize = 16;
 
-/// Restarts that a task remembers at most: eight kilobytes of each task. Docker takes any number of attempts. One above
-/// this is never used up: with the back-off, this many failures take more than three days.
-const MOST_REMEMBERED_RESTARTS: usize = 1_000;
+/// The maximum number of restarts that a task records: 8 kB per task. Docker accepts any number of attempts. A limit
+/// above this is never reached; with the back-off, this many failures take more than three days.
+const MAX_REMEMBERED_RESTARTS: usize = 1_000;
 
-/// What follows from the end of a task.
+/// What to do about a task that ended.
 pub(crate) enum Verdict {
-    /// It stays ended, and the slot stays empty.
+    /// Do not restart it; the slot stays empty.
     Leave,
     /// A replacement may be tried.
     Replace(Retry),
 }
 
-/// The next try of a slot whose task ended.
+/// The next attempt in a slot whose task ended.
 pub(crate) struct Retry {
-    /// It may start at this time.
+    /// The earliest start time.
     pub(crate) start_after: Timestamp,
-    /// Restarts that it remembers.
+    /// The restart history that it carries.
     pub(crate) restarts: Vec<Timestamp>,
 }
 
-/// Judges the end of `task`, which is over.
+/// Decides whether to restart the terminal task `task`.
 pub(crate) fn judge(task: &Task) -> Verdict {
     let policy = task.spec.restart_policy();
     let completed = task.status.state == TaskState::Complete;
@@ -56,7 +56,7 @@ pub(crate) fn judge(task: &Task) -> Verdict {
     Verdict::Replace(retry(task))
 }
 
-/// It ended by itself and not because somebody stopped it, and its policy leaves it at that.
+/// Whether the task ended without being stopped, and its policy does not restart it.
 pub(crate) fn is_final(task: &Task) -> bool {
     let by_itself = matches!(
         task.status.state,
@@ -65,19 +65,19 @@ pub(crate) fn is_final(task: &Task) -> bool {
     by_itself && matches!(judge(task), Verdict::Leave)
 }
 
-/// The next try after the end of `task`, if there is to be one.
+/// The next attempt after `task` ended, assuming that there is one.
 pub(crate) fn retry(task: &Task) -> Retry {
     let policy = task.spec.restart_policy();
     let ended_at = task.status.applied_at;
     // A task that was rejected while it waited for its own turn does not shorten that wait.
     let since = task.start_after.map_or(ended_at, |turn| turn.max(ended_at));
     let mut restarts = carried(task, ended_at);
-    // An end without an error is no crash: services that do something every minute end so.
+    // A successful exit is not a crash: services that do periodic work exit this way.
     let delay = if task.status.state == TaskState::Complete {
         if policy.max_attempts == 0 {
             restarts.clear();
         }
-        policy.delay().max(LEAST_BACKOFF)
+        policy.delay().max(MIN_BACKOFF)
     } else {
         backoff(policy.delay(), failures_in_a_row(task) + 1)
     };
@@ -91,9 +91,9 @@ pub(crate) fn retry(task: &Task) -> Retry {
     }
 }
 
-/// Restarts that a successor remembers when `task` made room at `now` for another reason than its end.
+/// The restart history that a successor inherits when `task` is replaced at `now` without having ended.
 pub(crate) fn carried(task: &Task, now: Timestamp) -> Vec<Timestamp> {
-    // `max_attempts` counts for ever, whatever ran in between.
+    // `max_attempts` counts all restarts, even across stable runs.
     if was_stable(task, now) && task.spec.restart_policy().max_attempts == 0 {
         Vec::new()
     } else {
@@ -123,14 +123,14 @@ fn attempts_used_up(policy: &RestartPolicy, task: &Task) -> bool {
     counted.count() as u64 >= policy.max_attempts
 }
 
-/// Restarts that the policy may have to count, and those of the back-off.
+/// How many restarts to record: enough for both the policy and the back-off.
 fn remembered(policy: &RestartPolicy) -> usize {
     usize::try_from(policy.max_attempts)
         .unwrap_or(usize::MAX)
-        .clamp(REMEMBERED_RESTARTS, MOST_REMEMBERED_RESTARTS)
+        .clamp(REMEMBERED_RESTARTS, MAX_REMEMBERED_RESTARTS)
 }
 
-/// The oldest restarts that neither the policy's window nor the back-off asks for any more.
+/// The number of oldest restarts that neither the policy's window nor the back-off needs any more.
 fn outside_the_window(policy: &RestartPolicy, restarts: &[Timestamp], now: Timestamp) -> usize {
     if policy.window.is_zero() {
         return 0;
@@ -143,14 +143,14 @@ fn outside_the_window(policy: &RestartPolicy, restarts: &[Timestamp], now: Times
         .min(restarts.len().saturating_sub(REMEMBERED_RESTARTS))
 }
 
-/// Restarts before `task` that follow so closely upon one another that nothing ran stably in between.
+/// The number of consecutive restarts before `task` without a stable run in between.
 fn failures_in_a_row(task: &Task) -> usize {
     let policy = task.spec.restart_policy();
     let mut next = task.status.applied_at;
     if was_stable(task, next) {
         return 0;
     }
-    let bound = STABLE_RUN + MOST_BACKOFF.max(policy.delay());
+    let bound = STABLE_RUN + MAX_BACKOFF.max(policy.delay());
     let newest_first = task.restarts.iter().rev();
     newest_first
         .take_while(|at| {
@@ -161,7 +161,7 @@ fn failures_in_a_row(task: &Task) -> usize {
         .count()
 }
 
-/// The wait before the restart of this number, from 1.
+/// The delay before the restart with this number, counted from 1.
 fn backoff(delay: Duration, number: usize) -> Duration {
     let doublings = number.saturating_sub(RESTARTS_WITHOUT_BACKOFF);
     if doublings == 0 {
@@ -171,11 +171,11 @@ fn backoff(delay: Duration, number: usize) -> Duration {
         .ok()
         .and_then(|n| 2u32.checked_pow(n))
         .unwrap_or(u32::MAX);
-    let longer = delay.max(LEAST_BACKOFF).saturating_mul(factor);
-    longer.min(MOST_BACKOFF.max(delay))
+    let longer = delay.max(MIN_BACKOFF).saturating_mul(factor);
+    longer.min(MAX_BACKOFF.max(delay))
 }
 
-/// Why a task that should run waits for its turn, for the user; none when it does not wait.
+/// Explains to the user why a task waits to start; `None` if it is not waiting.
 pub fn waiting_reason(task: &Task, now: Timestamp) -> Option<String> {
     if task.desired != DesiredState::Ready || task.status.state.is_terminal() {
         return None;

@@ -1,11 +1,11 @@
-//! Tasks that wait for a node that is down, instead of being replaced: for their claimed volume, or as their service asks.
+//! Tasks that wait for a down node instead of being replaced, because of a volume claim or their service's setting.
 
 use crate::words;
 use model::service::HostWait;
 use model::{Node, NodeState, Service, Task, Timestamp};
 use store::Store;
 
-/// Until when the service's tasks wait for a node that is down; none when they do not, or no longer.
+/// Until when the service's tasks wait for a down node; `None` if they do not wait, or the wait is over.
 pub(crate) fn wait(service: &Service, node: &Node, now: Timestamp) -> Option<Until> {
     match service.spec.host_wait? {
         HostWait::Forever => Some(Until::Forever),
@@ -22,7 +22,7 @@ pub(crate) enum Until {
     Forever,
 }
 
-/// Why a task on a node that is down is not given up, for the user.
+/// Explains to the user why a task on a down node is not replaced.
 pub fn silence_reason(view: &Store, task: &Task, now: Timestamp) -> Option<String> {
     let node = view.node(task.placed_on()?)?;
     if node.status.state != NodeState::Down || !task.may_run() {

@@ -1,22 +1,22 @@
-//! What becomes of the tasks of one slot, whatever kind of service it is of.
+//! The rules for the tasks of one slot, shared by all service modes.
 
-use crate::plan::{Member, Place, Plan, Start, closing_status};
+use crate::plan::{Member, PlacementState, ServicePlan, Start, closing_status};
 use crate::restart::{self, Retry, Verdict};
 use crate::{Context, claims, drain, enforcer, reaper, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
-/// Tasks that are not wanted and never got a node, and tasks of nodes that are gone for long, end here:
-/// no agent will ever report them. Those that are to be forgotten need no end.
-pub(crate) fn close_what_nobody_reports(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+/// Ends the tasks on which no agent will ever report: unwanted tasks that never got a node, and tasks of nodes that are
+/// long gone. Tasks that are being removed need no final state.
+pub(crate) fn close_unreported_tasks(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let mut closed = Vec::new();
     let mut due_at = None;
     for member in plan.slots.values().flatten() {
         let Some(task) = &member.task else { continue };
-        let is_awaited = member.place == Place::Silent;
+        let is_awaited = member.placement == PlacementState::Silent;
         if member.is_over() || is_awaited || member.desired != DesiredState::Shutdown {
             continue;
         }
-        let (state, message, error) = if member.place == Place::None {
+        let (state, message, error) = if member.placement == PlacementState::None {
             let message = "stopped before it was placed";
             (TaskState::Shutdown, message, task.status.error.as_str())
         } else {
@@ -49,13 +49,18 @@ pub(crate) fn close_what_nobody_reports(ctx: &mut Context<'_>, plan: &mut Plan<'
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refill {
     Yes,
-    /// Its node takes none, or the service is stopped.
+    /// Its node accepts no tasks, or the service is stopped.
     No,
 }
 
-/// Tasks that ended follow their restart policy; tasks of lost and drained nodes, and of nodes that have changed, are
-/// replaced at once, since a restart's delay is for what fails by itself.
-pub(crate) fn renew(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, refill: Refill) {
+/// Replaces ended tasks according to their restart policy. Tasks on lost, drained or unsuitable nodes are replaced
+/// immediately, because the restart delay only applies to tasks that fail by themselves.
+pub(crate) fn renew(
+    ctx: &mut Context<'_>,
+    plan: &mut ServicePlan<'_>,
+    slot: &SlotKey,
+    refill: Refill,
+) {
     let mut index = 0;
     while let Some(member) = plan.slots.get(slot).and_then(|members| members.get(index)) {
         let at = index;
@@ -66,13 +71,18 @@ pub(crate) fn renew(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, 
         let over = member.is_over();
         let dirty = member.dirty;
         let evicted = member.is_evicted();
-        let displaced = evicted || (!over && matches!(member.place, Place::Lost | Place::Draining));
+        let displaced = evicted
+            || (!over
+                && matches!(
+                    member.placement,
+                    PlacementState::Lost | PlacementState::Draining
+                ));
         if !(over || displaced) {
             continue;
         }
         if let Some(turn) = member.start_after.filter(|at| *at > ctx.now && !displaced) {
-            // It was prepared ahead of its turn and could not be: its successor would fail as fast, so the
-            // turn is what it waits for.
+            // It failed to prepare ahead of its start time. A successor would fail just as fast, so wait for
+            // that time.
             plan.wake_at(turn);
             continue;
         }
@@ -88,7 +98,7 @@ pub(crate) fn renew(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, 
         let start = match task.as_deref() {
             Some(task) if over => match restart::judge(task) {
                 Verdict::Leave => continue,
-                // The end of another template says nothing of how this one will do.
+                // A failure of the old template predicts nothing about the new one.
                 Verdict::Replace(_) if dirty => Start::default(),
                 Verdict::Replace(retry) => retry.into(),
             },
@@ -102,9 +112,9 @@ pub(crate) fn renew(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, 
     }
 }
 
-/// How a slot starts in which nothing is wanted: what was tried under this very specification counts on, such as the
-/// failures before its node was paused.
-pub(crate) fn refill(ctx: &Context<'_>, plan: &Plan<'_>, slot: &SlotKey) -> Start {
+/// How to start a slot that has no wanted task. Earlier attempts with the same spec still count, such as failures
+/// before its node was paused.
+pub(crate) fn refill(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) -> Start {
     let members = plan.slots.get(slot).into_iter().flatten();
     let last = members
         .filter_map(|m| m.task.as_ref())
@@ -112,7 +122,7 @@ pub(crate) fn refill(ctx: &Context<'_>, plan: &Plan<'_>, slot: &SlotKey) -> Star
     let Some(task) = last else {
         return Start::default();
     };
-    // One that could not be prepared ahead of its turn keeps that turn.
+    // A task that failed to prepare ahead of its start time passes that time on.
     let waits = task.start_after.is_some_and(|turn| turn > ctx.now);
     match task.status.state {
         TaskState::Complete | TaskState::Failed | TaskState::Rejected if !waits => {
@@ -126,18 +136,18 @@ pub(crate) fn refill(ctx: &Context<'_>, plan: &Plan<'_>, slot: &SlotKey) -> Star
     }
 }
 
-/// The steps with which the pass over any service ends, between which only `replace` is its own.
+/// The final steps of the pass over any service. Only `replace` depends on the service's mode.
 pub(crate) fn finish(
     ctx: &mut Context<'_>,
-    plan: &mut Plan<'_>,
-    replace: impl FnOnce(&mut Context<'_>, &mut Plan<'_>),
+    plan: &mut ServicePlan<'_>,
+    replace: impl FnOnce(&mut Context<'_>, &mut ServicePlan<'_>),
 ) {
     claims::keep(plan);
     updater::settle(plan);
     drain::advance(ctx, plan);
     replace(ctx, plan);
     promote(ctx, plan);
-    close_what_nobody_reports(ctx, plan);
+    close_unreported_tasks(ctx, plan);
     reaper::trim(plan);
 }
 
@@ -151,16 +161,16 @@ impl From<Retry> for Start {
     }
 }
 
-/// A slot counts when something in it should run, or when its last task ended for good. One that ended under an older
-/// template is replaced by the updater, as what runs is.
-pub(crate) fn is_occupied(plan: &Plan<'_>, slot: &SlotKey) -> bool {
+/// Whether a slot has a wanted task, or its last task ended permanently. The updater replaces a task that ended under
+/// an older template just like a running one.
+pub(crate) fn is_occupied(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
     let Some(members) = plan.slots.get(slot) else {
         return false;
     };
     members.iter().any(Member::is_wanted) || is_done(members)
 }
 
-/// Its last task ended, and its restart policy leaves it at that.
+/// Whether the slot's last task ended and its restart policy does not restart it.
 pub(crate) fn is_done(members: &[Member]) -> bool {
     let last = members.last().filter(|m| m.is_over());
     last.is_some_and(|last| {
@@ -169,9 +179,9 @@ pub(crate) fn is_done(members: &[Member]) -> bool {
     })
 }
 
-/// Lets replacements run whose time has come and whose predecessor has ended. A predecessor is waited for as
-/// long as it takes: its stop is bounded on its node, and a lost node is a bound of its own.
-pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+/// Starts replacements whose start time has come and whose predecessor has ended. The wait for a predecessor has no
+/// timeout: its node limits the time to stop, and a lost node ends the wait too.
+pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let mut ready = Vec::new();
     let mut turns = Vec::new();
     for (slot, members) in &plan.slots {
@@ -197,8 +207,8 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     if let Some(at) = turns.into_iter().min() {
         plan.wake_at(at);
     }
-    let on_duty = plan.on_duty();
+    let active_state = plan.active_state();
     for (slot, index) in ready {
-        plan.set_desired(&slot, index, on_duty);
+        plan.set_desired(&slot, index, active_state);
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a node suits a service: what the service asks of a node, read once for a pass.
+//! Whether a node suits a service. The service's requirements are parsed once per pass.
 
 use model::constraint::{self, Constraint};
 use model::task::Platform;
@@ -6,7 +6,7 @@ use model::{Node, TaskSpec};
 
 /// Constraints and platforms of a template.
 pub(crate) struct Needs<'a> {
-    /// Absent when they cannot be read: then no node satisfies them.
+    /// Absent if they cannot be parsed; then no node satisfies them.
     constraints: Option<Vec<Constraint>>,
     platforms: &'a [Platform],
 }
@@ -20,18 +20,18 @@ impl<'a> Needs<'a> {
         }
     }
 
-    /// The node satisfies the constraints.
+    /// Whether the node satisfies the constraints.
     pub(crate) fn allow(&self, node: &Node) -> bool {
         let all = self.constraints.as_ref();
         all.is_some_and(|all| all.iter().all(|c| c.matches(node)))
     }
 
-    /// The node breaks a constraint that could be read.
+    /// Whether the constraints are valid and the node violates one.
     pub(crate) fn forbid(&self, node: &Node) -> bool {
         self.constraints.is_some() && !self.allow(node)
     }
 
-    /// The node satisfies the constraints, and the image runs on it.
+    /// Whether the node satisfies the constraints and can run the image.
     pub(crate) fn suit(&self, node: &Node) -> bool {
         let has = node.description.as_ref().map(|d| &d.platform);
         let runs = |platform: &Platform| has.is_some_and(|has| platform.runs_on(has));

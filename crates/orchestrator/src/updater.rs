@@ -1,8 +1,8 @@
-//! Rolling updates, and replacements that somebody asked for. What was done and what failed is in the service's update
-//! status and in its tasks.
+//! Rolling updates and requested replacements. Progress and failures are stored in the service's update status and in
+//! its tasks.
 //!
-//! An update runs under the update configuration, a rollback under the rollback configuration. Tasks that are marked to be
-//! replaced go through the same steps under the update configuration, but are no update: the status does not
+//! An update uses the update configuration, and a rollback uses the rollback configuration. Tasks that are marked for
+//! replacement go through the same steps with the update configuration, but that is not an update: the status does not
 //! show them, and a paused update does not stop them.
 
 mod slots;
@@ -13,7 +13,7 @@ pub(crate) use watch::{Watch, watch};
 
 use crate::Context;
 use crate::global::{self, Standing};
-use crate::plan::{Member, Place, Plan};
+use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{restart, slot};
 use model::service::{FailureAction, UpdateConfig, UpdateState, UpdateStatus};
 use model::{SlotKey, Timestamp};
@@ -23,20 +23,20 @@ use std::time::Duration;
 const MONITOR_BEYOND_DELAY: Duration = Duration::from_secs(1);
 
 /// The configuration under which slots are replaced now.
-fn config(plan: &Plan<'_>) -> UpdateConfig {
+fn config(plan: &ServicePlan<'_>) -> UpdateConfig {
     match plan.status().map(|s| s.state) {
         Some(UpdateState::RollbackStarted) => plan.service.spec.rollback_config(),
         _ => plan.service.spec.update_config(),
     }
 }
 
-fn is_paused(plan: &Plan<'_>) -> bool {
+fn is_paused(plan: &ServicePlan<'_>) -> bool {
     let paused = [UpdateState::Paused, UpdateState::RollbackPaused];
     plan.status().is_some_and(|s| paused.contains(&s.state))
 }
 
-/// Starts an update when slots are out of date, replaces as many slots as may be out at once, and completes it.
-pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
+/// Starts an update if slots are out of date, replaces as many as the parallelism allows, and completes the update.
+pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let config = config(plan);
     let under_way = plan.status().filter(|s| s.state.is_under_way()).cloned();
     let outdated = if is_paused(plan) {
@@ -45,8 +45,8 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
         outdated_slots(plan)
     };
     if under_way.is_none() && !outdated.is_empty() {
-        watch::forgive(plan);
-        plan.set_status(begun(ctx.now, outdated.len()));
+        watch::skip_earlier_failures(plan);
+        plan.set_status(initial_status(ctx.now, outdated.len()));
     }
     let marked = marked_slots(plan);
     if under_way.is_none() && outdated.is_empty() && marked.is_empty() {
@@ -55,13 +55,13 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     let nothing_outdated = outdated.is_empty();
     let mut due = outdated;
     due.extend(marked);
-    // Slots that are out already go first: replacing them takes nothing out.
+    // Slots that are already out of service go first: replacing them stops nothing.
     due.sort_by_cached_key(|slot| (slots::has_running(&plan.slots[slot]), slot.clone()));
     due.dedup();
-    // Slots that leave a drained node in turns do so with the new specification.
+    // Slots that leave a gradually drained node get the new spec when they move.
     due.retain(|slot| {
         let mut wanted = plan.slots[slot].iter().filter(|m| m.is_wanted());
-        !wanted.any(|m| m.place == Place::Leaving)
+        !wanted.any(|m| m.placement == PlacementState::Leaving)
     });
     let busy = slots::replace(ctx, plan, &config, &due);
     if let Some(status) = under_way.filter(|_| nothing_outdated && busy == 0) {
@@ -69,7 +69,7 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut Plan<'_>) {
     }
 }
 
-fn begun(now: Timestamp, slots: usize) -> UpdateStatus {
+fn initial_status(now: Timestamp, slots: usize) -> UpdateStatus {
     UpdateStatus {
         state: UpdateState::Updating,
         started_at: Some(now),
@@ -82,8 +82,8 @@ fn begun(now: Timestamp, slots: usize) -> UpdateStatus {
     }
 }
 
-/// Slots with a task of another template that can be replaced: one that is wanted, or the last one that ended for good.
-fn outdated_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
+/// The replaceable slots whose template is outdated: in a wanted task, or in a last task that ended permanently.
+fn outdated_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     let is_outdated = |members: &[Member]| {
         let mut wanted = members.iter().filter(|m| m.is_wanted()).peekable();
         if wanted.peek().is_none() {
@@ -97,8 +97,8 @@ fn outdated_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
     slots.map(|(slot, _)| slot.clone()).collect()
 }
 
-/// Slots with a task that somebody wants to be replaced.
-fn marked_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
+/// The slots with a task that is marked for replacement.
+fn marked_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     let is_marked = |members: &[Member]| {
         let mut wanted = members.iter().filter(|m| m.is_wanted());
         wanted.any(Member::is_marked)
@@ -110,13 +110,13 @@ fn marked_slots(plan: &Plan<'_>) -> Vec<SlotKey> {
         .collect()
 }
 
-/// A paused node keeps the task of a global service as it is: it would take no other.
-fn is_frozen(plan: &Plan<'_>, slot: &SlotKey) -> bool {
+/// A paused node keeps its global task unchanged, because it would not accept a new one.
+fn is_frozen(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
     plan.service.spec.mode.is_global() && global::standing_of(plan, slot) != Standing::Takes
 }
 
-/// Under start-first: the new task ended, its policy allows no further try, and the old one still runs.
-fn is_given_up(plan: &Plan<'_>, members: &[Member]) -> bool {
+/// Under start-first: whether the new task ended with no attempts left, while the old one still runs.
+fn is_given_up(plan: &ServicePlan<'_>, members: &[Member]) -> bool {
     let ended = |m: &&Member| m.is_over() && m.is_of(plan.service.spec_version);
     let newest = members.iter().rfind(ended);
     newest
@@ -124,10 +124,10 @@ fn is_given_up(plan: &Plan<'_>, members: &[Member]) -> bool {
         .is_some_and(|task| restart::is_final(task))
 }
 
-/// All slots are replaced: watch them for the monitoring time, then say so.
+/// Once all slots are replaced, waits for the monitoring time and then marks the update as completed.
 fn complete(
     ctx: &mut Context<'_>,
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     mut status: UpdateStatus,
 ) {

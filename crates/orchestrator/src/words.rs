@@ -1,4 +1,4 @@
-//! Words for messages.
+//! Formatting helpers for messages.
 
 use std::time::Duration;
 

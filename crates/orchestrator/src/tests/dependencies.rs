@@ -17,7 +17,7 @@ fn after(spec: &mut ServiceSpec, service: &str, condition: Condition) {
     spec.depends_on.push(Dependency { service, condition });
 }
 
-/// Of the tasks of `s` that run.
+/// The images of the running tasks of `s`.
 fn images(world: &World) -> Vec<&str> {
     let tasks = world.store.tasks_of_service(&world.service().id);
     let running = tasks.filter(|t| t.is_wanted() && t.status.state == TaskState::Running);
@@ -25,7 +25,7 @@ fn images(world: &World) -> Vec<&str> {
 }
 
 #[track_caller]
-fn says(world: &World, state: UpdateState, text: &str) {
+fn assert_status(world: &World, state: UpdateState, text: &str) {
     let status = world.status();
     assert!(
         status.state == state && status.message.contains(text),
@@ -33,7 +33,7 @@ fn says(world: &World, state: UpdateState, text: &str) {
     );
 }
 
-/// `s` runs `good` and is to run `v2` after a migration that has failed.
+/// A world where `s` runs `good` and waits to run `v2` behind a failed migration.
 fn after_a_failed_migration() -> World {
     let mut world = World::new();
     world.create_as("migrate", JOB, |s| {
@@ -43,7 +43,7 @@ fn after_a_failed_migration() -> World {
     world.create(2, |s| after(s, "migrate", Condition::Completed));
     world.update_as("migrate", |s| image(s, "bad"));
     world.update(|s| image(s, "v2"));
-    says(&world, UpdateState::Paused, "has failed: exit 1");
+    assert_status(&world, UpdateState::Paused, "has failed: exit 1");
     world
 }
 
@@ -52,7 +52,7 @@ fn the_first_start_waits_for_health() {
     for mode in [Mode::default(), Mode::Global] {
         let mut world = World::new();
         world.create(2, |s| after(s, "db", Condition::Healthy));
-        says(&world, UpdateState::Paused, "no such service");
+        assert_status(&world, UpdateState::Paused, "no such service");
         world.create_as("db", mode, |s| image(s, "hung"));
         world.create_as("eager", Mode::default(), |s| {
             after(s, "db", Condition::Started)
@@ -60,7 +60,7 @@ fn the_first_start_waits_for_health() {
         assert_eq!(world.show_as("eager"), "1:running");
         world.update(force);
         world.change_leader();
-        says(&world, UpdateState::Updating, "waits for db to be healthy");
+        assert_status(&world, UpdateState::Updating, "waits for db to be healthy");
         world.update_as("db", |s| image(s, "good"));
         world.check("");
         world.pass(5 * SECOND);
@@ -82,7 +82,7 @@ fn replacements_and_more_replicas_never_wait() {
 }
 
 #[test]
-fn what_is_lost_before_the_migration_comes_back_as_it_was() {
+fn a_task_lost_before_the_migration_returns_with_the_old_spec() {
     let mut world = after_a_failed_migration();
     world.update(|s| image(s, "v3"));
     let node = world.live(1).node.clone().unwrap();
@@ -117,7 +117,7 @@ fn a_rollback_ends_the_wait_but_lets_nothing_through() {
 }
 
 #[test]
-fn a_revision_that_only_waited_is_none_to_fall_back_to() {
+fn a_held_revision_is_not_a_rollback_target() {
     let mut world = after_a_failed_migration();
     world.update(|s| image(s, "v3"));
     world.update_as("migrate", |s| image(s, "short"));
@@ -129,7 +129,7 @@ fn a_revision_that_only_waited_is_none_to_fall_back_to() {
 }
 
 #[test]
-fn a_revision_that_only_waited_gives_its_place_to_the_next() {
+fn a_held_revision_is_replaced_by_the_next() {
     let mut world = World::new();
     world.create(1, |_| {});
     for number in 0..MAX_REVISIONS {
@@ -146,11 +146,11 @@ fn a_revision_that_only_waited_gives_its_place_to_the_next() {
 }
 
 #[test]
-fn a_circle_is_named_and_comes_to_rest() {
+fn a_cycle_is_reported_and_the_status_settles() {
     let mut world = World::new();
     world.create(1, |s| after(s, "db", Condition::Healthy));
     world.create_as("db", Mode::default(), |s| after(s, "s", Condition::Healthy));
-    says(&world, UpdateState::Paused, "they wait for each other");
+    assert_status(&world, UpdateState::Paused, "they wait for each other");
     world.update_as("db", |s| s.depends_on.clear());
     world.check("1:running");
 }
@@ -193,7 +193,7 @@ fn a_migration_holds_up_those_behind_a_service_that_does_not_change() {
     world.pass(5 * SECOND);
     world.update_as("migrate", |s| image(s, "bad"));
     world.update(|s| image(s, "v2"));
-    says(
+    assert_status(
         &world,
         UpdateState::Paused,
         "waits for migrate to be completed",

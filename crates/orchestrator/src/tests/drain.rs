@@ -1,4 +1,4 @@
-//! Drains in turns.
+//! Gradual drains.
 
 use super::{SECOND, World, config, force};
 use model::node::DrainConfig;
@@ -13,7 +13,7 @@ fn two_services(world: &mut World) {
 }
 
 #[test]
-fn so_many_tasks_of_all_services_are_on_the_move_at_once() {
+fn drain_parallelism_applies_across_services() {
     for (order, parallelism, fewest) in [
         (UpdateOrder::StopFirst, 1, 11),
         (UpdateOrder::StopFirst, 3, 9),
@@ -46,7 +46,7 @@ fn so_many_tasks_of_all_services_are_on_the_move_at_once() {
 }
 
 #[test]
-fn without_turns_all_go_at_once() {
+fn a_plain_drain_moves_all_tasks_together() {
     let mut world = World::new();
     two_services(&mut world);
     world.fewest_running = Some(usize::MAX);
@@ -106,7 +106,7 @@ fn a_turn_is_not_forgotten_with_the_history() {
 }
 
 #[test]
-fn a_drain_that_is_taken_back_leaves_what_runs() {
+fn a_cancelled_drain_keeps_running_tasks() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     two_services(&mut world);
     let before = world.ids();
@@ -162,7 +162,7 @@ fn a_replacement_that_fails_waits_for_its_delay_and_the_turn_stays() {
 }
 
 #[test]
-fn what_leaves_does_so_with_the_new_specification() {
+fn moved_tasks_get_the_new_spec() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     world.create(4, |s| s.update = config(|c| c.delay = 10 * SECOND));
     world.silent = vec![NodeId::from("n1")];
@@ -205,10 +205,10 @@ fn jobs_move_too() {
     );
 }
 
-/// A paused start-first update has left two running tasks in a slot, and both have to go: the one leaves its node, and
-/// the other one is of a specification that was taken back.
+/// A paused start-first update has left two running tasks in a slot, and both must be replaced: one leaves its node,
+/// and the other has a spec that was rolled back.
 #[test]
-fn of_two_old_tasks_the_one_stays_whose_node_keeps_it() {
+fn of_two_old_tasks_the_one_on_the_active_node_stays() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     world.create(1, |spec| {
         spec.update = config(|c| c.order = UpdateOrder::StartFirst);

@@ -1,4 +1,4 @@
-//! Nodes that change so that they no longer suit.
+//! Nodes that change so that they no longer suit their tasks.
 
 use super::world::{constraints, reserve};
 use super::{World, config, force};
@@ -10,7 +10,7 @@ fn with_ssd() -> World {
 }
 
 #[test]
-fn a_label_that_goes_takes_the_tasks_with_it_at_once() {
+fn removing_a_label_evicts_tasks_immediately() {
     let mut world = with_ssd();
     world.create(4, |s| constraints(s, &["node.labels.disk==ssd"]));
     world.create_as("other", Mode::Replicated { replicas: Some(3) }, |_| {});
@@ -22,9 +22,9 @@ fn a_label_that_goes_takes_the_tasks_with_it_at_once() {
         "replacements are prepared: {}",
         world.show()
     );
-    let told = world.store.tasks_on_node(&NodeId::from("n1"));
-    let told = told.filter(|t| t.status.error == "assigned node no longer meets constraints");
-    assert_eq!(told.count(), 2);
+    let evicted = world.store.tasks_on_node(&NodeId::from("n1"));
+    let evicted = evicted.filter(|t| t.status.error == "assigned node no longer meets constraints");
+    assert_eq!(evicted.count(), 2);
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n1"), world.on("n2"), world.running()), (1, 5, 7));
@@ -38,7 +38,7 @@ fn a_label_that_goes_takes_the_tasks_with_it_at_once() {
 }
 
 #[test]
-fn only_nodes_that_take_tasks_are_looked_at() {
+fn only_active_nodes_are_checked() {
     let mut world = with_ssd();
     world.create(2, |s| constraints(s, &["node.labels.disk==ssd"]));
     world.node("n1", NodeState::Ready, Availability::Pause);
@@ -64,7 +64,7 @@ fn a_role_is_what_its_certificate_says() {
 }
 
 #[test]
-fn a_change_of_the_service_is_the_updaters_business() {
+fn a_service_change_is_left_to_the_updater() {
     let mut world = World::new();
     world.create(6, |s| {
         s.update = config(|c| c.order = UpdateOrder::StartFirst)
@@ -86,7 +86,7 @@ fn the_old_tasks_of_an_update_leave_when_their_own_constraints_break() {
     assert_eq!((world.on("n1"), world.on("n2")), (0, 2), "{}", world.show());
 }
 
-/// A service that got its constraint while every node satisfied it, so that its tasks are of the spec before.
+/// Creates a service that got its constraint while every node satisfied it, so its tasks still have the previous spec.
 fn kept_by_a_constraint(world: &mut World, replicas: u64) {
     world.create(replicas, |_| {});
     let before = world.ids();
@@ -108,11 +108,11 @@ fn tasks_that_were_kept_by_new_constraints_leave_together() {
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n1"), world.running()), (0, 9));
-    assert_eq!(world.update_state(), None, "it is no update");
+    assert_eq!(world.update_state(), None, "it is not an update");
 }
 
 #[test]
-fn they_leave_though_no_node_takes_them() {
+fn tasks_are_evicted_even_if_no_node_fits() {
     let mut world = World::new();
     kept_by_a_constraint(&mut world, 6);
     for node in ["n2", "n3"] {
@@ -126,7 +126,7 @@ fn they_leave_though_no_node_takes_them() {
 }
 
 #[test]
-fn they_leave_in_the_middle_of_an_update_and_when_it_is_paused() {
+fn tasks_are_evicted_during_a_running_or_paused_update() {
     for image in ["hung", "bad"] {
         let mut world = World::new();
         world.create(6, |_| {});
@@ -141,7 +141,7 @@ fn they_leave_in_the_middle_of_an_update_and_when_it_is_paused() {
 }
 
 #[test]
-fn a_change_of_a_node_before_the_constraints_is_the_updaters_business() {
+fn a_node_change_before_the_constraints_is_left_to_the_updater() {
     let mut world = World::new();
     world.create(6, |_| {});
     world.label("n2", "disk=hdd");
@@ -151,7 +151,7 @@ fn a_change_of_a_node_before_the_constraints_is_the_updaters_business() {
 }
 
 #[test]
-fn what_a_node_says_of_itself_is_obeyed_too() {
+fn a_changed_node_description_is_enforced_too() {
     let mut world = World::new();
     world.create(6, |_| {});
     world.update(|s| constraints(s, &["engine.labels.rack!=a"]));
@@ -192,7 +192,7 @@ fn a_node_that_shrinks_keeps_its_oldest_tasks() {
 }
 
 #[test]
-fn a_generic_resource_that_goes_takes_its_task_with_it() {
+fn removing_a_generic_resource_evicts_its_task() {
     let mut world = World::with_nodes(&["n1 gpu:a,b disks:2", "n2"]);
     world.create(2, |s| reserve(s, 0, &["gpu", "disks"]));
     assert_eq!(world.on("n1"), 2);
@@ -212,7 +212,7 @@ fn a_generic_resource_that_goes_takes_its_task_with_it() {
 }
 
 #[test]
-fn jobs_and_waiting_tasks_are_looked_at_too() {
+fn jobs_and_waiting_tasks_are_checked_too() {
     let mut world = with_ssd();
     let mode = Mode::ReplicatedJob {
         max_concurrent: Some(2),

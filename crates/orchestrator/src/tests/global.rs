@@ -1,4 +1,4 @@
-//! Global services: a task on each node that suits.
+//! Global services: one task on each suitable node.
 
 use super::world::{constraints, image, reserve};
 use super::{SECOND, World, config, force, restart};
@@ -141,7 +141,7 @@ fn updates_roll_over_the_nodes() {
 }
 
 #[test]
-fn a_bad_update_goes_back() {
+fn a_bad_update_rolls_back() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| {
         s.update = config(|c| c.failure_action = FailureAction::Rollback);
@@ -183,7 +183,7 @@ fn restarts_stay_on_the_node_and_follow_the_policy() {
     world.end_at(&at("n1"), TaskState::Complete);
     world.pass(60 * SECOND);
     world.check("n1:complete(shutdown) n2:running n3:running");
-    // It was drained while it ran, which is no end of its own.
+    // It was drained while running, which does not count as an exit of its own.
     world.node("n2", NodeState::Ready, Availability::Drain);
     world.node("n2", NodeState::Ready, Availability::Active);
     world.check("n1:complete(shutdown) n2:shutdown,running n3:running");
@@ -234,7 +234,7 @@ fn a_crash_loop_goes_on_after_a_pause_of_its_node() {
 }
 
 #[test]
-fn a_global_update_replaces_what_ended_for_good() {
+fn a_global_update_replaces_permanently_ended_tasks() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| restart(s, RestartCondition::None, 0));
     world.end_at(&at("n1"), TaskState::Failed);

@@ -1,4 +1,4 @@
-//! What holds after every commit, whatever a scenario does.
+//! Invariants that hold after every commit, in every scenario.
 
 use model::service::{UpdateOrder, UpdateState};
 use model::{
@@ -10,7 +10,7 @@ use std::time::Duration;
 use store::{Changed, Event, Store};
 
 /// The longest wait before a restart that back-off alone leads to.
-const MOST_BACKOFF: Duration = Duration::from_secs(300);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// A slot of a run of a job.
 type RunSlot = (ServiceId, u64, SlotKey);
@@ -19,13 +19,13 @@ type RunSlot = (ServiceId, u64, SlotKey);
 pub(super) struct Invariants {
     /// Slots of a job's run that have completed.
     completed: BTreeSet<RunSlot>,
-    /// Services that ever had two tasks in a slot for a reason.
+    /// Services that have legitimately had two tasks in a slot.
     start_first: BTreeSet<ServiceId>,
     drained_start_first: bool,
 }
 
 impl Invariants {
-    /// States only climb.
+    /// Checks that states only move forward.
     pub(super) fn note(&mut self, event: &Event) {
         if let Event::Task(Changed {
             old: Some(old),
@@ -63,7 +63,7 @@ impl Invariants {
         };
         let policy = task.spec.restart_policy();
         if policy.max_attempts > 0 {
-            return; // Ends without an error count among the attempts, and have no back-off.
+            return; // Successful exits count as attempts, but have no back-off.
         }
         let delay = policy.delay();
         let doubled = delay.max(Duration::from_secs(1));
@@ -71,15 +71,15 @@ impl Invariants {
             0..=3 => delay,
             number => doubled * 2_u32.pow(number as u32 - 3),
         };
-        let most = MOST_BACKOFF.max(delay);
+        let most = MAX_BACKOFF.max(delay);
         let wait = at.since(*ended);
         assert!(wait >= least.min(most), "{task:?}");
-        // What was rejected ahead of its turn waits for that turn, too.
+        // A task that was rejected before its start time also waits for that time.
         assert!(wait <= most * 2, "{task:?}");
     }
 
-    /// Of a decision, before it is applied: an update takes a running task away only while fewer than `parallelism`
-    /// slots are out.
+    /// Checks a decision before it is applied: an update stops a running task only while fewer than `parallelism` slots
+    /// are out of service.
     pub(super) fn decided(store: &Store, changes: &[Change]) {
         for service in store.services() {
             // A rollback that ends in this decision leaves marked tasks to the update configuration.
@@ -121,7 +121,7 @@ impl Invariants {
             };
             let mut live_slots = 0;
             for (slot, tasks) in store.slots_of_service(id) {
-                // A successor that is only prepared runs beside nothing.
+                // A successor that is only being prepared does not count as running.
                 let waits = |t: &Task| store.predecessor(t).is_some_and(|old| old.is_wanted());
                 let live = tasks.iter().filter(|t| is_live(t) && !waits(t));
                 let live = live.count();
@@ -170,7 +170,7 @@ fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.is_terminal()
 }
 
-/// Its node keeps it.
+/// Whether the task's node keeps it.
 fn is_held(store: &Store, task: &Task) -> bool {
     let node = task.placed_on().and_then(|id| store.node(id));
     node.is_some_and(|node| {
@@ -178,11 +178,11 @@ fn is_held(store: &Store, task: &Task) -> bool {
     })
 }
 
-/// Slots of a service as a decision leaves them.
+/// A service's slots after a decision.
 struct After {
-    /// Slots whose running task it takes away while the slot stays.
+    /// Slots that remain but whose running task the decision stops.
     taken_out: usize,
-    /// Slots in which something is wanted and nothing runs.
+    /// Slots with a wanted task but no running one.
     out: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Jobs: tasks that run to their end.
+//! Jobs: tasks that run to completion.
 
 use super::world::{constraints, image};
 use super::{SECOND, World, force, restart};
@@ -18,7 +18,7 @@ fn at(node: &str) -> SlotKey {
 }
 
 #[test]
-fn so_many_at_a_time_until_so_many_have_completed() {
+fn a_job_respects_max_concurrent_and_total_completions() {
     let mut world = World::new();
     world.create_as("s", job(2, 3), |_| {});
     world.check("1:running(complete) 2:running(complete)");
@@ -45,7 +45,7 @@ fn numbers_have_defaults() {
 }
 
 #[test]
-fn what_fails_is_tried_again_and_what_completes_is_not() {
+fn failed_tasks_are_retried_and_completed_ones_are_not() {
     for condition in [RestartCondition::Any, RestartCondition::OnFailure] {
         let mut world = World::new();
         world.create_as("s", job(1, 2), |s| restart(s, condition, 0));
@@ -74,7 +74,7 @@ fn a_job_backs_off_too() {
 }
 
 #[test]
-fn a_spent_slot_stays_so_and_the_others_go_on() {
+fn an_exhausted_slot_stays_empty_and_the_others_continue() {
     let mut world = World::new();
     world.create_as("s", job(1, 2), |s| restart(s, RestartCondition::Any, 1));
     world.end(1, TaskState::Failed);
@@ -89,7 +89,7 @@ fn a_spent_slot_stays_so_and_the_others_go_on() {
 }
 
 #[test]
-fn every_update_runs_it_again_and_keeps_what_was() {
+fn every_update_reruns_the_job_and_keeps_its_history() {
     let mut world = World::new();
     world.create_as("s", job(2, 2), |s| image(s, "short"));
     world.check("1:complete 2:complete");
@@ -134,7 +134,7 @@ fn the_history_limit_bounds_the_runs_that_are_kept() {
         world.update(force);
     }
     assert_eq!(world.store.tasks().count(), 3 * 5, "{}", world.show());
-    // Slots that the job has no more go with their runs.
+    // Slots that the job no longer has are removed with their runs.
     for runs in 1..=5 {
         world.update(|s| s.mode = job(1, 1));
         let of_old_slots = 2 * (5 - runs);
@@ -148,7 +148,7 @@ fn the_history_limit_bounds_the_runs_that_are_kept() {
 }
 
 #[test]
-fn what_an_older_run_leaves_counts_among_what_runs() {
+fn tasks_of_an_older_run_count_as_running() {
     let mut world = World::new();
     world.create_as("s", job(2, 4), |_| {});
     world.end(1, TaskState::Complete);
@@ -274,7 +274,7 @@ fn a_stopped_job_does_nothing() {
 }
 
 #[test]
-fn a_marked_task_of_a_job_starts_anew() {
+fn a_marked_task_of_a_job_starts_again() {
     let mut world = World::new();
     world.create_as("s", job(1, 1), |_| {});
     let id = world.live(1).id.clone();
@@ -287,7 +287,7 @@ fn a_marked_task_of_a_job_starts_anew() {
 }
 
 #[test]
-fn a_job_has_no_updates_and_going_back_is_over_at_once() {
+fn a_job_has_no_updates_and_a_rollback_completes_immediately() {
     let mut world = World::new();
     world.create_as("s", job(1, 1), |s| image(s, "short"));
     world.update(|s| image(s, "bad"));

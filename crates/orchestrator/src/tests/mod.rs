@@ -1,4 +1,4 @@
-//! Scenarios: a small cluster whose agents do at once what they are told, and whose clock the test moves.
+//! Scenarios on a small cluster whose agents obey immediately and whose clock the test advances.
 
 mod dependencies;
 mod drain;

@@ -44,7 +44,7 @@ fn a_drained_node_loses_its_tasks_and_a_paused_one_keeps_them() {
     );
     assert!(
         world.store.tasks().all(|t| t.restarts.is_empty()),
-        "a move is no restart"
+        "a move is not a restart"
     );
 }
 

@@ -1,7 +1,7 @@
-//! Services of all modes under random requests and faults, with a change of leader at any step. What has to hold after each commit
-//! is in `invariants`; `World` itself sees to it that a decision, once applied, is not followed by another one.
+//! Services of all modes under random requests and faults, with a leader change at any step. `invariants` has the
+//! checks after each commit; `World` itself checks that an applied decision is not followed by another one.
 //!
-//! `STARLING_SEEDS` asks for more seeds, `STARLING_SEED` for this one.
+//! `STARLING_SEEDS` sets the number of seeds, and `STARLING_SEED` selects a single one.
 
 use super::world::{Behaviour, SECOND, World, constraints, image, reserve};
 use model::dependency::{Condition, Dependency};
@@ -17,10 +17,10 @@ use std::time::Duration;
 
 /// Seeds in a normal run: two seconds.
 const SEEDS: u64 = 150;
-/// Requests and faults of a seed.
+/// The number of requests and faults per seed.
 const STEPS: usize = 150;
-/// After the faults, everything has to come to its end within this time: the longest back-off and the longest
-/// update of a seed are well below.
+/// After the faults, everything must converge within this time. The longest back-off and the longest update of a seed
+/// are well below it.
 const CALM: Duration = Duration::from_secs(3600);
 
 const IMAGES: [&str; 6] = ["good", "other", "bad", "hung", "unfit", "short"];
@@ -53,7 +53,7 @@ impl Rng {
 struct Run {
     world: World,
     rng: Rng,
-    /// Every decision is a new leader's.
+    /// Whether every decision is made by a new leader.
     always_new: bool,
     names: u64,
 }
@@ -72,7 +72,7 @@ impl Run {
         }
     }
 
-    /// Some rounds of the loops, in which not every agent gets its turn.
+    /// Runs a few rounds of the control loops, in which only some agents act.
     fn churn(&mut self) {
         for _ in 0..self.rng.below(6) {
             if self.always_new || self.rng.one_in(10) {
@@ -87,14 +87,18 @@ impl Run {
         }
     }
 
-    /// No task is made of a specification that still waits.
+    /// Checks that no task was created from a spec that is still held.
     fn none_came_early(&self, before: &store::Store) {
         let store = &self.world.store;
         for task in store.tasks().filter(|t| before.task(&t.id).is_none()) {
             let service = store.service(&task.service).expect("it has a new task");
             if service.hold.is_some() {
                 let allowed = service.in_force().map(|(_, version)| version);
-                assert!(Some(task.spec_version) <= allowed, "{}", self.tell(service));
+                assert!(
+                    Some(task.spec_version) <= allowed,
+                    "{}",
+                    self.describe(service)
+                );
             }
         }
     }
@@ -314,7 +318,7 @@ impl Run {
         }
     }
 
-    /// Time passes, in part without anybody being woken in time.
+    /// Advances the clock, sometimes past a wake-up time.
     fn wait(&mut self) {
         let seconds = self.rng.pick(&[0, 1, 2, 5, 20, 400]);
         self.world.now = self.world.now + Duration::from_secs(seconds);
@@ -337,7 +341,7 @@ impl Run {
         }
     }
 
-    /// The faults stop: everything runs that should.
+    /// Stops the faults, so that everything that should run does.
     fn calm(&mut self) {
         self.world.silent.clear();
         self.world.behaviours.clear();
@@ -360,7 +364,7 @@ impl Run {
         }
     }
 
-    /// Some dependencies are never met: users take them back. No service has overslept one that is.
+    /// Removes dependencies that will never be met, as a user would. Checks that no service missed one that is met.
     fn end_waits(&mut self) {
         let held = |world: &World| -> Vec<_> {
             world
@@ -390,7 +394,7 @@ impl Run {
             assert!(
                 service.hold.is_some() || !state.is_some_and(|s| s.is_under_way()),
                 "{}",
-                self.tell(service)
+                self.describe(service)
             );
             let expected = self.expected_slots(service);
             for slot in expected {
@@ -398,7 +402,7 @@ impl Run {
                 assert!(
                     fulfilled(service, tasks),
                     "{slot} of {}: {tasks:?}",
-                    self.tell(service)
+                    self.describe(service)
                 );
             }
         }
@@ -413,7 +417,7 @@ impl Run {
         }
     }
 
-    fn tell(&self, service: &Service) -> String {
+    fn describe(&self, service: &Service) -> String {
         let spec = &service.spec;
         format!(
             "{} {:?} {:?}\n{:?}\n{:?}\n{:?}\n{:?}\n{}",
@@ -428,7 +432,7 @@ impl Run {
         )
     }
 
-    /// Slots that have to be filled: as many as there are replicas, whatever their numbers.
+    /// The slots that must be filled: one per replica, with any numbers.
     fn expected_slots(&self, service: &Service) -> Vec<SlotKey> {
         if service.spec.stopped.is_some() {
             return Vec::new();
@@ -451,7 +455,7 @@ impl Run {
                     slots.len() as u64,
                     service.spec.replicas(),
                     "{}",
-                    self.tell(service)
+                    self.describe(service)
                 );
                 slots
             }
@@ -459,7 +463,7 @@ impl Run {
     }
 }
 
-/// A slot runs its one task, or has come to an end that its restart policy lets stand.
+/// Whether a slot runs its one task, or has ended and its restart policy does not restart it.
 fn fulfilled(service: &Service, tasks: &[Arc<Task>]) -> bool {
     let wanted = || tasks.iter().filter(|t| t.is_wanted());
     let runs = wanted().any(|t| t.status.state == TaskState::Running);
@@ -492,7 +496,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn whatever_happens_everything_comes_to_its_end() {
+fn services_converge_after_random_requests_and_faults() {
     let number = |name| std::env::var(name).ok().and_then(|s| s.parse::<u64>().ok());
     let seeds = match number("STARLING_SEED") {
         Some(seed) => seed..seed + 1,

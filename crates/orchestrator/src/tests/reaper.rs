@@ -1,4 +1,4 @@
-//! What is forgotten, and what is not.
+//! Which tasks are deleted, and which are kept.
 
 use super::{SECOND, World, force, restart};
 use model::task::RestartCondition;
@@ -6,7 +6,7 @@ use model::{Availability, Change, ClusterSpec, NodeId, NodeState, ServiceId, Tas
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tasks that a slot keeps in history.
+/// Sets the task history limit.
 fn limit(world: &mut World, limit: i64) {
     let cluster = world.store.cluster().expect("cluster").clone();
     let spec = ClusterSpec {
@@ -105,7 +105,7 @@ fn history_is_bounded_though_attempts_are_many() {
 }
 
 #[test]
-fn what_never_got_a_node_is_closed_and_forgotten() {
+fn unplaced_tasks_are_closed_and_removed() {
     let mut world = World::with_nodes(&[]);
     world.create(2, |_| {});
     world.check("1:pending(running) 2:pending(running)");

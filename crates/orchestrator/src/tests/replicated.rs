@@ -32,7 +32,7 @@ fn scales_up_into_the_lowest_free_slots_and_down_keeping_balance() {
     assert_eq!(world.running(), 4);
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(0) });
     world.check("");
-    assert_eq!(world.update_state(), None, "scaling is no update");
+    assert_eq!(world.update_state(), None, "scaling is not an update");
 }
 
 #[test]

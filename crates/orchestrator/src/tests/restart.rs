@@ -64,7 +64,7 @@ fn conditions_and_attempts_of_the_restart_policy() {
     world.pass(60 * SECOND);
     assert_eq!(world.running(), 0, "two restarts are used up");
     world.update(force);
-    assert_eq!(world.running(), 1, "a new spec begins anew");
+    assert_eq!(world.running(), 1, "a new spec starts from scratch");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn tasks_that_cannot_be_prepared_are_tried_once_a_delay() {
     world.create(1, |_| {});
     world.end(1, TaskState::Rejected);
     for _ in 0..4 {
-        // The replacement is prepared while it waits, and rejected at once.
+        // The replacement is prepared while it waits, and is rejected immediately.
         world.end(1, TaskState::Rejected);
         let tasks = world.store.tasks().count();
         world.pass(4 * SECOND);
@@ -84,7 +84,7 @@ fn tasks_that_cannot_be_prepared_are_tried_once_a_delay() {
     assert_eq!(world.store.tasks().count(), 5, "{}", world.show());
 }
 
-/// Waits before the next restarts of slot 1, each task failing `after` its start.
+/// The delays before the next restarts of slot 1, when each task fails `after` its start.
 fn waits(world: &mut World, restarts: usize, after: Duration) -> Vec<u64> {
     let mut waits = Vec::new();
     for _ in 0..restarts {
@@ -169,7 +169,7 @@ fn attempts_within_a_window() {
     assert_eq!(world.running(), 0, "{}", world.show());
 }
 
-/// A task that failed now, after as many restarts, one each minute.
+/// A task that has just failed, after `restarts` restarts at one per minute.
 fn failed_after(restarts: u64, max_attempts: u64, window: Duration) -> Task {
     let minutes = |count: u64| Timestamp::default() + 60 * SECOND * count as u32;
     let mut world = World::new();
@@ -192,7 +192,7 @@ fn memory_is_bounded_whatever_number_of_attempts_is_asked_for() {
         (999, 1_000, 0, 1_000),
         (1_000, u64::MAX, 0, 1_000),
         (1_000, 5_000, 1_000_000, 1_000),
-        // Ten minutes hold eleven of them, the back-off asks for more.
+        // Eleven restarts fit in ten minutes, but the back-off needs more.
         (900, 5_000, 600, 16),
         (900, 5_000, 1_800, 31),
         (900, 0, 0, 16),
@@ -215,7 +215,7 @@ fn memory_is_bounded_whatever_number_of_attempts_is_asked_for() {
 }
 
 #[test]
-fn what_is_forgotten_outside_the_window_is_not_taken_for_known() {
+fn restarts_dropped_outside_the_window_make_the_count_a_lower_bound() {
     let mut task = failed_after(20, 50, 600 * SECOND);
     task.restarts.truncate(16);
     task.status.state = TaskState::Ready;
@@ -227,7 +227,7 @@ fn what_is_forgotten_outside_the_window_is_not_taken_for_known() {
 }
 
 #[test]
-fn ends_without_an_error_are_no_crash_loop() {
+fn successful_exits_are_not_a_crash_loop() {
     let mut world = World::new();
     world.create(1, |_| {});
     for _ in 0..10 {
@@ -240,7 +240,7 @@ fn ends_without_an_error_are_no_crash_loop() {
 }
 
 #[test]
-fn what_waits_says_so() {
+fn a_waiting_task_reports_why() {
     let mut world = World::new();
     world.create(1, |_| {});
     assert_eq!(waiting_reason(world.live(1), world.now), None);

@@ -1,4 +1,4 @@
-//! Updates that fail: deadlines, and the way back.
+//! Failed updates: deadlines and rollbacks.
 
 use super::world::image;
 use super::{Behaviour, SECOND, World, config, restart};
@@ -15,7 +15,7 @@ fn back(action: FailureAction) -> impl FnOnce(&mut model::ServiceSpec) {
 }
 
 #[test]
-fn a_failed_update_goes_back_under_the_rollback_configuration() {
+fn a_failed_update_rolls_back_under_the_rollback_configuration() {
     let mut world = World::new();
     world.create(3, |s| {
         back(FailureAction::Rollback)(s);
@@ -28,8 +28,8 @@ fn a_failed_update_goes_back_under_the_rollback_configuration() {
     world.end(1, TaskState::Failed);
     let status = world.status().clone();
     assert_eq!(status.state, UpdateState::RollbackStarted);
-    let told = "update rolled back due to failure or early termination of task ";
-    assert!(status.message.starts_with(told), "{}", status.message);
+    let expected = "update rolled back due to failure or early termination of task ";
+    assert!(status.message.starts_with(expected), "{}", status.message);
     assert_eq!(status.total_slots, 3);
     let service = world.service();
     assert_eq!(service.spec.task.container.image, "good");
@@ -96,8 +96,8 @@ fn a_rollback_that_fails_pauses() {
         world.pass(60 * SECOND);
         let status = world.status().clone();
         assert_eq!(status.state, UpdateState::RollbackPaused);
-        let told = "rollback paused due to failure or early termination of task ";
-        assert!(status.message.starts_with(told), "{}", status.message);
+        let expected = "rollback paused due to failure or early termination of task ";
+        assert!(status.message.starts_with(expected), "{}", status.message);
         assert_eq!(
             world.running(),
             1,
@@ -131,7 +131,7 @@ fn a_rollback_may_go_on_though_it_fails() {
 }
 
 #[test]
-fn scaling_in_the_middle_does_not_hide_where_to_go_back_to() {
+fn scaling_during_an_update_does_not_hide_the_rollback_target() {
     let mut world = World::new();
     world.create(3, back(FailureAction::Rollback));
     world.update(|s| {
@@ -177,9 +177,9 @@ fn without_an_older_specification_a_failed_update_pauses() {
     world.settle();
     world.pass(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
-    let told = " (there is no older specification to go back to)";
+    let expected = " (there is no older specification to go back to)";
     assert!(
-        world.status().message.ends_with(told),
+        world.status().message.ends_with(expected),
         "{}",
         world.status().message
     );
@@ -187,7 +187,7 @@ fn without_an_older_specification_a_failed_update_pauses() {
 }
 
 #[test]
-fn a_failed_task_of_the_failed_spec_does_not_delay_the_way_back() {
+fn a_failed_task_of_the_failed_spec_does_not_delay_the_rollback() {
     let mut world = World::new();
     world.create(4, |s| {
         back(FailureAction::Rollback)(s);
@@ -232,7 +232,7 @@ fn an_update_without_progress_fails_after_its_deadline() {
 }
 
 #[test]
-fn the_way_back_has_the_deadline_of_the_update_that_failed() {
+fn a_rollback_has_the_deadline_of_the_update_that_failed() {
     let mut world = World::new();
     world.create(2, |s| {
         s.update = config(|c| c.failure_action = FailureAction::Rollback);
@@ -336,7 +336,7 @@ fn a_task_that_moves_while_the_update_is_monitored_has_its_own_time() {
 }
 
 #[test]
-fn the_deadline_tells_of_the_health_check_and_not_of_the_state_twice() {
+fn the_deadline_message_names_the_health_check_and_the_state_once() {
     let mut world = World::new();
     world.create(1, |s| s.progress_deadline = Some(60 * SECOND));
     world.behaviours.insert("quiet", Behaviour::Hangs);
@@ -394,7 +394,7 @@ fn a_rollback_in_the_middle_touches_only_what_was_updated() {
 }
 
 #[test]
-fn a_slot_that_ended_for_good_under_the_failed_spec_goes_back_too() {
+fn a_slot_that_ended_permanently_under_the_failed_spec_rolls_back_too() {
     let mut world = World::new();
     world.create(1, |s| {
         restart(s, RestartCondition::None, 0);
@@ -411,7 +411,7 @@ fn a_slot_that_ended_for_good_under_the_failed_spec_goes_back_too() {
 }
 
 #[test]
-fn a_failed_update_says_what_its_task_said() {
+fn a_failed_update_reports_the_error_of_its_task() {
     let mut world = World::new();
     world.create(2, back(FailureAction::Rollback));
     world.write(&world.service().clone(), {

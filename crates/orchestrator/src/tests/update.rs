@@ -1,4 +1,4 @@
-//! Rolling updates, and replacements that somebody asked for.
+//! Rolling updates and requested replacements.
 
 use super::world::{constraints, image};
 use super::{Behaviour, SECOND, World, config, force, restart};
@@ -69,7 +69,7 @@ fn stop_first_takes_parallelism_slots_out_and_start_first_none() {
 }
 
 #[test]
-fn the_delay_lies_between_slots_and_outlives_a_leader() {
+fn the_delay_applies_between_slots_and_survives_a_leader_change() {
     let mut world = World::new();
     world.create(3, |s| s.update = config(|c| c.delay = 10 * SECOND));
     let before = world.ids();
@@ -303,7 +303,7 @@ fn mark(world: &mut World, slots: &[u64], reason: ReplaceReason) -> Vec<TaskId> 
 }
 
 #[test]
-fn marked_tasks_are_replaced_as_in_an_update_that_nobody_sees() {
+fn marked_tasks_are_replaced_without_an_update_status() {
     for (order, fewest) in [(UpdateOrder::StopFirst, 3), (UpdateOrder::StartFirst, 4)] {
         let mut world = World::new();
         world.create(4, |s| {
@@ -351,7 +351,7 @@ fn a_paused_update_does_not_stop_a_replacement() {
 }
 
 #[test]
-fn failures_of_replacements_are_nobodys_update() {
+fn failures_of_replacements_do_not_count_against_an_update() {
     let mut world = World::new();
     world.create(2, |_| {});
     world.behaviours.insert("good", Behaviour::Fails);
@@ -501,7 +501,7 @@ fn a_slot_that_is_out_for_another_reason_counts() {
 }
 
 #[test]
-fn what_failed_before_an_update_begins_is_not_its_failure() {
+fn failures_before_an_update_do_not_count_against_it() {
     let mut world = World::new();
     world.create(3, |_| {});
     world.update(|s| constraints(s, &["engine.labels.x!=1"]));
@@ -519,7 +519,7 @@ fn what_failed_before_an_update_begins_is_not_its_failure() {
 }
 
 #[test]
-fn what_ended_for_good_is_replaced_by_the_next_update() {
+fn a_permanently_ended_task_is_replaced_by_the_next_update() {
     for replicas in [1, 3] {
         let mut world = World::new();
         world.create(replicas, |s| restart(s, RestartCondition::None, 0));
@@ -546,7 +546,7 @@ fn what_ended_for_good_is_replaced_by_the_next_update() {
 }
 
 #[test]
-fn a_replacement_of_what_ended_for_good_can_fail_the_update() {
+fn replacing_a_permanently_ended_task_can_fail_the_update() {
     let mut world = World::new();
     world.create(1, |s| restart(s, RestartCondition::None, 0));
     world.end(1, TaskState::Complete);
@@ -557,7 +557,7 @@ fn a_replacement_of_what_ended_for_good_can_fail_the_update() {
 }
 
 #[test]
-fn what_ends_for_good_while_the_update_is_paused_waits_for_the_next_one() {
+fn a_task_that_ends_permanently_during_a_pause_waits_for_the_next_update() {
     let mut world = World::new();
     world.create(3, |s| restart(s, RestartCondition::None, 0));
     world.update(|s| image(s, "bad"));
@@ -576,7 +576,7 @@ fn what_ends_for_good_while_the_update_is_paused_waits_for_the_next_one() {
 }
 
 #[test]
-fn slots_that_ended_for_good_are_replaced_so_many_at_once() {
+fn permanently_ended_slots_are_replaced_within_the_parallelism() {
     let mut world = World::new();
     world.create(4, |s| {
         restart(s, RestartCondition::None, 0);

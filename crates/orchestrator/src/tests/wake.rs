@@ -1,4 +1,4 @@
-//! Who is to be looked at again, and when.
+//! Which services are reconciled again, and when.
 
 use super::{SECOND, World, config, force};
 use crate::{Context, Limits, reconcile};

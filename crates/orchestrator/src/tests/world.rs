@@ -1,4 +1,4 @@
-//! The cluster of the scenarios. Text goes in (`n4 disk=ssd mem:8`) and out (`1:failed(shutdown),running`).
+//! The scenarios' cluster. Its input (`n4 disk=ssd mem:8`) and output (`1:failed(shutdown),running`) are text.
 
 use super::invariants::Invariants;
 use crate::suits::Needs;
@@ -22,7 +22,7 @@ use store::{Dirty, Store};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-/// Rounds of decisions and obedience at one point in time: far more than any scenario needs.
+/// The maximum rounds of decisions and agent steps at one point in time: far more than any scenario needs.
 const ROUNDS: usize = 500;
 
 struct Ids(u64);
@@ -35,7 +35,7 @@ impl IdSource for Ids {
     }
 }
 
-/// What tasks of an image do when they are to run.
+/// How the tasks of an image behave when they are started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
     /// They run until they are stopped.
@@ -46,7 +46,7 @@ pub(super) enum Behaviour {
     Rejected,
     /// They start and never get healthy.
     Hangs,
-    /// They run, and then end well.
+    /// They run and then exit successfully.
     Completes,
 }
 
@@ -55,13 +55,13 @@ pub(super) struct World {
     pub(super) now: Timestamp,
     ids: Ids,
     pub(super) dirty: Dirty,
-    /// What is due, kept as the leader keeps it.
+    /// The wake-up times, kept as the leader keeps them.
     pub(super) due: BTreeMap<ServiceId, Timestamp>,
     /// Tasks of jobs complete as soon as they run.
     pub(super) finish_jobs: bool,
-    /// Agents of these nodes say nothing.
+    /// The agents of these nodes report nothing.
     pub(super) silent: Vec<NodeId>,
-    /// By image; what is not here runs.
+    /// Behaviour by image. Tasks of other images just run.
     pub(super) behaviours: BTreeMap<&'static str, Behaviour>,
     /// Fewest running tasks seen after any commit, once armed.
     pub(super) fewest_running: Option<usize>,
@@ -157,7 +157,7 @@ impl World {
         decision
     }
 
-    /// One decision; false when nothing had to change.
+    /// Makes and commits one decision. Returns false if nothing had to change.
     #[track_caller]
     pub(super) fn decide(&mut self) -> bool {
         let dirty = std::mem::take(&mut self.dirty);
@@ -171,25 +171,26 @@ impl World {
         let in_turns = self
             .store
             .nodes()
-            .any(|node| crate::drain::is_in_turns(node));
-        let begins_anew = |change: &Change| match change {
+            .any(|node| crate::drain::drains_gradually(node));
+        let needs_another_pass = |change: &Change| match change {
             Change::UpdateService { .. } => true,
-            // Who does not move after all gives its turn to leave to another one.
+            // A task that does not move after all passes its turn to another one.
             Change::SetDesired { .. } | Change::RemoveTask { .. } => in_turns,
             _ => false,
         };
-        // Who waits for another service sees what was decided of it only afterwards.
-        let anew = changes.iter().any(begins_anew) || self.store.held_services().next().is_some();
+        // A held service sees the changes to its dependency only in the next decision.
+        let may_repeat =
+            changes.iter().any(needs_another_pass) || self.store.held_services().next().is_some();
         self.commit(changes.clone());
         let again = self.reconcile(&Dirty::everything()).changes;
         assert!(
-            anew || again.is_empty(),
+            may_repeat || again.is_empty(),
             "decided {changes:#?}\nand then {again:#?}"
         );
         true
     }
 
-    /// Allocator, scheduler and agents at once: places tasks and brings them where they should be.
+    /// Acts as allocator, scheduler and agents: places tasks and moves them towards their desired state.
     pub(super) fn obey(&mut self) -> bool {
         self.obey_for(|_| true)
     }
@@ -255,7 +256,7 @@ impl World {
         }
     }
 
-    /// The least loaded node that suits.
+    /// Assigns the task to the least loaded suitable node.
     fn place(&self, task: &Task) -> Option<Change> {
         let needs = Needs::of(&task.spec);
         let asked = task.spec.reservations();
@@ -298,7 +299,7 @@ impl World {
         node.is_none_or(|node| node.status.state == NodeState::Down)
     }
 
-    /// Goes on until nothing changes at this point in time. A look at everything finds nothing more, then.
+    /// Runs until nothing changes at this point in time. A full pass must then find nothing more.
     #[track_caller]
     pub(super) fn settle(&mut self) {
         for _ in 0..ROUNDS {
@@ -313,7 +314,7 @@ impl World {
         panic!("does not settle: {}", self.show());
     }
 
-    /// Another leader: nothing but the state is known.
+    /// Switches to a new leader, which knows only the replicated state.
     #[track_caller]
     pub(super) fn change_leader(&mut self) {
         self.due.clear();
@@ -321,7 +322,7 @@ impl World {
         self.settle();
     }
 
-    /// Lets time pass up to `duration`, waking the orchestrator for a service when it asked for it.
+    /// Advances the clock by `duration`, and reconciles each service at its wake-up times.
     #[track_caller]
     pub(super) fn pass(&mut self, duration: Duration) {
         let until = self.now + duration;
@@ -336,7 +337,7 @@ impl World {
         self.now = until;
     }
 
-    /// A node joins: `n4 disk=ssd mem:8 cpus:2 gpu:a,b`. Memory and CPUs are plenty unless said.
+    /// Adds a node: `n4 disk=ssd mem:8 cpus:2 gpu:a,b`. Memory and CPUs are plentiful unless given.
     #[track_caller]
     pub(super) fn join(&mut self, text: &str) {
         let mut words = text.split_whitespace();
@@ -361,7 +362,7 @@ impl World {
         self.settle();
     }
 
-    /// What a node says of itself: `mem:8`, `cpus:2`, `gpu:a,b`, `disks:3`, and its daemon's labels: `rack=a`.
+    /// Sets a node's description: `mem:8`, `cpus:2`, `gpu:a,b`, `disks:3`, and engine labels such as `rack=a`.
     #[track_caller]
     pub(super) fn describe(&mut self, name: &str, text: &str) {
         self.write_description(name, text);
@@ -416,7 +417,7 @@ impl World {
         }]);
     }
 
-    /// `disk=ssd`; `disk=` takes the label away.
+    /// Sets a node label (`disk=ssd`) or removes it (`disk=`).
     #[track_caller]
     pub(super) fn label(&mut self, name: &str, label: &str) {
         let (key, value) = label.split_once('=').expect("key=value");
@@ -428,7 +429,7 @@ impl World {
         });
     }
 
-    /// Drains a node so many tasks at a time.
+    /// Drains a node, `parallelism` tasks at a time.
     #[track_caller]
     pub(super) fn drain(&mut self, name: &str, parallelism: u64, order: UpdateOrder) {
         self.node_spec(name, |spec| {
@@ -515,7 +516,7 @@ impl World {
         self.write_spec(service, Arc::new(spec), RevisionCause::Update, None);
     }
 
-    /// What `docker service rollback` leads to.
+    /// Acts like `docker service rollback`.
     #[track_caller]
     pub(super) fn roll_back(&mut self) {
         let service = self.service().clone();
@@ -556,7 +557,7 @@ impl World {
         }]);
     }
 
-    /// A task ends by itself.
+    /// Ends a task as if it had exited by itself.
     #[track_caller]
     pub(super) fn end(&mut self, slot: u64, state: TaskState) {
         self.end_at(&SlotKey::Replica(slot), state);
@@ -711,7 +712,7 @@ pub(super) fn constraints(spec: &mut ServiceSpec, constraints: &[&str]) {
         ..Default::default()
     });
 }
-/// Bytes of memory, and one of each of these kinds.
+/// Reserves memory, and one unit of each of these generic resources.
 pub(super) fn reserve(spec: &mut ServiceSpec, memory_bytes: i64, generic: &[&str]) {
     let generic = generic.iter().map(|kind| GenericResource {
         kind: (*kind).into(),

@@ -1,7 +1,7 @@
-//! Replacing the tasks of slots, so many at once.
+//! Replaces the tasks of slots, a limited number at a time.
 
 use super::is_paused;
-use crate::plan::{Member, Place, Plan, Start};
+use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::{Context, drain, slot};
 use model::claim::FORMAT_WITH_CLAIMS;
 use model::service::{UpdateConfig, UpdateOrder};
@@ -9,9 +9,9 @@ use model::task::ReplaceReason;
 use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
 use std::sync::Arc;
 
-/// In slots with more than one task, one stays, an up-to-date one if there is one. The others go: at once, or under
-/// start-first when the new one runs.
-pub(crate) fn settle(plan: &mut Plan<'_>) {
+/// In slots with more than one task, keeps one, preferably an up-to-date one. The others are stopped immediately or,
+/// under start-first, once the new one runs.
+pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
     withdraw_successors(plan);
     let paused = is_paused(plan);
     let update_order = super::config(plan).order;
@@ -23,10 +23,10 @@ pub(crate) fn settle(plan: &mut Plan<'_>) {
         }
         let order = drain::order_of(plan, members).unwrap_or(update_order);
         let fresh = || wanted().filter(|(_, m)| !m.is_stale());
-        // Two of older specs are there when one update came into another: one of them is enough to wait with, and not
-        // the one that has to leave its node.
+        // Overlapping updates can leave two tasks of older specs. One is enough to keep, and it should not be the one
+        // that must leave its node.
         let running = || wanted().filter(|(_, m)| m.is_running());
-        let stays = |(_, m): &(usize, &Member)| m.place != Place::Leaving;
+        let stays = |(_, m): &(usize, &Member)| m.placement != PlacementState::Leaving;
         let old_but_running = || running().find(stays).or_else(|| running().next());
         let Some((keep, kept)) = fresh()
             .find(|(_, m)| m.is_running())
@@ -42,7 +42,7 @@ pub(crate) fn settle(plan: &mut Plan<'_>) {
         }
         let out = wanted().any(|(_, m)| m.is_running());
         if !kept.is_running() && out {
-            continue; // Stopping the one that runs takes the slot out: that has to be counted.
+            continue; // Stopping the running task takes the slot out of service, which must be counted.
         }
         surplus.extend(wanted().filter(others).map(|(i, _)| (slot.clone(), i)));
     }
@@ -51,9 +51,9 @@ pub(crate) fn settle(plan: &mut Plan<'_>) {
     }
 }
 
-/// A successor that waits for a running task to be stopped is of no use when that will not happen: the update is paused, or
-/// the order has become start-first.
-fn withdraw_successors(plan: &mut Plan<'_>) {
+/// Stops successors that wait for a running task that will not be stopped, because the update is paused or the order
+/// has changed to start-first.
+fn withdraw_successors(plan: &mut ServicePlan<'_>) {
     let paused = is_paused(plan);
     let update_order = super::config(plan).order;
     let mut useless = Vec::new();
@@ -72,23 +72,23 @@ fn withdraw_successors(plan: &mut Plan<'_>) {
     }
 }
 
-/// The task that runs on until `new` is prepared.
+/// The task that keeps running until `new` is prepared.
 fn running_predecessor<'m>(members: &'m [Member], new: &Member) -> Option<&'m Member> {
     let id = new.predecessor.as_ref()?;
     let mut members = members.iter();
     members.find(|m| m.id == *id && m.is_wanted() && m.is_running())
 }
 
-/// The task that is to run on until its successor has the image. Older managers do not know of predecessors.
-fn worth_keeping(plan: &Plan<'_>, members: &[Member]) -> Option<usize> {
+/// The task that should keep running until its successor has the image. Older managers do not support predecessors.
+fn worth_keeping(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
     let keeps = |m: &Member| m.is_wanted() && m.is_running() && m.dirty;
     let known = plan.view.format() >= FORMAT_WITH_CLAIMS;
     members.iter().position(keeps).filter(|_| known)
 }
 
-/// Whether the old task may be stopped for `new`: that could start at once, or needs the old one's address to get anywhere.
+/// Whether the old task may be stopped for `new`: `new` could start immediately, or needs the old task's address.
 fn may_take_over(members: &[Member], new: &Member, now: Timestamp) -> bool {
-    let is_prepared = new.state() == TaskState::Ready && new.place == Place::Held;
+    let is_prepared = new.state() == TaskState::Ready && new.placement == PlacementState::Held;
     let has_no_address = new
         .task
         .as_ref()
@@ -97,22 +97,22 @@ fn may_take_over(members: &[Member], new: &Member, now: Timestamp) -> bool {
     running_predecessor(members, new).is_none() || (is_due && (is_prepared || has_no_address))
 }
 
-/// The old task and the new one of a paused update stay as they are.
+/// Whether the slot belongs to a paused update, whose old and new tasks stay as they are.
 fn is_of_paused_update(members: &[Member]) -> bool {
     let wanted = || members.iter().filter(|m| m.is_wanted());
-    let moves = |m: &Member| m.is_marked() || m.place == Place::Leaving;
+    let moves = |m: &Member| m.is_marked() || m.placement == PlacementState::Leaving;
     wanted().any(|m| m.dirty) && !wanted().any(moves)
 }
 
-/// Replaces tasks in slots that are due while fewer than `parallelism` slots are out. Returns how many are out now.
+/// Replaces tasks in the `due` slots while fewer than `parallelism` slots are busy. Returns the number of busy slots.
 pub(super) fn replace(
     ctx: &mut Context<'_>,
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     due: &[SlotKey],
 ) -> u64 {
     let mut busy = 0;
-    // Those among them in which nothing of before runs any more.
+    // The busy slots that are out of service: no old task runs in them any more.
     let mut out = 0;
     let mut wake = None;
     for members in plan.slots.values() {
@@ -154,7 +154,7 @@ pub(super) fn replace(
                 }
                 None => replace_slot(ctx, plan, config.order, slot),
             },
-            // It was prepared, or an update in the other order has begun with it.
+            // The new task was prepared, or an update with the other order created it.
             Some(new)
                 if config.order == UpdateOrder::StopFirst
                     && may_take_over(members, &members[new], ctx.now) =>
@@ -176,13 +176,13 @@ pub(super) fn has_running(members: &[Member]) -> bool {
 enum Occupation {
     Idle,
     Busy,
-    /// Its new task runs; the pause after it lasts until then.
+    /// Its new task is running, and the update delay lasts until this time.
     Pausing(Timestamp),
 }
 
-/// Whether a slot is being replaced: its new task does not run yet, or the pause after it lasts.
+/// Whether a slot is being replaced: its new task is not running yet, or the update delay has not passed.
 fn occupation(
-    plan: &Plan<'_>,
+    plan: &ServicePlan<'_>,
     members: &[Member],
     config: &UpdateConfig,
     now: Timestamp,
@@ -190,7 +190,7 @@ fn occupation(
     let Some(new) = members.iter().rfind(|m| m.is_wanted() && !m.dirty) else {
         return Occupation::Idle;
     };
-    // It may be older than this update and what the update wants all the same: the slot is out until it runs.
+    // The task may predate this update and still match its spec. The slot is busy until it runs.
     if !new.is_running() {
         return Occupation::Busy;
     }
@@ -202,18 +202,18 @@ fn occupation(
     }
 }
 
-/// Gives a slot a new task. Under start-first the one that runs stays until its successor does. Others are there when
-/// an update came before the last one's replacement ran: they would only add up.
+/// Gives a slot a new task. Under start-first, the running task stays until its successor runs. Other tasks, left by an
+/// earlier update whose replacement never ran, are stopped so that they do not pile up.
 pub(crate) fn replace_slot(
     ctx: &mut Context<'_>,
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     order: UpdateOrder,
     slot: &SlotKey,
 ) {
     // A task on a silent node cannot be stopped once its successor runs.
     let wanted = || plan.slots[slot].iter().filter(|m| m.is_wanted());
-    let is_silent = wanted().any(|m| m.place == Place::Silent)
-        && !wanted().any(|m| m.is_running() && m.place != Place::Silent);
+    let is_silent = wanted().any(|m| m.placement == PlacementState::Silent)
+        && !wanted().any(|m| m.is_running() && m.placement != PlacementState::Silent);
     let start_first = order == UpdateOrder::StartFirst && !is_silent;
     let start = Start {
         beside_the_old: start_first,
@@ -224,8 +224,13 @@ pub(crate) fn replace_slot(
     plan.create(ctx, slot, start);
 }
 
-/// Gives a slot a new task that is placed and fetches its image while the `old` one runs on.
-fn prepare_successor(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey, old: usize) {
+/// Gives a slot a new task that is placed and pulls its image while the `old` one keeps running.
+fn prepare_successor(
+    ctx: &mut Context<'_>,
+    plan: &mut ServicePlan<'_>,
+    slot: &SlotKey,
+    old: usize,
+) {
     let start = Start {
         predecessor: Some(plan.slots[slot][old].id.clone()),
         ..start(ctx, plan, slot)
@@ -234,16 +239,16 @@ fn prepare_successor(ctx: &mut Context<'_>, plan: &mut Plan<'_>, slot: &SlotKey,
     plan.create(ctx, slot, start);
 }
 
-/// The wanted task that runs, else the oldest wanted one.
+/// The running wanted task, or else the oldest wanted one.
 fn to_be_kept(members: &[Member]) -> Option<usize> {
     let running = members.iter().position(|m| m.is_wanted() && m.is_running());
     running.or_else(|| members.iter().position(Member::is_wanted))
 }
 
-/// A slot whose last task of this very spec failed waits for the restart delay before the next try, however often
-/// it may be tried: what is to be replaced still runs or has to. What did not end hands its restarts on, unless an
-/// operator asked for a restart.
-fn start(ctx: &Context<'_>, plan: &Plan<'_>, slot: &SlotKey) -> Start {
+/// How a replacement starts. If the slot's last task of this spec failed, it waits for the restart delay, regardless of
+/// the attempt limit, because the task to replace still runs or has to. A task that did not end passes on its restart
+/// history, unless an operator requested the restart.
+fn start(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) -> Start {
     let last = plan.slots[slot]
         .iter()
         .filter_map(|m| m.task.as_ref())

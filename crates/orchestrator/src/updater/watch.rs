@@ -1,36 +1,36 @@
-//! Whether an update fails: tasks that end too early, or nothing that gets on.
+//! Detects failed updates: tasks that end too early, or a lack of progress.
 
 use super::{config, outdated_slots};
-use crate::plan::{Member, Plan};
+use crate::plan::{Member, ServicePlan};
 use crate::{Context, fallback, words};
 use model::service::{FailureAction, RevisionCause, UpdateConfig, UpdateState, UpdateStatus};
 use model::{Change, Service, Task, TaskId, TaskState, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What follows for this decision.
+/// The outcome for this decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Watch {
     /// The service keeps its spec.
-    GoesOn,
-    /// The service gets another spec: what would be decided for this one is void.
-    GoesBack,
+    Continues,
+    /// The service is rolled back, so nothing more is decided for its current spec.
+    RollsBack,
 }
 
-/// Counts tasks of the running update that ended too early, notes how far it has got, and has it fail when there are too
-/// many failures or no progress.
-pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut Plan<'_>) -> Watch {
+/// Counts the running update's tasks that ended too early, records its progress, and fails it if there are too many
+/// failures or no progress.
+pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> Watch {
     let Some(mut status) = plan.status().filter(|s| s.state.is_under_way()).cloned() else {
-        return Watch::GoesOn;
+        return Watch::Continues;
     };
     let config = config(plan);
     if status.progressed_at.is_none() {
-        // A rollback that somebody has just asked for: it is looked at for the first time.
+        // This is the first pass over a rollback that a client has just requested.
         status.total_slots = outdated_slots(plan).len() as u64;
         status.started_at.get_or_insert(ctx.now);
     }
     status.progressed_at = progressed_at(plan).max(status.progressed_at.or(Some(ctx.now)));
-    // To go on in spite of failures is not to wait for ever: a deadline counts whatever the failure action.
+    // Continuing after failures does not mean waiting forever: the deadline applies with any failure action.
     let failed = match config.failure_action {
         FailureAction::Continue => None,
         _ => count_failures(plan, &config, &mut status),
@@ -42,12 +42,12 @@ pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut Plan<'_>) -> Watch {
         return fail(ctx, plan, &config, status, cause);
     }
     plan.set_status(status);
-    Watch::GoesOn
+    Watch::Continues
 }
 
-/// Tasks that were created for the present spec.
+/// The tasks that were created from the current spec.
 fn of_this_update<'p>(
-    plan: &Plan<'_>,
+    plan: &ServicePlan<'_>,
     members: &'p [Member],
 ) -> impl Iterator<Item = &'p Arc<Task>> {
     let version = plan.service.spec_version;
@@ -55,8 +55,8 @@ fn of_this_update<'p>(
     tasks.filter(move |t| t.spec_version == version)
 }
 
-/// When the last slot ran the present spec for the first time.
-fn progressed_at(plan: &Plan<'_>) -> Option<Timestamp> {
+/// The latest time at which a slot first ran the current spec.
+fn progressed_at(plan: &ServicePlan<'_>) -> Option<Timestamp> {
     let first = |members: &Vec<Member>| {
         of_this_update(plan, members)
             .filter_map(|t| t.running_at)
@@ -65,9 +65,9 @@ fn progressed_at(plan: &Plan<'_>) -> Option<Timestamp> {
     plan.slots.values().filter_map(first).max()
 }
 
-/// Counts what has failed since. Returns the last one, and why it did, when it was one too many.
+/// Counts new failures. If they exceed the allowed ratio, returns the last failed task and its error.
 fn count_failures(
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     status: &mut UpdateStatus,
 ) -> Option<(TaskId, String)> {
@@ -91,23 +91,23 @@ fn count_failures(
     (ratio > f64::from(config.max_failure_ratio)).then_some(last)
 }
 
-/// What ended before an update begins is not its failure, though it may be of the same specification: a node that has
-/// changed can make an update of one that was done long ago.
-pub(super) fn forgive(plan: &mut Plan<'_>) {
+/// Excludes tasks that ended before an update starts from its failure count. They may have the same spec, because a
+/// change to a node can restart an update that completed long ago.
+pub(super) fn skip_earlier_failures(plan: &mut ServicePlan<'_>) {
     let version = plan.service.spec_version;
-    let mut forgiven = Vec::new();
+    let mut skipped = Vec::new();
     for member in plan.slots.values_mut().flatten() {
         if member.is_over() && member.is_of(version) && !member.counted {
             member.counted = true;
-            forgiven.push(Change::SetFailureCounted {
+            skipped.push(Change::SetFailureCounted {
                 id: member.id.clone(),
             });
         }
     }
-    plan.decision.changes.extend(forgiven);
+    plan.decision.changes.extend(skipped);
 }
 
-/// An end that was not asked for, before the task ran or soon after.
+/// Whether the task ended without being stopped, before it ran or soon after.
 fn ended_early(task: &Task, monitor: Duration) -> bool {
     let ended_at = task.status.applied_at;
     matches!(
@@ -118,8 +118,8 @@ fn ended_early(task: &Task, monitor: Duration) -> bool {
         .is_none_or(|at| ended_at.since(at) <= monitor)
 }
 
-/// How long the update may go without progress. A way back from an update that had a deadline has it, too, though the
-/// older specification knew of none.
+/// How long the update may go without progress. A rollback inherits the deadline of the failed update if the older
+/// spec has none.
 fn deadline(service: &Service, status: &UpdateStatus) -> Option<Duration> {
     let given_up = service.previous_spec.as_ref();
     let given_up = given_up.filter(|_| status.state == UpdateState::RollbackStarted);
@@ -127,11 +127,11 @@ fn deadline(service: &Service, status: &UpdateStatus) -> Option<Duration> {
     own.or_else(|| given_up?.progress_deadline)
 }
 
-/// What the update waits for, when it has waited for longer than the service allows. The pauses that its own
-/// configuration prescribes are allowed for.
+/// Describes what the update waits for, if it has exceeded its deadline. The configured delays are added to the
+/// deadline.
 fn overdue(
     ctx: &Context<'_>,
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     status: &UpdateStatus,
 ) -> Option<String> {
@@ -150,7 +150,7 @@ fn overdue(
     if waiting.iter().any(|(_, t)| t.start_after.is_some()) {
         pauses += plan.service.spec.task.restart_policy().delay();
     }
-    // What moves, joins or ended after it had run has its own time.
+    // A slot that moves, is added, or ended after running gets its own deadline.
     let first = waiting.iter().map(|(since, _)| *since).min();
     let due = status.progressed_at.max(first)? + deadline + pauses;
     if due > ctx.now {
@@ -159,8 +159,8 @@ fn overdue(
     }
     let waited = words::duration(deadline);
     let with_reason = |(_, t): &&(Timestamp, Arc<Task>)| !t.status.error.is_empty();
-    let told = waiting.iter().find(with_reason).or(waiting.first());
-    let Some((_, task)) = told else {
+    let reported = waiting.iter().find(with_reason).or(waiting.first());
+    let Some((_, task)) = reported else {
         let text = format!("no progress for {waited}: {outdated} tasks are still to be replaced");
         return Some(text);
     };
@@ -168,7 +168,7 @@ fn overdue(
     let reason = match (task.status.error.as_str(), task.status.message.as_str()) {
         ("", "") => String::new(),
         ("", message) => {
-            // The agent says the state, too, before it tells of the health check.
+            // The agent prefixes its health check message with the state.
             let prefix = format!("{}: ", task.status.state);
             format!(" ({})", message.strip_prefix(&prefix).unwrap_or(message))
         }
@@ -180,9 +180,12 @@ fn overdue(
     ))
 }
 
-/// The up-to-date task of a slot that does not run, and since when the slot has tried to run one: since the last
-/// one that ran, if there was one.
-fn waits_since<'p>(plan: &Plan<'_>, members: &'p [Member]) -> Option<(Timestamp, &'p Arc<Task>)> {
+/// A slot's up-to-date task that is not running, and since when the slot has tried to run one. Only attempts after the
+/// last task that ran count.
+fn waits_since<'p>(
+    plan: &ServicePlan<'_>,
+    members: &'p [Member],
+) -> Option<(Timestamp, &'p Arc<Task>)> {
     let is_out = |m: &&Member| m.is_wanted() && !m.is_stale() && !m.is_running();
     let task = members.iter().find(is_out)?.task.as_ref()?;
     let tried: Vec<&Arc<Task>> = of_this_update(plan, members).collect();
@@ -193,7 +196,7 @@ fn waits_since<'p>(plan: &Plan<'_>, members: &'p [Member]) -> Option<(Timestamp,
 
 /// Why an update fails.
 enum Cause {
-    /// Of a task, with what it said at its end.
+    /// A task failed with this error.
     Failure(TaskId, String),
     Overdue(String),
 }
@@ -216,14 +219,14 @@ impl Cause {
 
 fn fail(
     ctx: &Context<'_>,
-    plan: &mut Plan<'_>,
+    plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     mut status: UpdateStatus,
     cause: Cause,
 ) -> Watch {
     let is_rollback = status.state == UpdateState::RollbackStarted;
-    let goes_back = config.failure_action == FailureAction::Rollback && !is_rollback;
-    let target = fallback::of(plan.service).filter(|_| goes_back);
+    let rolls_back = config.failure_action == FailureAction::Rollback && !is_rollback;
+    let target = fallback::of(plan.service).filter(|_| rolls_back);
     if let Some(spec) = target {
         let status = UpdateStatus {
             state: UpdateState::RollbackStarted,
@@ -242,7 +245,7 @@ fn fail(
             cause: RevisionCause::FailedUpdate,
             status: Some(status),
         });
-        return Watch::GoesBack;
+        return Watch::RollsBack;
     }
     (status.state, status.message) = if is_rollback {
         let message = cause.message("rollback paused");
@@ -250,10 +253,10 @@ fn fail(
     } else {
         (UpdateState::Paused, cause.message("update paused"))
     };
-    if goes_back {
+    if rolls_back {
         status.message += " (there is no older specification to go back to)";
     }
     status.completed_at = Some(ctx.now);
     plan.set_status(status);
-    Watch::GoesOn
+    Watch::Continues
 }
