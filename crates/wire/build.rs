@@ -1,5 +1,5 @@
-//! Compiles `proto/*.proto` without a `protoc` on the machine (protox is pure Rust), and makes the table that tells which
-//! format of log entries brought which field: see `src/log/formats.rs`.
+//! Compiles `proto/*.proto` without `protoc` (protox is pure Rust), and generates the table of which log format
+//! introduced which field; see `src/log/formats.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // As the build is run, not as this program was compiled: the checkout may have been moved with its target directory.
+    // Read the variable at run time, not compile time: the checkout may have been moved with its target directory.
     let root = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
     let mut files: Vec<_> = std::fs::read_dir(&root)?
@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         // Ordered maps: equal values have equal bytes on every manager.
         .btree_map(".")
-        // Secrets are never printed: `src/redacted.rs` has these.
+        // Secrets are never printed. `src/redacted.rs` implements `Debug` for these.
         .skip_debug([
             ".starling.ca.IssueRequest",
             ".starling.objects.Cluster",
@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What log entries are made of.
+/// The messages and enums of log entries.
 #[derive(Default)]
 struct Schema {
     messages: BTreeMap<String, Vec<Field>>,
@@ -56,13 +56,13 @@ struct Field {
     number: i32,
     /// `int`, or the name of a message or an enum, always without the package `starling`.
     kind: String,
-    /// One of several: a reader that does not know it finds none.
+    /// Whether it is part of a `oneof`. A reader that does not know the field finds the `oneof` empty.
     is_choice: bool,
 }
 
-/// The files that log entries are made of.
+/// The files that define log entries.
 const FILES: [&str; 2] = ["log.proto", "objects.proto"];
-/// The messages that a search for new fields begins with.
+/// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 6] = [
     ("PROPOSAL", "log.Proposal"),
     ("CLUSTER_SPEC", "objects.ClusterSpec"),
@@ -82,7 +82,7 @@ impl Schema {
             }
             let package = format!(".{}", file.package());
             for message in &file.message_type {
-                // Nested are the entries of maps alone.
+                // The only nested messages are map entries.
                 let maps = message.nested_type.iter();
                 let maps = maps.map(|map| (format!("{}.{}", message.name(), map.name()), map));
                 for (name, message) in maps.chain([(message.name().to_owned(), message)]) {
@@ -120,7 +120,7 @@ impl Schema {
         lines.into_iter().map(|line| line + "\n").collect()
     }
 
-    /// The table in Rust. What no released format has belongs to the next one.
+    /// Generates the table as Rust code. A field that is in no released format belongs to the next one.
     fn table(&self, released: &Path) -> Result<String, Box<dyn Error>> {
         let mut formats: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
         for file in std::fs::read_dir(released)? {
@@ -153,8 +153,8 @@ impl Schema {
             .unwrap_or(last)
             .max(last);
 
-        let place = |name: &str| self.messages.keys().position(|known| known == name);
-        let enum_place = |name: &str| self.enums.keys().position(|known| known == name);
+        let message_index = |name: &str| self.messages.keys().position(|known| known == name);
+        let enum_index = |name: &str| self.enums.keys().position(|known| known == name);
         let mut out = String::new();
         writeln!(
             out,
@@ -165,14 +165,14 @@ impl Schema {
             "/// The format of this version.\npub const NEWEST: u32 = {newest};"
         )?;
         for (constant, message) in ROOTS {
-            let root = place(message).ok_or(format!("there is no message {message}"))?;
+            let root = message_index(message).ok_or(format!("there is no message {message}"))?;
             writeln!(out, "const {constant}: usize = {root};")?;
         }
         writeln!(out, "static MESSAGES: &[Message] = &[")?;
         for (name, fields) in &self.messages {
             writeln!(out, "Message {{ name: {name:?}, fields: &[")?;
             for field in fields {
-                let kind = match (place(&field.kind), enum_place(&field.kind)) {
+                let kind = match (message_index(&field.kind), enum_index(&field.kind)) {
                     (Some(message), _) => format!("Kind::Message({message})"),
                     (_, Some(value)) => format!("Kind::Enum({value})"),
                     _ => "Kind::Plain".to_owned(),

@@ -1,4 +1,4 @@
-//! Prints what log entries are made of in this version: see `wire::log::formats`.
+//! Prints the fields of this version's log format; see `wire::log::formats`.
 
 fn main() {
     print!("{}", wire::log::formats::FIELDS);

@@ -1,4 +1,4 @@
-//! The control interface: what a manager that does not lead hands to the leader.
+//! The control interface: the requests that a follower forwards to the leader.
 
 mod found;
 mod query;
@@ -39,7 +39,7 @@ fn read_ids<Id: From<String>>(ids: pb::Ids) -> Vec<Id> {
     ids.ids.into_iter().map(Into::into).collect()
 }
 
-/// One arm a write, so that a new one does not compile before it is written here.
+/// Encodes a write. The match is exhaustive, so a new kind of write does not compile until it is added here.
 pub(crate) fn write_write(write: &Write) -> write_request::Write {
     use write_request::Write as Kind;
     match write {

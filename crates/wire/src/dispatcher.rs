@@ -140,7 +140,7 @@ impl TryFrom<pb::HeldAssignments> for HeldAssignments {
     }
 }
 
-/// The number of a role in [`pb::Welcome`] and [`pb::RoleChanged`].
+/// Encodes a role for [`pb::Welcome`] and [`pb::RoleChanged`].
 pub fn role(role: Role) -> i32 {
     role.to_wire()
 }
@@ -148,12 +148,12 @@ pub fn role(role: Role) -> i32 {
 /// The role of a [`pb::Welcome`] or [`pb::RoleChanged`].
 ///
 /// # Errors
-/// When it is none that is known.
+/// Fails if the role is unknown.
 pub fn read_role(role: i32) -> Result<Role, DecodeError> {
     Enumeration::from_wire(role)
 }
 
-/// The report with this number.
+/// Encodes a report with this sequence number.
 pub fn report(sequence: u64, updates: &[(TaskId, TaskStatus)]) -> pb::Report {
     let task = |(id, status): &(TaskId, TaskStatus)| pb::ReportedTask {
         id: id.as_str().into(),
@@ -168,7 +168,7 @@ pub fn report(sequence: u64, updates: &[(TaskId, TaskStatus)]) -> pb::Report {
 /// The statuses of a report.
 ///
 /// # Errors
-/// When it says something that this version does not understand.
+/// Fails if the report contains a value that this version does not understand.
 pub fn reported(report: pb::Report) -> Result<Vec<(TaskId, TaskStatus)>, DecodeError> {
     let task = |task: pb::ReportedTask| {
         let status = need("the status of a task", task.status)?.try_into()?;

@@ -1,4 +1,4 @@
-//! Examinations of the ways between hosts.
+//! Connectivity probes between hosts, for `swarm doctor`.
 
 use crate::DecodeError;
 use crate::convert::network::port_number;
@@ -30,7 +30,7 @@ impl TryFrom<pb::Examine> for Examination {
         let place = examine.place as usize;
         if place >= examine.hosts.len() {
             return Err(DecodeError::OutOfRange {
-                what: "the place of a host",
+                what: "the index of a host",
                 value: examine.place.into(),
             });
         }
@@ -55,7 +55,7 @@ fn all<T: FromStr>(what: &'static str, texts: &[String]) -> Result<Vec<T>, Decod
     texts.iter().map(read).collect()
 }
 
-/// What a host saw in the examination of this number.
+/// Encodes a host's results for the examination with this number.
 pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
     let (no_tunnels, tunnels) = parts(symptoms.tunnels);
     let heard = |heard: &Heard| pb::Heard {
@@ -72,7 +72,7 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
         problem: problem.problem,
         remedy: problem.remedy,
     };
-    let places = |places: Vec<usize>| places.into_iter().flat_map(u32::try_from).collect();
+    let indexes = |indexes: Vec<usize>| indexes.into_iter().flat_map(u32::try_from).collect();
     pb::Examined {
         number,
         clock: symptoms.clock.0,
@@ -92,8 +92,8 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
             .flatten()
             .map(problem)
             .collect(),
-        decrypted_peers: places(symptoms.decrypted.peers),
-        decrypted_heard: places(symptoms.decrypted.heard),
+        decrypted_peers: indexes(symptoms.decrypted.peers),
+        decrypted_heard: indexes(symptoms.decrypted.heard),
     }
 }
 
@@ -126,16 +126,16 @@ fn from_wire(value: i32) -> Result<Reached, DecodeError> {
         Ok(pb::Reached::Refused) => Ok(Reached::Refused),
         Ok(pb::Reached::Silent) => Ok(Reached::Silent),
         _ => Err(DecodeError::UnknownEnum {
-            what: "the end of a connection",
+            what: "the outcome of a connection",
             value,
         }),
     }
 }
 
-/// What a host saw.
+/// Decodes a host's results.
 ///
 /// # Errors
-/// When it says something that this version does not understand.
+/// Fails if the message contains a value that this version does not understand.
 pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
     let heard = |heard: &pb::Heard| Heard {
         small: heard.small,
@@ -157,7 +157,7 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         problem: problem.problem,
         remedy: problem.remedy,
     });
-    let places = |places: Vec<u32>| places.into_iter().map(|place| place as usize).collect();
+    let indexes = |indexes: Vec<u32>| indexes.into_iter().map(|index| index as usize).collect();
     Ok(Symptoms {
         clock: Timestamp(examined.clock),
         tunnels: whole(examined.no_tunnels, tunnels),
@@ -167,8 +167,8 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         silent_resolvers: silent.map(Into::into).collect(),
         problems: examined.tells_problems.then(|| problems.collect()),
         decrypted: Decrypted {
-            peers: places(examined.decrypted_peers),
-            heard: places(examined.decrypted_heard),
+            peers: indexes(examined.decrypted_peers),
+            heard: indexes(examined.decrypted_heard),
         },
     })
 }
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_arrive_as_they_were_sent() {
+    fn examinations_round_trip() {
         let examination = Examination {
             number: 7,
             place: 1,
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_arrive_as_they_were_sent() {
+    fn symptoms_round_trip() {
         let whole = Symptoms {
             clock: Timestamp(5),
             tunnels: Ok(Tunnels {

@@ -1,9 +1,9 @@
-//! Why bytes were refused.
+//! Decoding errors.
 
-/// Why bytes or a message are not what they should be. Nothing of them is used.
+/// Why bytes or a message could not be decoded. No part of the input is used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Not protobuf, or not of this kind.
+    /// The input is not protobuf, or not the expected message.
     #[error("malformed message: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// Written by another version.
@@ -15,21 +15,21 @@ pub enum DecodeError {
         what: &'static str,
         /// The number found.
         found: u32,
-        /// The newest that is understood.
+        /// The newest format that this version reads.
         known: u32,
     },
-    /// A field that is always there is not.
+    /// A required field is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A number that stands for nothing that is known.
-    #[error("{what} has no value {value}")]
+    /// An unknown enum value.
+    #[error("{what} has the unknown value {value}")]
     UnknownEnum {
         /// The kind of value.
         what: &'static str,
         /// The number found.
         value: i32,
     },
-    /// A text that is not what it should be.
+    /// A string that cannot be parsed.
     #[error("{text:?} is not {what}")]
     Text {
         /// The kind of value.
@@ -47,7 +47,7 @@ pub enum DecodeError {
     },
 }
 
-/// A field that has to be there.
+/// Unwraps a required field.
 pub(crate) fn need<T>(what: &'static str, value: Option<T>) -> Result<T, DecodeError> {
     value.ok_or(DecodeError::Missing(what))
 }

@@ -1,4 +1,4 @@
-//! What hosts are told of networks.
+//! The network facts that hosts receive.
 
 mod summary;
 
@@ -24,22 +24,22 @@ fn read_addresses(addresses: &[String]) -> Result<Vec<IpAddr>, DecodeError> {
     addresses.map(|a| parse("an address", a)).collect()
 }
 
-/// The format of facts on disk: messages with their lengths, all facts first and then changes.
+/// The format of facts on disk: length-delimited messages, first the full set and then changes.
 const FORMAT: u8 = 2;
-/// That of version 0.2: one message.
+/// The format of version 0.2: a single message.
 const ONE_MESSAGE: u8 = 1;
 
-/// All facts that a host knows, for its next daemon.
+/// Encodes all facts that a host knows, for its next daemon process.
 pub fn write(facts: &Facts) -> Vec<u8> {
     [vec![FORMAT], write_more(facts)].concat()
 }
 
-/// What to append to that for later facts.
+/// Encodes later facts, to append to the output of [`write()`].
 pub fn write_more(facts: &Facts) -> Vec<u8> {
     pb::Facts::from(facts).encode_length_delimited_to_vec()
 }
 
-/// Reads what [`write()`] and [`write_more`] wrote, but for a last change that is cut off.
+/// Reads what [`write()`] and [`write_more`] wrote, ignoring a truncated last change.
 ///
 /// # Errors
 /// When a later version wrote it, or it is damaged.
@@ -79,7 +79,7 @@ impl TryFrom<pb::Facts> for Facts {
         Ok(Facts {
             index: facts.index,
             complete: facts.complete,
-            // What a later version knows besides is of no use here.
+            // Skip the kinds of fact that only later versions know.
             put: each(
                 facts
                     .put

@@ -1,8 +1,8 @@
 //! Generated protobuf and gRPC, conversions to and from the model, log encoding.
 //!
-//! `pb` has the shapes on the wire as they are generated. From the model to them leads `From`, back leads
-//! `TryFrom`, which refuses what this version does not understand: an unknown state of a task must not turn
-//! into a known one. Equal values have equal bytes, since maps are ordered.
+//! `pb` has the generated message types. `From` converts from the model, and `TryFrom` converts back. It rejects values
+//! that this version does not understand: an unknown task state must not turn into a known one. Equal values have equal
+//! bytes, because maps are ordered.
 #![forbid(unsafe_code)]
 
 pub mod control;
@@ -24,8 +24,7 @@ pub mod raft {
     tonic::include_proto!("starling.raft");
 }
 
-/// Generated from `proto/`: the shapes on the wire, without meaning. Sibling modules, because packages refer to
-/// one another.
+/// The types generated from `proto/`. The modules are siblings because the packages refer to one another.
 #[allow(missing_docs, clippy::all)]
 pub mod pb {
     /// Certificates (`ca.proto`).
@@ -40,7 +39,7 @@ pub mod pb {
     pub mod dispatcher {
         tonic::include_proto!("starling.dispatcher");
     }
-    /// Plain containers on networks (`standalone_containers.proto`).
+    /// Standalone containers on networks (`guests.proto`). The name is kept for older nodes.
     pub mod guests {
         tonic::include_proto!("starling.guests");
     }
@@ -56,11 +55,11 @@ pub mod pb {
     pub mod membership {
         tonic::include_proto!("starling.membership");
     }
-    /// The nouns (`objects.proto`).
+    /// The objects of the replicated state (`objects.proto`).
     pub mod objects {
         tonic::include_proto!("starling.objects");
     }
-    /// Bytes to the API of a node (`tunnel.proto`).
+    /// Tunnels to a node's API (`tunnel.proto`).
     pub mod tunnel {
         tonic::include_proto!("starling.tunnel");
     }

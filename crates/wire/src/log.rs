@@ -19,9 +19,9 @@ use std::sync::Arc;
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// Chosen at random by the proposer, so that it knows its own entry when it is applied.
+    /// Chosen at random by the proposer, so that it recognizes its own entry when it is applied.
     pub batch: u64,
-    /// Each is applied whole or refused alone.
+    /// The proposals. Each is applied atomically or refused, independently of the others.
     pub proposals: Vec<Proposal>,
 }
 
@@ -39,9 +39,9 @@ pub fn encode_entry<'a>(
     entry.encode_to_vec()
 }
 
-/// Bytes that a proposal takes in an entry, for whoever has to keep an entry below a limit.
+/// The size of a proposal within an entry, for callers that keep entries below a limit.
 pub fn encoded_len(proposal: &Proposal) -> usize {
-    /// Tag and length of a nested message, at most.
+    /// The maximum size of a nested message's tag and length.
     const FRAMING: usize = 11;
     pb::Proposal::from(proposal).encoded_len() + FRAMING
 }
@@ -49,7 +49,7 @@ pub fn encoded_len(proposal: &Proposal) -> usize {
 /// Reads an entry.
 ///
 /// # Errors
-/// When it is malformed, of an unknown format, or says something that this version does not understand.
+/// Fails if it is malformed, has an unknown format, or contains a value that this version does not understand.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     let entry = pb::Entry::decode(bytes)?;
     check_format("log entry", entry.format)?;

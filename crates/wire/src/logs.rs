@@ -35,7 +35,7 @@ impl From<objects::LogOptions> for LogOptions {
     }
 }
 
-/// A question for logs.
+/// Encodes a request for logs.
 pub fn read_request(selector: &LogSelector, options: &LogOptions) -> pb::ReadRequest {
     pb::ReadRequest {
         services: selector
@@ -48,7 +48,7 @@ pub fn read_request(selector: &LogSelector, options: &LogOptions) -> pb::ReadReq
     }
 }
 
-/// What a question for logs asks.
+/// Decodes a request for logs.
 ///
 /// # Errors
 /// When it has no options.
@@ -59,7 +59,7 @@ pub fn read_request_parts(
         services: request.services.into_iter().map(Into::into).collect(),
         tasks: request.tasks.into_iter().map(Into::into).collect(),
     };
-    let options = crate::error::need("the options of a question for logs", request.options)?;
+    let options = crate::error::need("the options of a log request", request.options)?;
     Ok((selector, options.into()))
 }
 
@@ -101,7 +101,7 @@ pub fn frame(task: &TaskId, stream: LogStream, time: Timestamp, data: Vec<u8>) -
     }
 }
 
-/// Why a task's logs cannot be had, in the place of its lines.
+/// A frame that reports why a task's logs are unavailable, sent instead of its lines.
 pub fn frame_error(task: &TaskId, error: &str) -> LogFrame {
     LogFrame {
         task: task.as_str().into(),
@@ -111,7 +111,7 @@ pub fn frame_error(task: &TaskId, error: &str) -> LogFrame {
     }
 }
 
-/// Stands where what was there of all tasks of a subscription ends. It is of no task: who does not know it leaves it out.
+/// Marks the end of the existing lines of all tasks of a subscription. It has no task, so older readers skip it.
 pub fn mark() -> LogFrame {
     LogFrame::default()
 }
@@ -124,7 +124,7 @@ pub fn is_mark(frame: &LogFrame) -> bool {
 /// The stream of a frame.
 ///
 /// # Errors
-/// When it is none that is known.
+/// Fails if the stream is unknown.
 pub fn frame_stream(frame: &LogFrame) -> Result<LogStream, DecodeError> {
     Enumeration::from_wire(frame.stream)
 }

@@ -1,4 +1,4 @@
-//! `Debug` of generated messages with secrets: what names the object, and nothing else.
+//! `Debug` for generated messages that contain secrets. It prints only the fields that identify the object.
 
 use crate::pb::{ca, log, objects, tunnel};
 use crate::raft::{Entry, SnapshotRequest, entry, snapshot_request};

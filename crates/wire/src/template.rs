@@ -22,7 +22,7 @@ pub(crate) struct Template {
 /// Name, labels and position of a template.
 type Seen<'a> = (&'a Arc<str>, &'a Arc<Labels>, u32);
 
-/// Gathers the table of a message.
+/// Builds the template table of a message.
 #[derive(Default)]
 pub(crate) struct Writer<'a> {
     /// By service and address of the spec: specs are shared, so that equal addresses mean the same one.
@@ -111,7 +111,7 @@ impl Reader {
         Ok(Reader { table })
     }
 
-    /// Lets templates share their spec with the services that have it, too.
+    /// Makes templates share their spec with the services that have an equal one.
     pub(crate) fn share_with(&mut self, services: &[Arc<Service>]) {
         let by_id: BTreeMap<_, _> = services.iter().map(|s| (&s.id, s)).collect();
         for template in &mut self.table {
@@ -142,7 +142,7 @@ impl Reader {
         let template = self.get(task.template)?;
         Ok(Task {
             id: TaskId::from(task.id),
-            meta: need("the meta data of a task", task.meta)?.into(),
+            meta: need("the metadata of a task", task.meta)?.into(),
             service: template.service,
             slot: task.slot,
             spec: template.spec,

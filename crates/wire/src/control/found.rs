@@ -1,4 +1,4 @@
-//! Answers, and plans in them.
+//! Query results, including plans.
 
 use crate::DecodeError;
 use crate::convert::claim::{read_claims, write_claims};

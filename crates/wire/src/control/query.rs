@@ -1,4 +1,4 @@
-//! Questions.
+//! Queries.
 
 use super::{ids, read_ids, read_write, write_write};
 use crate::DecodeError;
@@ -37,22 +37,20 @@ impl TryFrom<pb::QueryRequest> for Query {
     type Error = DecodeError;
     fn try_from(request: pb::QueryRequest) -> Result<Self, DecodeError> {
         use query_request::Query as Kind;
-        Ok(
-            match need("the question (or it is unknown)", request.query)? {
-                Kind::Cluster(pb::AllCluster {}) => Query::Cluster,
-                Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
-                Kind::Services(selector) => Query::Services(selector.try_into()?),
-                Kind::Tasks(selector) => Query::Tasks(selector.try_into()?),
-                Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
-                    Enumeration::from_wire(query.kind)?,
-                    need("the selector of secrets or configs", query.selector)?.try_into()?,
-                ),
-                Kind::Networks(selector) => Query::Networks(selector.try_into()?),
-                Kind::Claims(pb::All {}) => Query::Claims,
-                Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
-                Kind::Plan(request) => Query::Plan(Box::new(read_write(request.write)?)),
-            },
-        )
+        Ok(match need("the query (or it is unknown)", request.query)? {
+            Kind::Cluster(pb::AllCluster {}) => Query::Cluster,
+            Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
+            Kind::Services(selector) => Query::Services(selector.try_into()?),
+            Kind::Tasks(selector) => Query::Tasks(selector.try_into()?),
+            Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
+                Enumeration::from_wire(query.kind)?,
+                need("the selector of secrets or configs", query.selector)?.try_into()?,
+            ),
+            Kind::Networks(selector) => Query::Networks(selector.try_into()?),
+            Kind::Claims(pb::All {}) => Query::Claims,
+            Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
+            Kind::Plan(request) => Query::Plan(Box::new(read_write(request.write)?)),
+        })
     }
 }
 

@@ -26,7 +26,7 @@ impl TryFrom<pb::Claim> for Claim {
     fn try_from(claim: pb::Claim) -> Result<Self, DecodeError> {
         Ok(Claim {
             volume: claim.volume,
-            meta: need("the meta data of a claim", claim.meta)?.into(),
+            meta: need("the metadata of a claim", claim.meta)?.into(),
             node: claim.node.into(),
             host: claim.host,
             service: claim.service,

@@ -28,7 +28,7 @@ impl TryFrom<pb::Cluster> for Cluster {
     fn try_from(cluster: pb::Cluster) -> Result<Self, DecodeError> {
         Ok(Cluster {
             id: ClusterId::from(cluster.id),
-            meta: need("the meta data of the cluster", cluster.meta)?.into(),
+            meta: need("the metadata of the cluster", cluster.meta)?.into(),
             spec: need("the spec of the cluster", cluster.spec)?.try_into()?,
             ca: need("the CA of the cluster", cluster.ca)?.into(),
             worker_token: JoinSecret(cluster.worker_token),

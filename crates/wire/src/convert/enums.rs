@@ -3,11 +3,11 @@
 use crate::DecodeError;
 use crate::pb::objects as pb;
 
-/// A number on the wire that stands for one of the model's values.
+/// A model enum that is encoded as a number.
 pub(crate) trait Enumeration: Sized {
-    /// The number.
+    /// Encodes the value.
     fn to_wire(self) -> i32;
-    /// The value, or a refusal.
+    /// Decodes a number. Fails if it is unknown.
     fn from_wire(value: i32) -> Result<Self, DecodeError>;
 }
 
@@ -73,6 +73,6 @@ enumerations! {
         None = None, OnFailure = OnFailure, Any = Any,
     }
     "the protocol of a port": model::network::Protocol, pb::Protocol { Tcp = Tcp, Udp = Udp, Sctp = Sctp }
-    "the hosts of a port": model::network::PublishMode, pb::PublishMode { Ingress = Ingress, Host = Host }
+    "the publish mode of a port": model::network::PublishMode, pb::PublishMode { Ingress = Ingress, Host = Host }
     "the stream of a log line": model::logs::LogStream, pb::LogStream { Stdout = Stdout, Stderr = Stderr }
 }

@@ -80,7 +80,7 @@ impl From<pb::Driver> for Driver {
     }
 }
 
-/// Converts what is there.
+/// Converts an optional value.
 pub(crate) fn maybe<A, B>(value: Option<A>) -> Result<Option<B>, DecodeError>
 where
     B: TryFrom<A, Error = DecodeError>,
@@ -88,7 +88,7 @@ where
     value.map(B::try_from).transpose()
 }
 
-/// Converts each.
+/// Converts each value of a list.
 pub(crate) fn each<A, B>(values: Vec<A>) -> Result<Vec<B>, DecodeError>
 where
     B: TryFrom<A, Error = DecodeError>,

@@ -1,4 +1,4 @@
-//! Networks, and what services and tasks have of them.
+//! Networks, service endpoints and task attachments.
 
 use super::enums::Enumeration;
 use super::{each, maybe};
@@ -13,7 +13,7 @@ use prost::bytes::Bytes;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// An address or a subnet.
+/// Parses an address or a subnet.
 pub(crate) fn parse<T: FromStr>(what: &'static str, text: &str) -> Result<T, DecodeError> {
     text.parse().map_err(|_| DecodeError::Text {
         what,
@@ -27,7 +27,7 @@ pub(crate) fn write_tunnel_key(key: Option<TunnelKey>) -> Bytes {
         .unwrap_or_default()
 }
 
-/// The opposite of [`write_tunnel_key`].
+/// The inverse of [`write_tunnel_key`].
 pub(crate) fn read_tunnel_key(bytes: &[u8]) -> Result<Option<TunnelKey>, DecodeError> {
     let key = (!bytes.is_empty()).then(|| TunnelKey::try_from(bytes));
     key.transpose().map_err(|_| DecodeError::OutOfRange {
@@ -36,10 +36,10 @@ pub(crate) fn read_tunnel_key(bytes: &[u8]) -> Result<Option<TunnelKey>, DecodeE
     })
 }
 
-/// A port of TCP or UDP; 0 stands for none.
+/// Decodes a TCP or UDP port; 0 means none.
 ///
 /// # Errors
-/// For a number that is no port.
+/// Fails if the number is not a valid port.
 pub fn port_or_none(number: u32) -> Result<Option<u16>, DecodeError> {
     let port = port_number(number)?;
     Ok((port != 0).then_some(port))
@@ -82,7 +82,7 @@ impl TryFrom<pb::Network> for Network {
         };
         Ok(Network {
             id: network.id.into(),
-            meta: need("the meta data of a network", network.meta)?.into(),
+            meta: need("the metadata of a network", network.meta)?.into(),
             spec: Arc::new(need("the spec of a network", network.spec)?.try_into()?),
             subnets: each(network.subnets)?,
             vni: network.vni,
@@ -269,7 +269,7 @@ impl TryFrom<pb::Endpoint> for Endpoint {
     }
 }
 
-/// Absent for what has neither ports nor addresses, so that older managers read it.
+/// Encodes an endpoint. An empty one is omitted, so that older managers can read the service.
 pub(crate) fn write_endpoint(endpoint: &Endpoint) -> Option<pb::Endpoint> {
     (*endpoint != Endpoint::default()).then(|| endpoint.into())
 }

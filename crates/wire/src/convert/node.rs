@@ -29,7 +29,7 @@ impl TryFrom<pb::Node> for Node {
     fn try_from(node: pb::Node) -> Result<Self, DecodeError> {
         Ok(Node {
             id: NodeId::from(node.id),
-            meta: need("the meta data of a node", node.meta)?.into(),
+            meta: need("the metadata of a node", node.meta)?.into(),
             spec: need("the spec of a node", node.spec)?.try_into()?,
             role: Enumeration::from_wire(node.role)?,
             description: maybe(node.description)?,

@@ -26,7 +26,7 @@ impl TryFrom<pb::SecretOrConfig> for SecretOrConfig {
         Ok(SecretOrConfig {
             id: SecretOrConfigId::from(secret_or_config.id),
             kind: Enumeration::from_wire(secret_or_config.kind)?,
-            meta: need("the meta data of a secret or config", secret_or_config.meta)?.into(),
+            meta: need("the metadata of a secret or config", secret_or_config.meta)?.into(),
             spec: Arc::new(spec.into()),
         })
     }

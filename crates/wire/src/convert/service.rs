@@ -46,7 +46,7 @@ impl TryFrom<pb::Service> for Service {
         let history = history.map(|r| read_revision(r, &spec, previous_spec.as_ref()));
         Ok(Service {
             id: ServiceId::from(service.id),
-            meta: need("the meta data of a service", service.meta)?.into(),
+            meta: need("the metadata of a service", service.meta)?.into(),
             history: history.collect::<Result<_, _>>()?,
             spec,
             previous_spec,
@@ -62,7 +62,7 @@ impl TryFrom<pb::Service> for Service {
     }
 }
 
-/// A revision whose spec the service has already points to it.
+/// Encodes a revision. If its spec is the service's current or previous one, it only refers to that.
 fn write_revision(revision: &Revision, service: &Service) -> pb::Revision {
     use pb::revision::Spec;
     let same =

@@ -1,7 +1,8 @@
-//! A new session begins with the facts that differ, not with all of them.
+//! Lets a new session start with only the facts that differ.
 //!
-//! The agent sorts what it knows into buckets and sends a digest of each; the leader sends the buckets whose digests are not its
-//! own. That needs no history, so any leader can do it. Versions that encode a fact differently only send more.
+//! The agent sorts its facts into buckets and sends a digest of each. The leader sends the buckets whose digests differ
+//! from its own. This needs no history, so any leader can do it. Versions that encode a fact differently just send
+//! more.
 
 use crate::DecodeError;
 use crate::pb::dispatcher as pb;
@@ -9,19 +10,19 @@ use model::network::{Fact, FactKey, Facts};
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// So many facts are sent again for one that has changed, on average; the summary has a byte for each fact.
+/// The average number of facts that are sent again for each changed one. The summary takes one byte per fact.
 const FACTS_PER_BUCKET: usize = 8;
 
-/// What an agent knows when it looks for a leader.
+/// A summary of the facts that an agent has when it connects to a leader.
 #[derive(Debug)]
 pub struct Summary {
     message: pb::FactsSummary,
-    /// By bucket.
+    /// The keys in each bucket.
     keys: Vec<Vec<FactKey>>,
 }
 
 impl Summary {
-    /// Of all facts that a host knows.
+    /// Summarizes all facts that a host knows.
     pub fn of(known: &Facts) -> Summary {
         let buckets = known.put.len() / FACTS_PER_BUCKET + 1;
         let (mut digests, mut keys) = (vec![0_u64; buckets], vec![Vec::new(); buckets]);
@@ -36,15 +37,15 @@ impl Summary {
         Summary { message, keys }
     }
 
-    /// For the agent's first message.
+    /// The summary to send in the agent's first message.
     pub fn message(&self) -> pb::FactsSummary {
         self.message.clone()
     }
 
-    /// Reads the first facts of a session. An answer to this summary becomes a change of what was known.
+    /// Decodes the first facts of a session. A reply to this summary becomes a change to the known facts.
     ///
     /// # Errors
-    /// When they say something that this version does not understand.
+    /// Fails if they contain a value that this version does not understand.
     pub fn read(&self, mut facts: pb::Facts) -> Result<Facts, DecodeError> {
         let replaced = facts.replaced.take().unwrap_or_default().numbers;
         let mut facts = Facts::try_from(facts)?;
@@ -56,10 +57,10 @@ impl Summary {
     }
 }
 
-/// What an agent that has sent `known` lacks of the complete `facts`.
+/// The part of the complete `facts` that an agent with the summary `known` lacks.
 pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
     let buckets = known.digests.len();
-    // Only complete facts take an agent's index back, as after a recovery from an older state.
+    // Only a complete set may lower an agent's index, as after a recovery from an older state.
     if !facts.complete || buckets == 0 || known.index > facts.index {
         return facts.into();
     }
@@ -86,7 +87,7 @@ pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
     }
 }
 
-/// Part of the protocol: all versions have to agree on it.
+/// The bucket of a key. This is part of the protocol: all versions must agree on it.
 fn bucket(key: &FactKey, buckets: usize) -> usize {
     let id = match key {
         FactKey::Network(_) => "",
@@ -138,7 +139,7 @@ mod tests {
         }
     }
 
-    /// Checks that an agent that knew `old` comes to know `new`. Returns what it is sent.
+    /// Checks that an agent that knew `old` ends up with `new`. Returns the message that it received.
     fn sent(
         old: Facts,
         new: Facts,

@@ -17,7 +17,7 @@ impl From<&Change> for pb::Change {
     }
 }
 
-/// One arm a change, so that a new change does not compile before it is written here.
+/// Encodes a change. The match is exhaustive, so a new kind of change does not compile until it is added here.
 fn write(change: &Change) -> Kind {
     match change {
         Change::CreateCluster(cluster) => Kind::CreateCluster(cluster.as_ref().into()),

@@ -1,10 +1,11 @@
-//! The formats of log entries and snapshots, and what each brought.
+//! The formats of log entries and snapshots, and the fields that each one introduced.
 //!
-//! A format is a set of fields. `proto/formats/N.txt` lists those of each released one; what `proto/` has beyond them is the newest.
-//! From this the build makes the table below, so that nothing new is ever forgotten here, and nothing released is lost.
+//! A format is a set of fields. `proto/formats/N.txt` lists the fields of each released format; any other field in
+//! `proto/` belongs to the newest. The build generates the table below from these, so no new field is overlooked and no
+//! released field is lost.
 //!
-//! All are read, from [`OLDEST`] on. Written is the one that all managers of the cluster read ([`model::Change::RaiseFormat`]); what
-//! an entry has beyond it is found by [`news`] before it is written.
+//! All formats from [`OLDEST`] on can be read. Entries are written in the format that all of the cluster's managers can
+//! read ([`model::Change::RaiseFormat`]). [`news`] detects newer fields in an entry before it is written.
 //!
 //! When a version is released: `cargo run -p wire --example format > proto/formats/N.txt`, N being its [`NEWEST`].
 
@@ -18,7 +19,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 
 include!(concat!(env!("OUT_DIR"), "/formats.rs"));
 
-/// The fields of this version, one in a line: the content of the next `proto/formats/N.txt`.
+/// The fields of this version, one per line: the content of the next `proto/formats/N.txt`.
 pub const FIELDS: &str = include_str!(concat!(env!("OUT_DIR"), "/format.txt"));
 
 /// The first format with networks.
@@ -40,32 +41,34 @@ struct Field {
 #[derive(Clone, Copy)]
 enum Kind {
     Plain,
-    /// Its place in [`MESSAGES`].
+    /// Its index in [`MESSAGES`].
     Message(usize),
-    /// Its place in [`ENUMS`].
+    /// Its index in [`ENUMS`].
     Enum(usize),
 }
 
-/// Something in an entry that a format does not have.
+/// A field or value in an entry that an older format does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
-    /// Its name: a field and what it belongs to.
+    /// The name of the field and of its message.
     pub what: String,
-    /// A reader of that format cannot go on with it. Otherwise it only loses it.
+    /// Whether a reader of that format would fail on it, rather than just drop it.
     pub is_vital: bool,
 }
 
-/// What a manager that reads no more than `format` would not understand in this proposal, the worst first.
+/// The most severe part of this proposal that a manager limited to `format` would not understand.
 pub fn news(proposal: &Proposal, format: u32) -> Option<News> {
     if format >= NEWEST {
         return None;
     }
     let bytes = pb::Proposal::from(proposal).encode_to_vec();
-    // What we have just written can be read.
-    look(PROPOSAL, &bytes, format.max(OLDEST)).ok().flatten()
+    // Decoding cannot fail, because the bytes were just encoded.
+    find_news(PROPOSAL, &bytes, format.max(OLDEST))
+        .ok()
+        .flatten()
 }
 
-/// The same for what a client asks of a leader that reads no more than `format`.
+/// As [`news`], for a client's request to a leader that is limited to `format`.
 pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
     if format >= NEWEST {
         return None;
@@ -97,10 +100,16 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         | Request::ReleaseClaim(_)
         | Request::RemoveNetwork(_) => return None,
     };
-    look(message, &bytes, format.max(OLDEST)).ok().flatten()
+    find_news(message, &bytes, format.max(OLDEST))
+        .ok()
+        .flatten()
 }
 
-fn look(message: usize, mut bytes: &[u8], format: u32) -> Result<Option<News>, prost::DecodeError> {
+fn find_news(
+    message: usize,
+    mut bytes: &[u8],
+    format: u32,
+) -> Result<Option<News>, prost::DecodeError> {
     let message = &MESSAGES[message];
     let mut found: Option<News> = None;
     while !bytes.is_empty() {
@@ -119,7 +128,7 @@ fn look(message: usize, mut bytes: &[u8], format: u32) -> Result<Option<News>, p
         match (field.map_or(Kind::Plain, |field| field.kind), wire) {
             (Kind::Message(inner), WireType::LengthDelimited) => {
                 let part = take(&mut bytes)?;
-                next = next.or(look(inner, part, format)?);
+                next = next.or(find_news(inner, part, format)?);
             }
             (Kind::Enum(kind), WireType::Varint) => {
                 let value = decode_varint(&mut bytes)?;

@@ -1,5 +1,6 @@
 //! Conversions and encodings, from outside the crate.
 
 mod any;
+mod messages;
 mod round_trip;
 mod secrets;

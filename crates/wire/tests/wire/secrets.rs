@@ -6,7 +6,7 @@ use wire::raft;
 
 const SECRET: &str = "hunter2";
 
-/// Messages with a field that is a secret itself: what holds them prints them by their own `Debug`.
+/// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
 const CARRIERS: [(&str, &str); 11] = [
     ("ca", "IssueRequest.token"),
     ("log", "UpdateCluster.worker_token"),
@@ -20,7 +20,7 @@ const CARRIERS: [(&str, &str); 11] = [
     ("raft", "SnapshotRequest.chunk"),
     ("tunnel", "Chunk.data"),
 ];
-/// Fields that have such a name or type and are no secret: public, or what anybody who may read logs sees.
+/// Fields with such a name or type that are not secret: they are public, or visible to any reader of logs.
 const OPEN: [(&str, &str); 7] = [
     ("control", "WriteRequest.remove_token"),
     ("dispatcher", "LogFrame.data"),
@@ -126,7 +126,7 @@ fn requests_and_answers() {
 }
 
 #[test]
-fn the_log_and_its_way_to_other_managers() {
+fn log_entries_and_raft_messages() {
     keeps(&log::UpdateCluster {
         worker_token: Some(text()),
         manager_token: Some(text()),
@@ -160,14 +160,14 @@ fn the_log_and_its_way_to_other_managers() {
 }
 
 #[test]
-fn the_way_to_a_task() {
+fn tunnel_chunks() {
     keeps(&tunnel::Chunk {
         data: text().into(),
         ..Default::default()
     });
 }
 
-/// A field that looks like a secret, or that can hold anything, is in one of the lists above: whoever adds one decides.
+/// Every field that looks like a secret or can hold arbitrary data must be classified in one of the lists above.
 #[test]
 fn every_field_that_may_be_a_secret_is_known() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");
