@@ -44,14 +44,14 @@ impl<'de> Deserialize<'de> for StrSlice {
 /// Ports of a container and what they are bound to: `"80/tcp"` to a list of host addresses, or `null`.
 pub type PortMap = BTreeMap<String, Option<Vec<PortBinding>>>;
 
-/// The body of `POST /containers/{id}/update`: only limits and the restart policy count, and zero means unchanged.
+/// The body of `POST /containers/{id}/update`. Only limits and the restart policy apply; zero means unchanged.
 pub type UpdateConfig = HostConfig;
 
 /// The body of `POST /containers/create`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CreateRequest {
-    /// Its keys are those of the body itself.
+    /// Flattened: its keys are at the top level of the body.
     #[serde(flatten)]
     pub config: Config,
     /// JSON `HostConfig`.
@@ -61,7 +61,7 @@ pub struct CreateRequest {
 }
 
 impl CreateRequest {
-    /// Reads it as Go does. Not derived: `flatten` would hide the names of the fields from the decoder.
+    /// Decodes the body as Go does. Not derived, because `flatten` would hide the field names from the decoder.
     pub fn from_value(body: serde_json::Value) -> Result<CreateRequest, DecodeError> {
         #[derive(Default, Deserialize)]
         #[serde(default, rename = "CreateRequest", rename_all = "PascalCase")]
@@ -79,7 +79,7 @@ impl CreateRequest {
 }
 
 go_json! {
-    /// A line of `GET /containers/json`.
+    /// An entry of `GET /containers/json`.
     pub struct Summary {
         id: String = "Id",
         names: Vec<String> = "Names",
@@ -94,14 +94,14 @@ go_json! {
         size_root_fs: i64 = "SizeRootFs" omitempty,
         labels: StringMap = "Labels",
         state: String = "State",
-        /// For people: `Up 5 minutes`.
+        /// Human-readable, such as `Up 5 minutes`.
         status: String = "Status",
         host_config: SummaryHostConfig = "HostConfig",
         network_settings: Option<SummaryNetworkSettings> = "NetworkSettings",
         mounts: Vec<MountPoint> = "Mounts",
     }
 
-    /// The few words on a container's host configuration in a list.
+    /// The part of a container's host configuration that lists show.
     pub struct SummaryHostConfig {
         network_mode: String = "NetworkMode" omitempty,
         annotations: StringMap = "Annotations" omitempty,
@@ -126,7 +126,7 @@ go_json! {
         host_port: String = "HostPort",
     }
 
-    /// A mount as it is.
+    /// A mount of an existing container.
     pub struct MountPoint {
         kind: String = "Type" omitempty,
         name: String = "Name" omitempty,
@@ -138,7 +138,7 @@ go_json! {
         propagation: String = "Propagation",
     }
 
-    /// A container, as `GET /containers/{id}/json` answers it.
+    /// A container, as returned by `GET /containers/{id}/json`.
     pub struct Container {
         id: String = "Id",
         /// RFC 3339.
@@ -151,7 +151,7 @@ go_json! {
         hostname_path: String = "HostnamePath",
         hosts_path: String = "HostsPath",
         log_path: String = "LogPath",
-        /// With a slash in front.
+        /// Has a leading slash.
         name: String = "Name",
         restart_count: i64 = "RestartCount",
         driver: String = "Driver",
@@ -170,7 +170,7 @@ go_json! {
         image_manifest_descriptor: Option<Descriptor> = "ImageManifestDescriptor" omitempty,
     }
 
-    /// What a container does now.
+    /// The current state of a container.
     pub struct State {
         /// `created`, `running`, `paused`, `restarting`, `removing`, `exited` or `dead`.
         status: String = "Status",
@@ -188,14 +188,14 @@ go_json! {
         health: Option<Health> = "Health" omitempty,
     }
 
-    /// Whether a container is well.
+    /// The health of a container.
     pub struct Health {
         status: String = "Status",
         failing_streak: i64 = "FailingStreak",
         log: Option<Vec<HealthcheckResult>> = "Log",
     }
 
-    /// One probe.
+    /// The result of one health check.
     pub struct HealthcheckResult {
         start: String = "Start",
         end: String = "End",
@@ -203,7 +203,7 @@ go_json! {
         output: String = "Output",
     }
 
-    /// A probe of a container's health. Durations are nanoseconds, zero inherits.
+    /// A container's health check. Durations are in nanoseconds; zero means inherit.
     pub struct HealthConfig {
         test: Vec<String> = "Test" omitempty,
         interval: i64 = "Interval" omitempty,
@@ -213,14 +213,14 @@ go_json! {
         retries: i64 = "Retries" omitempty,
     }
 
-    /// A limit of a process.
+    /// A resource limit of a process.
     pub struct Ulimit {
         name: String = "Name",
         hard: i64 = "Hard",
         soft: i64 = "Soft",
     }
 
-    /// What is the same on every host.
+    /// The host-independent configuration of a container.
     pub struct Config {
         hostname: String = "Hostname",
         domainname: String = "Domainname",
@@ -252,7 +252,7 @@ go_json! {
     /// `{}`, the value of Go's sets.
     pub struct Nothing {}
 
-    /// What depends on the host.
+    /// The host-dependent configuration of a container.
     pub struct HostConfig {
         binds: Option<Vec<String>> = "Binds",
         container_id_file: String = "ContainerIDFile",
@@ -327,13 +327,13 @@ go_json! {
         init: Option<bool> = "Init" omitempty,
     }
 
-    /// A container's share of one disk.
+    /// A container's I/O weight on one block device.
     pub struct WeightDevice {
         path: String = "Path",
         weight: u16 = "Weight",
     }
 
-    /// A container's limit on one disk, per second.
+    /// A container's I/O limit on one block device, per second.
     pub struct ThrottleDevice {
         path: String = "Path",
         rate: u64 = "Rate",
@@ -346,7 +346,7 @@ go_json! {
         cgroup_permissions: String = "CgroupPermissions",
     }
 
-    /// Devices that a driver is to choose: `--gpus`.
+    /// A request for devices that a driver selects: `--gpus`.
     pub struct DeviceRequest {
         driver: String = "Driver",
         count: i64 = "Count",
@@ -355,29 +355,29 @@ go_json! {
         options: StringMap = "Options",
     }
 
-    /// The networks that a new container is to be on, by name or id.
+    /// The networks to connect a new container to, by name or ID.
     pub struct NetworkingConfig {
         endpoints_config: BTreeMap<String, EndpointSettings> = "EndpointsConfig",
     }
 
-    /// The answer to `POST /containers/create`.
+    /// The response to `POST /containers/create`.
     pub struct CreateResponse {
         id: String = "Id",
         warnings: Vec<String> = "Warnings",
     }
 
-    /// The answer to `POST /containers/{id}/update`.
+    /// The response to `POST /containers/{id}/update`.
     pub struct UpdateResponse {
         warnings: Vec<String> = "Warnings",
     }
 
-    /// Where the output of a container goes.
+    /// A container's log driver and its options.
     pub struct LogConfig {
         kind: String = "Type",
         config: StringMap = "Config",
     }
 
-    /// The engine's own restart policy; services have another.
+    /// A container's restart policy. Services use a different type.
     pub struct RestartPolicy {
         name: String = "Name",
         maximum_retry_count: i64 = "MaximumRetryCount",

@@ -1,5 +1,6 @@
-//! Reads JSON as Go's `encoding/json` does: keys without regard to case, `null` as "not given", unknown keys ignored, and errors
-//! that name the field. It sits between serde_json's values and the derived code, which tells it the names of each struct.
+//! Decodes JSON as Go's `encoding/json` does: keys are case-insensitive, `null` means "not set", unknown keys are
+//! ignored, and errors name the field. The decoder sits between serde_json's values and the derived code, which
+//! supplies the field names of each struct.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{
@@ -9,31 +10,31 @@ use serde::de::{
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
-/// JSON that cannot be read.
+/// An error from decoding JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DecodeError {
     /// The text is not JSON.
     Syntax(String),
-    /// Nothing was sent.
+    /// The input is empty.
     Empty,
-    /// There is more text behind the JSON.
+    /// More text follows the JSON value.
     Trailing,
-    /// A value has another type than its field.
+    /// A value's type does not match its field.
     Type {
-        /// What was sent: `string`, `number 1.5`, `object` ...
+        /// The type that was sent: `string`, `number 1.5`, `object` ...
         got: String,
-        /// What the field holds, in Go's words.
+        /// The field's type, as Go names it.
         want: String,
         /// The innermost struct, empty outside of any.
         owner: String,
-        /// From the outermost struct to the field.
+        /// The path from the outermost struct to the field.
         path: Vec<String>,
     },
-    /// A value has the right type but makes no sense.
+    /// A value has the right type but is invalid.
     Value {
-        /// Why.
+        /// The reason.
         why: String,
-        /// From the outermost struct to the field.
+        /// The path from the outermost struct to the field.
         path: Vec<String>,
     },
 }
@@ -101,7 +102,7 @@ impl DecodeError {
     }
 }
 
-/// Reads one value from the whole of `text`.
+/// Decodes `text`, which must contain exactly one JSON value.
 pub fn from_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Err(DecodeError::Empty);
@@ -120,7 +121,7 @@ pub fn from_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
     from_value(value)
 }
 
-/// Reads a value that was parsed already.
+/// Decodes an already parsed value.
 pub fn from_value<T: DeserializeOwned>(value: Value) -> Result<T, DecodeError> {
     T::deserialize(GoValue(value))
 }
@@ -248,7 +249,7 @@ impl<'de> Deserializer<'de> for GoValue {
         }
     }
 
-    /// A Go array of fixed length: what is missing is zero, what is too much is dropped.
+    /// Decodes a fixed-length Go array: missing elements are zero, and extra elements are dropped.
     fn deserialize_tuple<V: Visitor<'de>>(
         self,
         len: usize,
@@ -317,11 +318,11 @@ fn visit_number<'de, V: Visitor<'de>>(number: Number, visitor: V) -> Result<V::V
     }
 }
 
-/// Structs of ours in which `null` means something else than a missing key, see [`Change`](crate::starling::Change).
+/// Starling's own structs in which `null` differs from a missing key. See [`Change`](crate::starling::Change).
 const NULL_CLEARS: &[&str] = &["StarlingServiceSpec", "StarlingNodeSpec"];
 
-/// Keeps what the struct knows, under the struct's spelling; an exact key wins over one in another case. `null` is not given,
-/// unless `nulls` are wanted.
+/// Keeps the keys that match the struct's fields, spelled as in the struct. An exact match wins over a case-insensitive
+/// one. Drops `null` values unless `nulls` is set.
 fn known_fields(
     map: Map<String, Value>,
     fields: &'static [&'static str],
@@ -470,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_match_in_any_case_and_null_is_nothing() {
+    fn keys_match_in_any_case_and_null_is_unset() {
         let spec: ServiceSpec =
             from_json(br#"{"name":"web","LABELS":null,"taskTemplate":{"containerspec":{"image":"a","Mounts":null,"Init":null}},"Mode":null,"Unknown":{"a":[1]}}"#).unwrap();
         assert_eq!(spec.name, "web");

@@ -1,4 +1,4 @@
-//! What happened, as `GET /events` streams it.
+//! Events, as streamed by `GET /events`.
 
 use crate::StringMap;
 use crate::macros::go_json;
@@ -7,11 +7,11 @@ use crate::starling::StarlingEvent;
 go_json! {
     /// One event, a line of JSON.
     pub struct Event {
-        /// Of old clients: the action, for containers and images only.
+        /// For old clients: the action, for containers and images only.
         status: String = "status" omitempty,
-        /// Of old clients: the actor's id, for containers and images only.
+        /// For old clients: the actor's ID, for containers and images only.
         id: String = "id" omitempty,
-        /// Of old clients: the container's image.
+        /// For old clients: the container's image.
         from: String = "from" omitempty,
         /// `service`, `node`, `container`, `image` ...
         kind: String = "Type",
@@ -27,7 +27,7 @@ go_json! {
         starling: Option<StarlingEvent> = "Starling" omitempty,
     }
 
-    /// To whom it happened.
+    /// The object that an event is about.
     pub struct Actor {
         id: String = "ID",
         attributes: StringMap = "Attributes",

@@ -1,4 +1,4 @@
-//! Programs that run in a container beside its own.
+//! Execs: additional processes in a running container.
 
 use crate::macros::go_json;
 
@@ -19,7 +19,7 @@ go_json! {
         cmd: Vec<String> = "Cmd",
     }
 
-    /// Answer to `POST /containers/{id}/exec`.
+    /// The response to `POST /containers/{id}/exec`.
     pub struct ExecCreateResponse {
         id: String = "Id",
     }
@@ -27,17 +27,17 @@ go_json! {
     /// Body of `POST /exec/{id}/start`.
     pub struct ExecStartRequest {
         detach: bool = "Detach",
-        /// The output comes as it is, without frames.
+        /// Whether the output is raw, without frames.
         tty: bool = "Tty",
         /// Height and width.
         console_size: Option<Vec<u32>> = "ConsoleSize" omitempty,
     }
 
-    /// Answer to `GET /exec/{id}/json`.
+    /// The response to `GET /exec/{id}/json`.
     pub struct ExecInspect {
         id: String = "ID",
         running: bool = "Running",
-        /// `null` until it has ended.
+        /// `null` until the process has exited.
         exit_code: Option<i64> = "ExitCode",
         process_config: ExecProcess = "ProcessConfig",
         open_stdin: bool = "OpenStdin",
@@ -45,12 +45,12 @@ go_json! {
         open_stdout: bool = "OpenStdout",
         can_remove: bool = "CanRemove",
         container_id: String = "ContainerID",
-        /// Their bytes, in base64.
+        /// The bytes of the key sequence, in base64.
         detach_keys: String = "DetachKeys",
         pid: i64 = "Pid",
     }
 
-    /// What an exec runs.
+    /// The process that an exec runs.
     pub struct ExecProcess {
         tty: bool = "tty",
         entrypoint: String = "entrypoint",

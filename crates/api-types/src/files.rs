@@ -1,4 +1,4 @@
-//! A container's files: what a path is, what has changed, and the image that is made of them.
+//! A container's files: path metadata, file system changes, and commits.
 
 use crate::macros::go_json;
 use crate::time::Timestamp;
@@ -7,26 +7,26 @@ use crate::time::Timestamp;
 pub const PATH_STAT_HEADER: &str = "x-docker-container-path-stat";
 
 go_json! {
-    /// What a path in a container is.
+    /// The metadata of a path in a container.
     pub struct PathStat {
-        /// Its last part.
+        /// The last component of the path.
         name: String = "name",
         size: i64 = "size",
         /// Go's `FileMode`: see [`PathStat::mode_of`].
         mode: u32 = "mode",
         mtime: Timestamp = "mtime",
-        /// Of a link: the absolute path in the container at which all links end.
+        /// For a symlink: the fully resolved absolute path in the container.
         link_target: String = "linkTarget",
     }
 
-    /// A line of `GET /containers/{id}/changes`, which answers `null` when there is none.
+    /// An entry of `GET /containers/{id}/changes`, which returns `null` if there are no changes.
     pub struct FileChange {
         /// 0 changed, 1 added, 2 deleted.
         kind: u32 = "Kind",
         path: String = "Path",
     }
 
-    /// Answer to `POST /commit`.
+    /// The response to `POST /commit`.
     pub struct CommitResponse {
         id: String = "Id",
     }
@@ -67,7 +67,7 @@ impl PathStat {
         self.mode & SYMLINK != 0
     }
 
-    /// Whether it is a plain file.
+    /// Whether it is a regular file.
     pub fn is_file(&self) -> bool {
         self.mode & (DIRECTORY | SYMLINK | DEVICE | PIPE | SOCKET) == 0
     }

@@ -4,22 +4,22 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Names of filters, each with the values that were asked for. Values of one name are alternatives, except labels: all must match.
+/// Filter names and their requested values. Any one value of a name may match, except for labels, where all must.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filters(BTreeMap<String, BTreeSet<String>>);
 
-/// Filters that cannot be used.
+/// An invalid filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FilterError {
     /// Not JSON, or not a map of names to values.
     Malformed(String),
-    /// A name that this list does not know.
+    /// The route does not support a filter of this name.
     Unknown(String),
-    /// A value that this filter does not know.
+    /// The filter does not accept this value.
     Value {
         /// The filter's name.
         name: String,
-        /// What was asked for.
+        /// The rejected value.
         value: String,
     },
 }
@@ -37,12 +37,12 @@ impl fmt::Display for FilterError {
 impl std::error::Error for FilterError {}
 
 impl Filters {
-    /// No filters at all.
+    /// Creates an empty set of filters.
     pub fn new() -> Self {
         Filters::default()
     }
 
-    /// Reads both forms, `{"name":{"a":true}}` and `{"name":["a"]}`; empty text is no filter.
+    /// Parses both forms, `{"name":{"a":true}}` and `{"name":["a"]}`. Empty text means no filters.
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         if text.is_empty() {
             return Ok(Filters::default());
@@ -78,39 +78,39 @@ impl Filters {
         self
     }
 
-    /// Whether there is nothing to filter by.
+    /// Whether no filter is set.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this name was asked for at all.
+    /// Whether the filter `name` is set.
     pub fn contains(&self, name: &str) -> bool {
         self.0.contains_key(name)
     }
 
-    /// The values asked for, in order; none when the name is not there.
+    /// The values of the filter `name`, sorted. Empty if the filter is not set.
     pub fn values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0.get(name).into_iter().flatten().map(String::as_str)
     }
 
-    /// True when the name was not asked for, or one of its values makes `matches` true.
+    /// True if the filter is not set, or `matches` accepts one of its values.
     pub fn any(&self, name: &str, matches: impl FnMut(&str) -> bool) -> bool {
         self.0.get(name).is_none_or(|values| {
             values.is_empty() || values.iter().map(String::as_str).any(matches)
         })
     }
 
-    /// True when the name was not asked for, or `value` is one of its values.
+    /// True if the filter is not set, or `value` is one of its values.
     pub fn exact(&self, name: &str, value: &str) -> bool {
         self.any(name, |wanted| wanted == value)
     }
 
-    /// True when the name was not asked for, or `value` begins with one of its values (ids and names of swarm objects).
+    /// True if the filter is not set, or `value` starts with one of its values (for IDs and names of swarm objects).
     pub fn prefix(&self, name: &str, value: &str) -> bool {
         self.any(name, |wanted| value.starts_with(wanted))
     }
 
-    /// True when every value, `key` or `key=value`, is there in `labels`.
+    /// True if `labels` contains every value of the filter, given as `key` or `key=value`.
     pub fn labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
         self.values(name)
             .all(|wanted| match wanted.split_once('=') {
@@ -119,7 +119,7 @@ impl Filters {
             })
     }
 
-    /// A yes-or-no filter such as `dangling`; none when it was not asked for.
+    /// The value of a boolean filter such as `dangling`, or `None` if it is not set.
     pub fn boolean(&self, name: &str) -> Result<Option<bool>, FilterError> {
         let Some(values) = self.0.get(name) else {
             return Ok(None);
@@ -136,7 +136,7 @@ impl Filters {
         }
     }
 
-    /// The form that Docker's client sends.
+    /// Encodes the filters in the form that Docker's client sends.
     pub fn to_json(&self) -> String {
         let map: serde_json::Map<String, Value> = self
             .0

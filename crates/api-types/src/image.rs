@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 go_json! {
-    /// A line of `GET /images/json`.
+    /// An entry of `GET /images/json`.
     pub struct Summary {
         /// -1 when it was not counted.
         containers: i64 = "Containers",
@@ -27,7 +27,7 @@ go_json! {
         virtual_size: i64 = "VirtualSize" omitempty,
     }
 
-    /// An image, as `GET /images/{name}/json` answers it.
+    /// An image, as returned by `GET /images/{name}/json`.
     pub struct Image {
         id: String = "Id",
         repo_tags: Vec<String> = "RepoTags",
@@ -39,7 +39,8 @@ go_json! {
         docker_version: String = "DockerVersion",
         author: String = "Author",
         config: Option<ImageConfig> = "Config",
-        /// The same again. Docker dropped it with API 1.45; docker-compose 1.29 speaks the newest version and needs it.
+        /// A copy of `Config`. Docker dropped it in API 1.45, but docker-compose 1.29 uses the newest version and
+        /// needs it.
         container_config: Option<ImageConfig> = "ContainerConfig" omitempty,
         architecture: String = "Architecture",
         variant: String = "Variant" omitempty,
@@ -54,7 +55,7 @@ go_json! {
         descriptor: Option<Descriptor> = "Descriptor" omitempty,
     }
 
-    /// What containers of an image inherit.
+    /// The configuration that containers inherit from an image.
     pub struct ImageConfig {
         user: String = "User" omitempty,
         exposed_ports: BTreeMap<String, Nothing> = "ExposedPorts" omitempty,
@@ -78,18 +79,18 @@ go_json! {
         layers: Vec<String> = "Layers" omitempty,
     }
 
-    /// What this host alone knows of an image.
+    /// Image metadata that is local to this host.
     pub struct Metadata {
         last_tag_time: Timestamp = "LastTagTime",
     }
 
-    /// Where a storage driver keeps something.
+    /// A storage driver's name and storage locations.
     pub struct DriverData {
         data: Option<StringMap> = "Data",
         name: String = "Name",
     }
 
-    /// A line of `GET /images/{name}/history`.
+    /// An entry of `GET /images/{name}/history`.
     pub struct HistoryItem {
         comment: String = "Comment",
         /// Unix seconds.
@@ -101,19 +102,19 @@ go_json! {
         tags: Option<Vec<String>> = "Tags",
     }
 
-    /// A line of the answer to `DELETE /images/{name}`; one of the two is set.
+    /// An entry of the response to `DELETE /images/{name}`. One of the two fields is set.
     pub struct DeleteResponse {
         deleted: String = "Deleted" omitempty,
         untagged: String = "Untagged" omitempty,
     }
 
-    /// The answer to `POST /images/prune`.
+    /// The response to `POST /images/prune`.
     pub struct PruneReport {
         images_deleted: Option<Vec<DeleteResponse>> = "ImagesDeleted",
         space_reclaimed: u64 = "SpaceReclaimed",
     }
 
-    /// A line of `GET /images/search`.
+    /// An entry of `GET /images/search`.
     pub struct SearchResult {
         star_count: i64 = "star_count",
         is_official: bool = "is_official",
@@ -122,12 +123,12 @@ go_json! {
         description: String = "description",
     }
 
-    /// A manifest in a registry, as `docker manifest` keeps it. Ours: `GET /distribution/{name}/manifest` answers one, and
-    /// `POST` there makes a list of several.
+    /// A manifest in a registry, as `docker manifest` stores it. A Starling extension:
+    /// `GET /distribution/{name}/manifest` returns one, and `POST` on that path creates a list from several.
     pub struct RemoteManifest {
         reference: String = "Ref",
         descriptor: Descriptor = "Descriptor",
-        /// Its bytes in base64.
+        /// The manifest's bytes in base64.
         raw: String = "Raw" omitempty,
     }
 
@@ -151,19 +152,19 @@ go_json! {
         variant: String = "variant" omitempty,
     }
 
-    /// The answer to `GET /distribution/{name}/json`. Docker prints `null` when the platforms are not known.
+    /// The response to `GET /distribution/{name}/json`. Docker prints `null` if the platforms are unknown.
     pub struct DistributionInspect {
         descriptor: Descriptor = "Descriptor",
         platforms: Option<Vec<OciPlatform>> = "Platforms",
     }
 
-    /// A line of the stream that pull, load, import and push answer.
+    /// A line of the response stream of pull, load, import and push.
     pub struct ProgressMessage {
         stream: String = "stream" omitempty,
         status: String = "status" omitempty,
         /// Docker sends `{}` where nothing is counted.
         progress_detail: Option<ProgressDetail> = "progressDetail" omitempty,
-        /// A ready drawn bar, for old clients.
+        /// A pre-rendered progress bar, for old clients.
         progress: String = "progress" omitempty,
         id: String = "id" omitempty,
         error_detail: Option<ErrorDetail> = "errorDetail" omitempty,
@@ -171,7 +172,7 @@ go_json! {
         aux: Option<Value> = "aux" omitempty,
     }
 
-    /// How far something is.
+    /// The progress of an operation.
     pub struct ProgressDetail {
         /// Bytes, unless `units` says otherwise.
         current: i64 = "current" omitempty,
@@ -181,7 +182,7 @@ go_json! {
         units: String = "units" omitempty,
     }
 
-    /// An error in the middle of a stream, when the status line is long sent.
+    /// An error in the middle of a stream, after the HTTP status has been sent.
     pub struct ErrorDetail {
         code: i64 = "code" omitempty,
         message: String = "message" omitempty,
@@ -189,7 +190,7 @@ go_json! {
 }
 
 impl ProgressMessage {
-    /// A line of text for people, ends with a line feed by convention.
+    /// A line of human-readable text. By convention it ends with a line feed.
     pub fn text(text: impl Into<String>) -> Self {
         ProgressMessage {
             stream: text.into(),
@@ -197,7 +198,7 @@ impl ProgressMessage {
         }
     }
 
-    /// What happens to the thing `id` (a layer or a tag; may be empty).
+    /// A status update for `id`, which is a layer, a tag or empty.
     pub fn status(id: impl Into<String>, status: impl Into<String>) -> Self {
         ProgressMessage {
             id: id.into(),

@@ -1,11 +1,11 @@
 //! The Docker Engine HTTP API's JSON, version 1.50, as Docker's clients send and expect it.
 //!
-//! Every type here mirrors one of Docker's Go structs (names: `api/types` of moby v28.2.2): the same key names, the same keys
-//! left out when they are empty, the same `null`s where Go prints a nil slice. A field that is always there in Docker is always
-//! there here. The types know nothing of the daemon; whoever uses them converts by hand at the edge.
+//! Every type here mirrors one of Docker's Go structs (`api/types` of moby v28.2.2): it has the same key names, omits
+//! the same empty keys, and prints `null` where Go prints a nil slice. A field that Docker always sends is always sent
+//! here too. The types do not depend on the daemon; callers convert them by hand at the API boundary.
 //!
-//! Reading goes through [`from_json`], which behaves as Go's decoder does: keys match without regard to case, `null` means
-//! "not given", unknown keys are ignored, and a wrong type is reported with the path of the field.
+//! Decode with [`from_json`], which behaves like Go's decoder: keys are case-insensitive, `null` means "not set",
+//! unknown keys are ignored, and a wrong type is reported with the path of the field.
 #![forbid(unsafe_code)]
 
 mod decode;
@@ -37,12 +37,12 @@ pub use time::Timestamp;
 
 use std::collections::BTreeMap;
 
-/// A map of names to text, printed in the order of its keys as Go does.
+/// A map of strings, printed in key order as Go does.
 pub type StringMap = BTreeMap<String, String>;
 
 /// The newest version of the API that this crate describes.
 pub const API_VERSION: &str = "1.50";
-/// The oldest version of the API that clients may ask for.
+/// The oldest version of the API that clients may request.
 pub const MIN_API_VERSION: &str = "1.24";
 
 /// Content type of a raw stream (logs of a container with a terminal).
@@ -51,12 +51,12 @@ pub const MEDIA_TYPE_RAW_STREAM: &str = "application/vnd.docker.raw-stream";
 pub const MEDIA_TYPE_MULTIPLEXED_STREAM: &str = "application/vnd.docker.multiplexed-stream";
 
 macros::go_json! {
-    /// The body of every error answer.
+    /// The body of every error response.
     pub struct ErrorResponse {
         message: String = "message",
     }
 
-    /// The answer to the creation of a swarm object.
+    /// The response to creating a swarm object.
     pub struct IdResponse {
         id: String = "ID",
     }

@@ -1,18 +1,18 @@
-//! Answers about the end of containers.
+//! Responses to waiting for containers and pruning them.
 
 crate::macros::go_json! {
-    /// The answer of `POST /containers/{id}/wait`.
+    /// The response to `POST /containers/{id}/wait`.
     pub struct WaitResponse {
         error: Option<WaitError> = "Error" omitempty,
         status_code: i64 = "StatusCode",
     }
 
-    /// Why what was waited for does not come.
+    /// The reason why a wait failed.
     pub struct WaitError {
         message: String = "Message" omitempty,
     }
 
-    /// The answer of `POST /containers/prune`.
+    /// The response to `POST /containers/prune`.
     pub struct ContainerPruneResponse {
         containers_deleted: Option<Vec<String>> = "ContainersDeleted",
         /// Bytes.

@@ -1,7 +1,7 @@
-//! One macro, so that each struct reads like the Go struct that it mirrors.
+//! A macro that lets each struct read like the Go struct that it mirrors.
 
-/// Declares structs whose fields are `name: Type = "JsonName"`, with `omitempty` behind those that Go leaves out when they are
-/// empty. All fields have a default, so that a client may leave out anything.
+/// Declares structs whose fields are `name: Type = "JsonName"`, followed by `omitempty` if Go omits the field when it
+/// is empty. All fields have a default, so a client may omit any of them.
 macro_rules! go_json {
     ($(
         $(#[$meta:meta])*

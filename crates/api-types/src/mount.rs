@@ -4,7 +4,7 @@ use crate::macros::go_json;
 use crate::{Driver, StringMap};
 
 go_json! {
-    /// One mount as a user asks for it.
+    /// A mount as the user specifies it.
     pub struct Mount {
         /// `bind`, `volume`, `tmpfs`, `npipe`, `cluster` or `image`.
         kind: String = "Type" omitempty,

@@ -5,7 +5,7 @@ use crate::{Driver, StringMap, Timestamp, Version};
 use std::collections::BTreeMap;
 
 go_json! {
-    /// A network, as `GET /networks` and `GET /networks/{id}` answer it.
+    /// A network, as returned by `GET /networks` and `GET /networks/{id}`.
     pub struct Network {
         name: String = "Name",
         id: String = "Id",
@@ -46,13 +46,13 @@ go_json! {
         labels: StringMap = "Labels",
     }
 
-    /// The answer to `POST /networks/create`.
+    /// The response to `POST /networks/create`.
     pub struct CreateResponse {
         id: String = "Id",
         warning: String = "Warning",
     }
 
-    /// The answer to `POST /networks/prune`. Docker prints `null` when nothing was removed.
+    /// The response to `POST /networks/prune`. Docker prints `null` if nothing was removed.
     pub struct PruneReport {
         networks_deleted: Option<Vec<String>> = "NetworksDeleted",
     }
@@ -74,7 +74,7 @@ go_json! {
         network: String = "Network",
     }
 
-    /// Where addresses come from. Docker prints `null` for what is not set.
+    /// A network's IP address management. Docker prints `null` for unset fields.
     pub struct Ipam {
         driver: String = "Driver",
         options: Option<StringMap> = "Options",
@@ -120,21 +120,21 @@ go_json! {
         info: Option<StringMap> = "Info",
     }
 
-    /// A network that the tasks of a service want.
+    /// A network to attach a service's tasks to.
     pub struct NetworkAttachmentConfig {
-        /// A name or an id; kept as an id.
+        /// A name or an ID; stored as an ID.
         target: String = "Target" omitempty,
         aliases: Vec<String> = "Aliases" omitempty,
         driver_opts: StringMap = "DriverOpts" omitempty,
     }
 
-    /// A network that a task has.
+    /// A task's attachment to a network.
     pub struct NetworkAttachment {
         network: SwarmNetwork = "Network",
         addresses: Vec<String> = "Addresses" omitempty,
     }
 
-    /// A network as the swarm's store keeps it.
+    /// A network as stored in the swarm's state.
     pub struct SwarmNetwork {
         id: String = "ID",
         version: Version = "Version",
@@ -145,7 +145,7 @@ go_json! {
         ipam_options: Option<SwarmIpamOptions> = "IPAMOptions" omitempty,
     }
 
-    /// What users want of a swarm's network.
+    /// The user's spec of a swarm network.
     pub struct SwarmNetworkSpec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",
@@ -172,7 +172,7 @@ go_json! {
         gateway: String = "Gateway" omitempty,
     }
 
-    /// A container's place on a network. Docker prints `null` for what is not set.
+    /// A container's endpoint on a network. Docker prints `null` for unset fields.
     pub struct EndpointSettings {
         ipam_config: Option<EndpointIpamConfig> = "IPAMConfig",
         links: Option<Vec<String>> = "Links",
@@ -191,7 +191,7 @@ go_json! {
         dns_names: Option<Vec<String>> = "DNSNames",
     }
 
-    /// Addresses that a user asked for.
+    /// The addresses that the user requested.
     pub struct EndpointIpamConfig {
         ipv4_address: String = "IPv4Address" omitempty,
         ipv6_address: String = "IPv6Address" omitempty,

@@ -4,7 +4,7 @@ use crate::macros::go_json;
 use crate::{Driver, StringMap, Timestamp, Version};
 
 go_json! {
-    /// A secret, as `GET /secrets/{id}` answers it.
+    /// A secret, as returned by `GET /secrets/{id}`.
     pub struct Secret {
         id: String = "ID",
         version: Version = "Version",
@@ -13,7 +13,7 @@ go_json! {
         spec: SecretSpec = "Spec",
     }
 
-    /// What users say of a secret; body of `POST /secrets/create` and `POST /secrets/{id}/update`.
+    /// The spec of a secret; the body of `POST /secrets/create` and `POST /secrets/{id}/update`.
     pub struct SecretSpec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",
@@ -23,7 +23,7 @@ go_json! {
         templating: Option<Driver> = "Templating" omitempty,
     }
 
-    /// A config, as `GET /configs/{id}` answers it.
+    /// A config, as returned by `GET /configs/{id}`.
     pub struct Config {
         id: String = "ID",
         version: Version = "Version",
@@ -32,7 +32,7 @@ go_json! {
         spec: ConfigSpec = "Spec",
     }
 
-    /// What users say of a config; body of `POST /configs/create` and `POST /configs/{id}/update`.
+    /// The spec of a config; the body of `POST /configs/create` and `POST /configs/{id}/update`.
     pub struct ConfigSpec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",

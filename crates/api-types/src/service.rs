@@ -7,7 +7,7 @@ use crate::task::TaskSpec;
 use crate::{StringMap, Timestamp, Version};
 
 go_json! {
-    /// A service, as `GET /services/{id}` answers it.
+    /// A service, as returned by `GET /services/{id}`.
     pub struct Service {
         id: String = "ID",
         version: Version = "Version",
@@ -17,13 +17,13 @@ go_json! {
         previous_spec: Option<ServiceSpec> = "PreviousSpec" omitempty,
         endpoint: Endpoint = "Endpoint",
         update_status: Option<UpdateStatus> = "UpdateStatus" omitempty,
-        /// Only in lists, and only when they are asked for with `status=true`.
+        /// Only in lists that are requested with `status=true`.
         service_status: Option<ServiceStatus> = "ServiceStatus" omitempty,
         job_status: Option<JobStatus> = "JobStatus" omitempty,
         starling: Option<StarlingService> = "Starling" omitempty,
     }
 
-    /// What a user wants of a service.
+    /// The desired state of a service.
     pub struct ServiceSpec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",
@@ -37,7 +37,7 @@ go_json! {
         starling: Option<StarlingServiceSpec> = "Starling" omitempty,
     }
 
-    /// How many tasks a service has; at most one of them is set, none means one replica.
+    /// How many tasks a service has. At most one field is set; none means one replica.
     pub struct ServiceMode {
         replicated: Option<ReplicatedService> = "Replicated" omitempty,
         global: Option<GlobalService> = "Global" omitempty,
@@ -53,16 +53,16 @@ go_json! {
     /// One task on each node.
     pub struct GlobalService {}
 
-    /// Tasks that run to their end, a number of times.
+    /// A job that runs a number of tasks to completion.
     pub struct ReplicatedJob {
         max_concurrent: Option<u64> = "MaxConcurrent" omitempty,
         total_completions: Option<u64> = "TotalCompletions" omitempty,
     }
 
-    /// A task on each node that runs to its end.
+    /// A job that runs one task to completion on each node.
     pub struct GlobalJob {}
 
-    /// How an update (or a rollback) goes on.
+    /// The settings of an update or a rollback.
     pub struct UpdateConfig {
         /// Slots at a time; 0 is all at once.
         parallelism: u64 = "Parallelism",
@@ -70,7 +70,7 @@ go_json! {
         delay: i64 = "Delay" omitempty,
         /// `pause`, `continue` or `rollback`.
         failure_action: String = "FailureAction" omitempty,
-        /// Nanoseconds for which a new task is watched.
+        /// How long a new task is monitored, in nanoseconds.
         monitor: i64 = "Monitor" omitempty,
         /// From 0 to 1.
         #[serde(serialize_with = "crate::zero::float")]
@@ -79,7 +79,7 @@ go_json! {
         order: String = "Order",
     }
 
-    /// Where an update stands.
+    /// The status of an update.
     pub struct UpdateStatus {
         /// `updating`, `paused`, `completed`, `rollback_started`, `rollback_paused` or `rollback_completed`.
         state: String = "State" omitempty,
@@ -101,14 +101,14 @@ go_json! {
         last_execution: Timestamp = "LastExecution",
     }
 
-    /// How a service is reached.
+    /// The allocated ports and addresses of a service.
     pub struct Endpoint {
         spec: EndpointSpec = "Spec",
         ports: Vec<PortConfig> = "Ports" omitempty,
         virtual_ips: Vec<EndpointVirtualIp> = "VirtualIPs" omitempty,
     }
 
-    /// How a service shall be reached.
+    /// The desired endpoint mode and ports of a service.
     pub struct EndpointSpec {
         /// `vip` or `dnsrr`.
         mode: String = "Mode" omitempty,
@@ -122,7 +122,7 @@ go_json! {
         target_port: u32 = "TargetPort" omitempty,
         published_port: u32 = "PublishedPort" omitempty,
         publish_mode: String = "PublishMode" omitempty,
-        /// Only ours: the one address of the host at which the port is reached, with `PublishMode` `host`.
+        /// A Starling extension: the only host address on which the port is published, with `PublishMode` `host`.
         host_ip: String = "HostIP" omitempty,
     }
 
@@ -132,13 +132,13 @@ go_json! {
         addr: String = "Addr" omitempty,
     }
 
-    /// The answer to `POST /services/create`. Docker prints `null` when there are no warnings.
+    /// The response to `POST /services/create`. Docker prints `null` if there are no warnings.
     pub struct ServiceCreateResponse {
         id: String = "ID" omitempty,
         warnings: Option<Vec<String>> = "Warnings",
     }
 
-    /// The answer to `POST /services/{id}/update`. Docker prints `null` when there are no warnings.
+    /// The response to `POST /services/{id}/update`. Docker prints `null` if there are no warnings.
     pub struct ServiceUpdateResponse {
         warnings: Option<Vec<String>> = "Warnings",
     }

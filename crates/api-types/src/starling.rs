@@ -1,21 +1,21 @@
-//! What Starling adds to Docker's JSON: objects under the key `Starling`, and bodies of routes that Docker does not have.
+//! Starling's extensions to Docker's JSON: objects under the key `Starling`, and bodies of routes that Docker lacks.
 //!
-//! Docker's clients ignore the key and leave it out; what an update leaves out stays as it is. An explicit `null` clears.
+//! Docker's clients ignore and omit the key. An update keeps the values that it omits; an explicit `null` clears one.
 
 use crate::macros::go_json;
 use crate::service::ServiceSpec;
 use crate::{StringMap, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A value in a request that keeps what is not mentioned. Its field is `omitempty`, so that `Keep` is left out.
+/// A request value that stays unchanged if omitted. Its field is `omitempty`, so that `Keep` is not serialized.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum Change<T> {
-    /// Not mentioned: stays as it is. In an answer: not set.
+    /// Omitted: the value stays unchanged. In a response: not set.
     #[default]
     Keep,
-    /// `null`: no longer set.
+    /// `null`: clears the value.
     Clear,
-    /// Set to this.
+    /// Sets the value.
     Set(T),
 }
 
@@ -28,7 +28,7 @@ impl<T> Change<T> {
         }
     }
 
-    /// As an answer shows it: left out when there is none.
+    /// Wraps a value for a response, which omits it if it is `None`.
     pub fn shown(value: Option<T>) -> Self {
         value.map_or(Change::Keep, Change::Set)
     }
@@ -58,7 +58,7 @@ go_json! {
     pub struct StarlingServiceSpec {
         /// Nanoseconds without progress after which an update has failed.
         progress_deadline: Change<i64> = "ProgressDeadline" omitempty,
-        /// Nanoseconds that clients may wait for answers of a task that is about to stop.
+        /// How long clients may wait for responses from a task that is about to stop, in nanoseconds.
         drain_period: Change<i64> = "DrainPeriod" omitempty,
         /// Set while the service is stopped.
         stopped: Change<Stopped> = "Stopped" omitempty,
@@ -66,7 +66,7 @@ go_json! {
         devices: Change<Vec<Device>> = "Devices" omitempty,
         privileged: Change<bool> = "Privileged" omitempty,
         secret_env: Change<Vec<SecretEnv>> = "SecretEnv" omitempty,
-        /// What the first start and each update wait for.
+        /// The dependencies that the first start and each update wait for.
         depends_on: Change<Vec<ServiceDependency>> = "DependsOn" omitempty,
         /// Nanoseconds that tasks wait for a node that is down, or [`WAIT_FOREVER`].
         host_wait: Change<i64> = "HostWait" omitempty,
@@ -79,7 +79,7 @@ go_json! {
         condition: String = "Condition",
     }
 
-    /// What `service start` goes back to.
+    /// The state that `service start` restores.
     pub struct Stopped {
         replicas: u64 = "Replicas",
     }
@@ -92,7 +92,7 @@ go_json! {
         permissions: String = "Permissions",
     }
 
-    /// A secret that a container finds in an environment variable.
+    /// A secret that is passed to a container in an environment variable.
     pub struct SecretEnv {
         secret_id: String = "SecretID",
         secret_name: String = "SecretName",
@@ -106,19 +106,19 @@ go_json! {
 
     /// How tasks leave a node that is drained.
     pub struct Drain {
-        /// Tasks on the move at once; 0 is all.
+        /// The number of tasks that move at a time; 0 means all.
         parallelism: u64 = "Parallelism",
         /// `stop-first` or `start-first`.
         order: String = "Order" omitempty,
     }
 
-    /// Part of a service, only in answers.
+    /// Part of a service, only in responses.
     pub struct StarlingService {
         /// Number of the current revision.
         revision: u64 = "Revision",
         revisions: Vec<RevisionSummary> = "Revisions" omitempty,
-        /// Number of the revision to which a rollback without a number goes: the current one when the last change was one
-        /// within it. 0 when there is none.
+        /// The revision that a rollback without a number targets. It is the current revision if the last change did not
+        /// create a new one, and 0 if there is none.
         rollback_to: u64 = "RollbackTo" omitempty,
     }
 
@@ -131,52 +131,52 @@ go_json! {
         image: String = "Image",
     }
 
-    /// A revision, as `GET /services/{id}/history` answers a list of them, oldest first.
+    /// A revision. `GET /services/{id}/history` returns a list of them, oldest first.
     pub struct Revision {
         number: u64 = "Number",
         created_at: Timestamp = "CreatedAt",
         cause: String = "Cause",
         spec: ServiceSpec = "Spec",
-        /// A rollback without a number goes here.
+        /// Set on the revision that a rollback without a number targets.
         rollback: Option<Rollback> = "Rollback" omitempty,
     }
 
-    /// What a rollback without a number does.
+    /// The effect of a rollback without a number.
     pub struct Rollback {
-        /// What it changes in the present spec.
+        /// The changes to the current spec.
         diff: Vec<Difference> = "Diff",
     }
 
-    /// Part of the cluster: tokens that bring labels along.
+    /// Part of the cluster: join tokens that apply labels to nodes.
     pub struct StarlingSwarm {
         tokens: Vec<Token> = "Tokens" omitempty,
     }
 
     /// Part of the cluster's spec.
     pub struct StarlingSwarmSpec {
-        /// Tasks stay with their local volumes.
+        /// Whether tasks stay on the node that has their local volumes.
         volume_claims: Change<bool> = "VolumeClaims" omitempty,
     }
 
-    /// Part of the answer to `GET /volumes?claims=1` on a manager.
+    /// Part of the response to `GET /volumes?claims=1` on a manager.
     pub struct StarlingVolumeList {
         claims: Vec<VolumeClaim> = "Claims",
     }
 
-    /// What ties a local volume to a node.
+    /// A claim, which ties a local volume to a node.
     pub struct VolumeClaim {
         volume: String = "Volume",
         node_id: String = "NodeID",
         host: String = "Host",
-        /// The node's state; `drain` or `pause` for one that is ready and takes no tasks; `removed`.
+        /// The node's state; `drain` or `pause` for a ready node that accepts no tasks; or `removed`.
         status: String = "Status",
-        /// Name of the service that it was made for.
+        /// The name of the service that the claim was created for.
         service: String = "Service",
-        /// The node is the one that answers.
+        /// Whether the node is the one that sent this response.
         local: bool = "Local",
     }
 
-    /// A join token of its own name; body (without `Token`) and answer of `POST /swarm/tokens`.
+    /// A named join token; the body (without `Token`) and the response of `POST /swarm/tokens`.
     pub struct Token {
         name: String = "Name",
         role: String = "Role" omitempty,
@@ -186,13 +186,13 @@ go_json! {
 
     /// Part of an event.
     pub struct StarlingEvent {
-        /// The index in the log from which one can go on.
+        /// The log index from which a client can resume.
         index: u64 = "Index" omitempty,
     }
 
-    /// What a write would lead to, the answer to `dryRun`.
+    /// The predicted effects of a write; the response to `dryRun`.
     pub struct Plan {
-        /// Version of the object that it was made for.
+        /// The version of the object that the plan was computed for.
         version: u64 = "Version",
         diff: Vec<Difference> = "Diff",
         start: Vec<PlannedTask> = "Start",
@@ -201,13 +201,13 @@ go_json! {
         unplaced: Vec<Unplaced> = "Unplaced",
         unchanged: u64 = "Unchanged",
         notes: Vec<String> = "Notes",
-        /// Tasks would be left without a node, or an update would not come to its end.
+        /// Whether tasks would be left without a node, or an update would not complete.
         fails: bool = "Fails" omitempty,
     }
 
     /// A field of a spec that would change.
     pub struct Difference {
-        /// From the spec downwards: `TaskTemplate.ContainerSpec.Image`.
+        /// The path within the spec, such as `TaskTemplate.ContainerSpec.Image`.
         path: String = "Path",
         old: serde_json::Value = "Old",
         new: serde_json::Value = "New",
@@ -223,13 +223,13 @@ go_json! {
         node_id: String = "NodeID" omitempty,
     }
 
-    /// A task that would take another's place.
+    /// A task that would be replaced.
     pub struct PlannedReplacement {
         old: PlannedTask = "Old",
         new_node_id: String = "NewNodeID" omitempty,
     }
 
-    /// A task that would find no node.
+    /// A task that could not be scheduled on any node.
     pub struct Unplaced {
         service_name: String = "ServiceName",
         slot: u64 = "Slot",
@@ -248,12 +248,12 @@ go_json! {
         services: Vec<String> = "Services" omitempty,
     }
 
-    /// Answer to it.
+    /// The response to `POST /services/rebalance`.
     pub struct RebalanceResponse {
         moves: Vec<Move> = "Moves",
     }
 
-    /// A task that leaves a node for another one.
+    /// A task that moves to another node.
     pub struct Move {
         service_name: String = "ServiceName",
         task_id: String = "TaskID",
@@ -262,27 +262,27 @@ go_json! {
         to_node_id: String = "ToNodeID",
     }
 
-    /// What is wrong between hosts; the answer of `GET /swarm/doctor`.
+    /// The problems found between hosts; the response to `GET /swarm/doctor`.
     pub struct Diagnosis {
         /// Names of the hosts that took part.
         hosts: Vec<String> = "Hosts",
-        /// What was looked at, in words.
+        /// Descriptions of the checks that ran.
         checked: Vec<String> = "Checked",
-        /// The worst first.
+        /// The most severe first.
         findings: Vec<Finding> = "Findings",
-        /// What was not looked at, with the reason.
+        /// The checks that were skipped, each with the reason.
         not_checked: Vec<String> = "NotChecked",
     }
 
-    /// Something that is wrong.
+    /// A problem that a check found.
     pub struct Finding {
         /// `error` when it breaks services now, else `warning`.
         severity: String = "Severity",
-        /// What was looked at: `tunnels`, `clocks`.
+        /// The name of the check, such as `tunnels` or `clocks`.
         check: String = "Check",
-        /// Names of the hosts that saw it; none when it is about one host alone.
+        /// Names of the hosts that observed the problem; empty if it concerns a single host.
         from: Vec<String> = "From",
-        /// Names of the hosts that it is about.
+        /// Names of the affected hosts.
         to: Vec<String> = "To",
         problem: String = "Problem",
         remedy: String = "Remedy",

@@ -6,7 +6,7 @@ use crate::task::Resources;
 use crate::{Driver, StringMap, Timestamp, Version};
 
 go_json! {
-    /// The cluster with its join tokens, as `GET /swarm` answers it.
+    /// The cluster with its join tokens, as returned by `GET /swarm`.
     pub struct Swarm {
         id: String = "ID",
         version: Version = "Version",
@@ -22,7 +22,7 @@ go_json! {
         starling: Option<StarlingSwarm> = "Starling" omitempty,
     }
 
-    /// The cluster without its tokens, as `GET /info` carries it.
+    /// The cluster without its tokens, as included in `GET /info`.
     pub struct ClusterInfo {
         id: String = "ID",
         version: Version = "Version",
@@ -36,13 +36,13 @@ go_json! {
         data_path_port: u32 = "DataPathPort",
     }
 
-    /// What a host must show to join.
+    /// The tokens that a host presents to join.
     pub struct JoinTokens {
         worker: String = "Worker",
         manager: String = "Manager",
     }
 
-    /// What users want of the cluster.
+    /// The desired settings of the cluster.
     pub struct Spec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",
@@ -55,13 +55,13 @@ go_json! {
         starling: Option<StarlingSwarmSpec> = "Starling" omitempty,
     }
 
-    /// How long the history of tasks is.
+    /// The task history settings.
     pub struct OrchestrationConfig {
         /// Old tasks kept for each slot; negative keeps all.
         task_history_retention_limit: Option<i64> = "TaskHistoryRetentionLimit" omitempty,
     }
 
-    /// Raft's numbers.
+    /// The Raft settings.
     pub struct RaftConfig {
         snapshot_interval: u64 = "SnapshotInterval" omitempty,
         keep_old_snapshots: Option<u64> = "KeepOldSnapshots" omitempty,
@@ -70,13 +70,13 @@ go_json! {
         heartbeat_tick: i64 = "HeartbeatTick",
     }
 
-    /// How hosts report.
+    /// The heartbeat settings of nodes.
     pub struct DispatcherConfig {
         /// Nanoseconds.
         heartbeat_period: i64 = "HeartbeatPeriod" omitempty,
     }
 
-    /// Certificates.
+    /// The certificate authority's settings.
     pub struct CaConfig {
         /// Nanoseconds.
         node_cert_expiry: i64 = "NodeCertExpiry" omitempty,
@@ -138,7 +138,7 @@ go_json! {
         availability: String = "Availability",
     }
 
-    /// Body of `POST /swarm/unlock` and answer to `GET /swarm/unlockkey`.
+    /// The body of `POST /swarm/unlock` and the response to `GET /swarm/unlockkey`.
     pub struct UnlockKey {
         unlock_key: String = "UnlockKey",
     }
@@ -151,7 +151,7 @@ go_json! {
         local_node_state: String = "LocalNodeState",
         control_available: bool = "ControlAvailable",
         error: String = "Error",
-        /// `null` when this host is in no swarm.
+        /// `null` if this host is not in a swarm.
         remote_managers: Option<Vec<Peer>> = "RemoteManagers",
         nodes: i64 = "Nodes" omitempty,
         managers: i64 = "Managers" omitempty,
@@ -165,7 +165,7 @@ go_json! {
         addr: String = "Addr",
     }
 
-    /// A node, as `GET /nodes/{id}` answers it.
+    /// A node, as returned by `GET /nodes/{id}`.
     pub struct Node {
         id: String = "ID",
         version: Version = "Version",
@@ -177,7 +177,7 @@ go_json! {
         manager_status: Option<ManagerStatus> = "ManagerStatus" omitempty,
     }
 
-    /// What users want of a node; body of `POST /nodes/{id}/update`.
+    /// The desired state of a node; the body of `POST /nodes/{id}/update`.
     pub struct NodeSpec {
         name: String = "Name" omitempty,
         labels: StringMap = "Labels",
@@ -188,7 +188,7 @@ go_json! {
         starling: Option<StarlingNodeSpec> = "Starling" omitempty,
     }
 
-    /// What a node says of itself.
+    /// The properties that a node reports about itself.
     pub struct NodeDescription {
         hostname: String = "Hostname" omitempty,
         platform: Platform = "Platform",
@@ -198,7 +198,7 @@ go_json! {
         csi_info: Vec<NodeCsiInfo> = "CSIInfo" omitempty,
     }
 
-    /// A processor and an operating system (`x86_64`, `linux`).
+    /// A CPU architecture and an operating system (`x86_64`, `linux`).
     pub struct Platform {
         architecture: String = "Architecture" omitempty,
         os: String = "OS" omitempty,
@@ -217,7 +217,7 @@ go_json! {
         name: String = "Name" omitempty,
     }
 
-    /// A node as a storage driver knows it.
+    /// A node's identity in a CSI plugin.
     pub struct NodeCsiInfo {
         plugin_name: String = "PluginName" omitempty,
         node_id: String = "NodeID" omitempty,
@@ -225,12 +225,12 @@ go_json! {
         accessible_topology: Option<Topology> = "AccessibleTopology" omitempty,
     }
 
-    /// Where storage can be reached.
+    /// The topology from which storage is accessible.
     pub struct Topology {
         segments: StringMap = "Segments" omitempty,
     }
 
-    /// How a node is seen by the managers.
+    /// A node's status as the managers see it.
     pub struct NodeStatus {
         /// `unknown`, `down`, `ready` or `disconnected`.
         state: String = "State" omitempty,

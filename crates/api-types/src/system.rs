@@ -7,7 +7,7 @@ use crate::task::GenericResource;
 use std::collections::BTreeMap;
 
 go_json! {
-    /// The answer to `GET /version`.
+    /// The response to `GET /version`.
     pub struct VersionInfo {
         platform: PlatformName = "Platform",
         components: Vec<ComponentVersion> = "Components" omitempty,
@@ -15,7 +15,7 @@ go_json! {
         api_version: String = "ApiVersion",
         min_api_version: String = "MinAPIVersion" omitempty,
         git_commit: String = "GitCommit",
-        /// Go clients read it; we put the compiler's version there.
+        /// Go clients read this field; Starling reports the compiler's version in it.
         go_version: String = "GoVersion",
         os: String = "Os",
         arch: String = "Arch",
@@ -36,7 +36,7 @@ go_json! {
         details: StringMap = "Details" omitempty,
     }
 
-    /// The answer to `GET /info`.
+    /// The response to `GET /info`.
     pub struct Info {
         id: String = "ID",
         containers: i64 = "Containers",
@@ -103,7 +103,7 @@ go_json! {
         warnings: Option<Vec<String>> = "Warnings",
     }
 
-    /// Drivers by what they are for. Docker prints `null` for `Authorization`.
+    /// The available drivers by type. Docker prints `null` for `Authorization`.
     pub struct PluginsInfo {
         volume: Vec<String> = "Volume",
         network: Vec<String> = "Network",
@@ -111,7 +111,7 @@ go_json! {
         log: Vec<String> = "Log",
     }
 
-    /// Which registries are trusted how.
+    /// The registry settings: insecure registries and mirrors.
     pub struct RegistryConfig {
         insecure_registry_cidrs: Vec<String> = "InsecureRegistryCIDRs",
         index_configs: BTreeMap<String, IndexInfo> = "IndexConfigs",
@@ -126,7 +126,7 @@ go_json! {
         official: bool = "Official",
     }
 
-    /// How containers are started.
+    /// A container runtime.
     pub struct Runtime {
         path: String = "path" omitempty,
         args: Vec<String> = "runtimeArgs" omitempty,
@@ -134,7 +134,7 @@ go_json! {
         status: StringMap = "status" omitempty,
     }
 
-    /// The version of a helper program.
+    /// The version of a helper binary.
     pub struct Commit {
         id: String = "ID",
         expected: String = "Expected" omitempty,
@@ -146,10 +146,10 @@ go_json! {
         size: i64 = "Size",
     }
 
-    /// The answer to `POST /auth`, whose body is what `X-Registry-Auth` holds.
+    /// The response to `POST /auth`, whose request body has the same content as `X-Registry-Auth`.
     pub struct AuthResponse {
         status: String = "Status",
-        /// To be kept in place of the password, when the registry gave one.
+        /// A token to store instead of the password, if the registry issued one.
         identity_token: String = "IdentityToken" omitempty,
     }
 }

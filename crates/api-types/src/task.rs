@@ -1,4 +1,4 @@
-//! Tasks, and the template from which a service makes them.
+//! Tasks, and the template from which a service creates them.
 
 use crate::container::{HealthConfig, Ulimit};
 use crate::macros::go_json;
@@ -9,7 +9,7 @@ use crate::swarm::Platform;
 use crate::{Driver, StringMap, Timestamp, Version};
 
 go_json! {
-    /// A task, as `GET /tasks/{id}` answers it.
+    /// A task, as returned by `GET /tasks/{id}`.
     pub struct Task {
         id: String = "ID",
         version: Version = "Version",
@@ -22,7 +22,7 @@ go_json! {
         slot: i64 = "Slot" omitempty,
         node_id: String = "NodeID" omitempty,
         status: TaskStatus = "Status",
-        /// The state that the task should reach, in small letters.
+        /// The state that the task should reach, in lowercase.
         desired_state: String = "DesiredState" omitempty,
         networks_attachments: Vec<NetworkAttachment> = "NetworksAttachments" omitempty,
         generic_resources: Vec<GenericResource> = "GenericResources" omitempty,
@@ -31,7 +31,7 @@ go_json! {
         volumes: Option<Vec<VolumeAttachment>> = "Volumes",
     }
 
-    /// Where a task stands.
+    /// The status of a task.
     pub struct TaskStatus {
         timestamp: Timestamp = "Timestamp",
         state: String = "State" omitempty,
@@ -48,7 +48,7 @@ go_json! {
         exit_code: i64 = "ExitCode",
     }
 
-    /// The host ports that a task got.
+    /// The host ports assigned to a task.
     pub struct PortStatus {
         ports: Vec<PortConfig> = "Ports" omitempty,
     }
@@ -70,13 +70,13 @@ go_json! {
         placement: Option<Placement> = "Placement" omitempty,
         networks: Vec<NetworkAttachmentConfig> = "Networks" omitempty,
         log_driver: Option<Driver> = "LogDriver" omitempty,
-        /// Only compared: another number makes every task of the service out of date.
+        /// Only compared: changing the number makes every task of the service out of date.
         force_update: u64 = "ForceUpdate",
         /// `container` (also when empty), `plugin` or `attachment`.
         runtime: String = "Runtime" omitempty,
     }
 
-    /// What runs in the container of a task.
+    /// The spec of a task's container.
     pub struct ContainerSpec {
         image: String = "Image" omitempty,
         labels: StringMap = "Labels" omitempty,
@@ -171,7 +171,7 @@ go_json! {
         config_name: String = "ConfigName",
     }
 
-    /// The file that a secret or a config becomes.
+    /// The file that a secret or a config is mounted as.
     pub struct FileTarget {
         name: String = "Name",
         uid: String = "UID",
@@ -182,7 +182,7 @@ go_json! {
     /// Marks a config that is used by the runtime only.
     pub struct ConfigRuntimeTarget {}
 
-    /// What a plugin service runs.
+    /// The spec of a plugin service.
     pub struct PluginSpec {
         name: String = "Name" omitempty,
         remote: String = "Remote" omitempty,
@@ -191,57 +191,57 @@ go_json! {
         env: Vec<String> = "Env" omitempty,
     }
 
-    /// A right that a plugin wants.
+    /// A privilege that a plugin requests.
     pub struct PluginPrivilege {
         name: String = "Name" omitempty,
         description: String = "Description" omitempty,
         value: Vec<String> = "Value" omitempty,
     }
 
-    /// Internal in Docker: a plain container on an attachable network.
+    /// Internal in Docker: a standalone container on an attachable network.
     pub struct NetworkAttachmentSpec {
         container_id: String = "ContainerID",
     }
 
-    /// What a task may use and what is kept free for it.
+    /// The resource limits and reservations of a task.
     pub struct ResourceRequirements {
         limits: Option<Limit> = "Limits" omitempty,
         reservations: Option<Resources> = "Reservations" omitempty,
     }
 
-    /// The most that a task may use.
+    /// The resource limits of a task.
     pub struct Limit {
         nano_cpus: i64 = "NanoCPUs" omitempty,
         memory_bytes: i64 = "MemoryBytes" omitempty,
         pids: i64 = "Pids" omitempty,
     }
 
-    /// What a node has, or what is kept free for a task.
+    /// The resources that a node has or that a task reserves.
     pub struct Resources {
         nano_cpus: i64 = "NanoCPUs" omitempty,
         memory_bytes: i64 = "MemoryBytes" omitempty,
         generic_resources: Vec<GenericResource> = "GenericResources" omitempty,
     }
 
-    /// A resource that only its users know; one of the two is set.
+    /// A user-defined resource. One of the two fields is set.
     pub struct GenericResource {
         named: Option<NamedGenericResource> = "NamedResourceSpec" omitempty,
         discrete: Option<DiscreteGenericResource> = "DiscreteResourceSpec" omitempty,
     }
 
-    /// One thing with a name, for instance a GPU.
+    /// A single named resource, such as a GPU.
     pub struct NamedGenericResource {
         kind: String = "Kind" omitempty,
         value: String = "Value" omitempty,
     }
 
-    /// A number of things.
+    /// A countable resource.
     pub struct DiscreteGenericResource {
         kind: String = "Kind" omitempty,
         value: i64 = "Value" omitempty,
     }
 
-    /// When a task that ended gets a successor.
+    /// When a task that has exited is replaced.
     pub struct RestartPolicy {
         /// `none`, `on-failure` or `any`.
         condition: String = "Condition" omitempty,

@@ -1,4 +1,4 @@
-//! Points in time as Go prints them: RFC 3339 in UTC, up to nine digits after the second, trailing zeros trimmed.
+//! Timestamps as Go prints them: RFC 3339 in UTC, with up to nine fractional digits and no trailing zeros.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -9,14 +9,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const GO_ZERO_SECONDS: i64 = -62_135_596_800;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// A point in time; the default is Go's zero time, which Docker prints where nothing happened yet.
+/// A point in time. The default is Go's zero time, which Docker prints for events that have not happened yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp {
     seconds: i64,
     nanos: u32,
 }
 
-/// A text that is not a point in time.
+/// The error for a text that is not a valid timestamp.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ParseError {
     text: String,
@@ -44,7 +44,7 @@ impl Default for Timestamp {
 }
 
 impl Timestamp {
-    /// From seconds since the Unix epoch and nanoseconds within that second; more than a second of them is carried over.
+    /// Creates a timestamp from Unix seconds and nanoseconds. Excess nanoseconds carry over into the seconds.
     pub fn new(seconds: i64, nanos: u32) -> Self {
         Timestamp {
             seconds: seconds + i64::from(nanos) / NANOS_PER_SECOND,
@@ -52,7 +52,7 @@ impl Timestamp {
         }
     }
 
-    /// From nanoseconds since the Unix epoch.
+    /// Creates a timestamp from nanoseconds since the Unix epoch.
     pub fn from_unix_nanos(nanos: i64) -> Self {
         Timestamp {
             seconds: nanos.div_euclid(NANOS_PER_SECOND),
@@ -60,7 +60,7 @@ impl Timestamp {
         }
     }
 
-    /// The time of this host's clock.
+    /// The current time on this host's clock.
     pub fn now() -> Self {
         SystemTime::now().into()
     }
@@ -80,14 +80,14 @@ impl Timestamp {
         self.nanos
     }
 
-    /// Nanoseconds since the Unix epoch; what does not fit (before 1677, after 2262) becomes the nearest that does.
+    /// Nanoseconds since the Unix epoch. Saturates for times that do not fit (before 1677, after 2262).
     pub fn unix_nanos(&self) -> i64 {
         let nanos =
             i128::from(self.seconds) * i128::from(NANOS_PER_SECOND) + i128::from(self.nanos);
         nanos.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
     }
 
-    /// The time from `earlier` until this; zero when it is the other way round.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(&self, earlier: Timestamp) -> Duration {
         let nanos = (i128::from(self.seconds) - i128::from(earlier.seconds))
             * i128::from(NANOS_PER_SECOND)
@@ -96,7 +96,7 @@ impl Timestamp {
         Duration::from_nanos(nanos.clamp(0, i128::from(u64::MAX)) as u64)
     }
 
-    /// Always nine digits after the second, as log lines with time stamps have.
+    /// Formats the time with exactly nine fractional digits, as in timestamped log lines.
     pub fn to_fixed_string(&self) -> String {
         notation::time::format_fixed(self.seconds, self.nanos)
     }
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_time() {
+    fn rejects_invalid_times() {
         for text in [
             "",
             "yesterday",

@@ -1,4 +1,4 @@
-//! What containers use: processes, processor, memory, disks and networks.
+//! Resource usage of containers: processes, CPU, memory, disks and networks.
 
 use crate::macros::go_json;
 use crate::time::Timestamp;
@@ -7,14 +7,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 go_json! {
-    /// Answer to `GET /containers/{id}/top`.
+    /// The response to `GET /containers/{id}/top`.
     pub struct Top {
         /// One row for each process, with a cell for each title.
         processes: Vec<Vec<String>> = "Processes",
         titles: Vec<String> = "Titles",
     }
 
-    /// One document of `GET /containers/{id}/stats`. Of a container that does not run: name, id and zeros.
+    /// One sample of `GET /containers/{id}/stats`. For a container that is not running, all but name and ID is zero.
     pub struct Stats {
         /// With its leading slash.
         name: String = "name" omitempty,
@@ -28,10 +28,10 @@ go_json! {
         /// Windows only.
         storage_stats: BTreeMap<String, u64> = "storage_stats",
         cpu_stats: CpuStats = "cpu_stats",
-        /// `cpu_stats` of the document before; zeros in the first one of a stream.
+        /// The `cpu_stats` of the previous sample; zeros in the first sample of a stream.
         precpu_stats: CpuStats = "precpu_stats",
         memory_stats: MemoryStats = "memory_stats",
-        /// By the device's name inside.
+        /// By interface name inside the container.
         networks: BTreeMap<String, NetworkStats> = "networks" omitempty,
     }
 
@@ -41,7 +41,7 @@ go_json! {
         limit: u64 = "limit" omitempty,
     }
 
-    /// Block devices. Present kernels count only the first two.
+    /// Block I/O statistics. Current kernels report only the first two fields.
     pub struct BlkioStats {
         io_service_bytes_recursive: Option<Vec<BlkioEntry>> = "io_service_bytes_recursive",
         io_serviced_recursive: Option<Vec<BlkioEntry>> = "io_serviced_recursive",
@@ -62,16 +62,16 @@ go_json! {
         value: u64 = "value",
     }
 
-    /// Processor time, in nanoseconds.
+    /// CPU time, in nanoseconds.
     pub struct CpuStats {
         cpu_usage: CpuUsage = "cpu_usage",
-        /// Of all of the host's processors, idle time included.
+        /// The total of all of the host's CPUs, including idle time.
         system_cpu_usage: u64 = "system_cpu_usage" omitempty,
         online_cpus: u32 = "online_cpus" omitempty,
         throttling_data: Throttling = "throttling_data",
     }
 
-    /// The container's part of it.
+    /// The CPU time that the container used.
     pub struct CpuUsage {
         total_usage: u64 = "total_usage",
         /// Only with cgroup v1.
@@ -80,7 +80,7 @@ go_json! {
         usage_in_usermode: u64 = "usage_in_usermode",
     }
 
-    /// How often its limit held it back.
+    /// How often the container was throttled by its CPU limit.
     pub struct Throttling {
         periods: u64 = "periods",
         throttled_periods: u64 = "throttled_periods",
@@ -110,7 +110,7 @@ go_json! {
         tx_dropped: u64 = "tx_dropped",
     }
 
-    /// Answer to `GET /system/df`; `null` for the kinds that were not asked for.
+    /// The response to `GET /system/df`. Object types that were not requested are `null`.
     pub struct DiskUsage {
         /// Bytes of all layers, each counted once.
         layers_size: i64 = "LayersSize",
@@ -120,7 +120,7 @@ go_json! {
         build_cache: Option<Vec<Value>> = "BuildCache",
     }
 
-    /// Answer to `POST /build/prune`.
+    /// The response to `POST /build/prune`.
     pub struct BuildPruneResponse {
         caches_deleted: Option<Vec<String>> = "CachesDeleted",
         /// Bytes.

@@ -5,9 +5,9 @@ use crate::macros::go_json;
 use crate::starling::StarlingVolumeList;
 
 go_json! {
-    /// A volume, as `GET /volumes/{name}` answers it. Docker prints `null` for maps that are not there.
+    /// A volume, as returned by `GET /volumes/{name}`. Docker prints `null` for unset maps.
     pub struct Volume {
-        /// RFC 3339, empty for volumes of old.
+        /// RFC 3339; empty for old volumes.
         created_at: String = "CreatedAt" omitempty,
         driver: String = "Driver",
         labels: Option<StringMap> = "Labels",
@@ -19,15 +19,15 @@ go_json! {
         usage_data: Option<VolumeUsage> = "UsageData" omitempty,
     }
 
-    /// What a volume takes, when that was asked for.
+    /// A volume's usage, if it was requested.
     pub struct VolumeUsage {
-        /// Containers that have it; -1 when it was not counted.
+        /// The number of containers that use the volume; -1 if not counted.
         ref_count: i64 = "RefCount",
         /// Bytes; -1 when it was not measured.
         size: i64 = "Size",
     }
 
-    /// Answer to `GET /volumes`.
+    /// The response to `GET /volumes`.
     pub struct VolumeList {
         volumes: Option<Vec<Volume>> = "Volumes",
         warnings: Option<Vec<String>> = "Warnings",
@@ -42,7 +42,7 @@ go_json! {
         name: String = "Name" omitempty,
     }
 
-    /// Answer to `POST /volumes/prune`.
+    /// The response to `POST /volumes/prune`.
     pub struct VolumePruneResponse {
         volumes_deleted: Option<Vec<String>> = "VolumesDeleted",
         /// Bytes.

@@ -1,4 +1,4 @@
-//! JSON as Docker's own client sends it (captures of docker 28.2.2) and as its daemon answers, read and printed again.
+//! Round trips of JSON that Docker's client sends (captured from docker 28.2.2) and that its daemon returns.
 
 use api_types::service::{Service, ServiceSpec};
 use api_types::swarm::{InitRequest, JoinRequest, Node, NodeSpec};
@@ -52,7 +52,7 @@ fn swarm_requests() {
 }
 
 #[test]
-fn answers_have_what_docker_always_prints_and_nothing_else() {
+fn responses_have_exactly_the_fields_that_docker_always_prints() {
     fn printed(value: impl Serialize) -> String {
         serde_json::to_string(&value).unwrap()
     }
@@ -106,7 +106,7 @@ fn our_own_additions() {
     same::<NodeSpec>(
         r#"{"Labels":{},"Role":"worker","Availability":"drain","Starling":{"Drain":{"Parallelism":2,"Order":"start-first"}}}"#,
     );
-    // What is absent stays, what is null goes.
+    // An absent key keeps the value; `null` clears it.
     same::<StarlingServiceSpec>(r#"{"ProgressDeadline":null,"Devices":null}"#);
     let read: StarlingServiceSpec =
         from_json(br#"{"progressdeadline":null,"Stopped":{"Replicas":2}}"#).unwrap();
