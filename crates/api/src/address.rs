@@ -1,8 +1,8 @@
-//! Addresses as Go's server reads them: with the quotes of a filter as they are.
+//! Accepts request URIs with unescaped quotes in filters, as Go's server does.
 //!
-//! `curl --unix-socket … 'http://d/events?filters={"type":["service"]}'` is what Docker's users write; hyper takes no quotes in an
-//! address. They are percent-encoded here before it sees them, on the first line of a connection: that is where curl and scripts send
-//! theirs, and where later requests begin is known to hyper only.
+//! Docker's users write `curl --unix-socket … 'http://d/events?filters={"type":["service"]}'`, but hyper rejects quotes
+//! in a URI. This module percent-encodes them first, on the first line of a connection only: curl and scripts send
+//! their request there, and only hyper knows where later requests start.
 
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 use std::io::{self, IoSlice};
@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// Bytes that are read at once while the first line is looked at.
+/// The read size in bytes while the first line is scanned.
 const CHUNK: usize = 4096;
 
 /// A connection on whose first line quotes and angle brackets are encoded.
@@ -31,7 +31,7 @@ impl<S> Lenient<S> {
 
 struct FirstLine {
     ended: bool,
-    /// What was read and is not handed on yet.
+    /// Bytes that were read but not yet passed on.
     ready: Vec<u8>,
 }
 

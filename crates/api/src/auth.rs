@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 const HEADER: &str = "X-Registry-Auth";
 
-/// The text of the header, and what is in it; none when it was not sent.
+/// Returns the header's text and its decoded credentials, or `None` if the header was not sent.
 fn read(headers: &HeaderMap) -> Result<Option<(&str, Option<Auth>)>, ApiError> {
     let Some(value) = headers.get(HEADER).filter(|v| !v.is_empty()) else {
         return Ok(None);
@@ -25,13 +25,13 @@ fn read(headers: &HeaderMap) -> Result<Option<(&str, Option<Auth>)>, ApiError> {
     }
 }
 
-/// Credentials for a request of this host to a registry.
+/// The credentials for a request from this host to a registry.
 pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Auth>, ApiError> {
     Ok(read(headers)?.and_then(|(_, auth)| auth))
 }
 
-/// `X-Registry-Config`: all that the client of a build has, by domain. As in Docker, what cannot be read is left out: most
-/// builds need none of it.
+/// Decodes `X-Registry-Config`: all credentials of a build client, by domain. As in Docker, invalid entries are
+/// skipped, because most builds need none of them.
 pub(crate) fn of_build(headers: &HeaderMap) -> BTreeMap<String, Auth> {
     let sent = headers.get("X-Registry-Config").and_then(|value| {
         let text = value.to_str().ok()?.trim_end_matches('=');
@@ -41,7 +41,7 @@ pub(crate) fn of_build(headers: &HeaderMap) -> BTreeMap<String, Auth> {
         serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(&json).ok()
     });
     let mut sent = Vec::from_iter(sent.unwrap_or_default());
-    // The last of a domain wins. Docker Desktop keeps tokens that are not for registries below the address of Docker Hub.
+    // The last entry of a domain wins. Docker Desktop stores non-registry tokens under Docker Hub's address.
     sent.sort_by_key(|(address, _)| std::cmp::Reverse(address.len()));
     let read = |(address, json): (String, Box<RawValue>)| {
         let domain = match address.rsplit("://").next()?.split('/').next()? {
@@ -56,15 +56,15 @@ pub(crate) fn of_build(headers: &HeaderMap) -> BTreeMap<String, Auth> {
     sent.into_iter().filter_map(read).collect()
 }
 
-/// What a client says of a service's credentials.
+/// The credentials that a client sent for a service.
 pub(crate) enum Sent {
-    /// Nothing: they stay.
+    /// No header: the stored credentials stay.
     Nothing,
-    /// These, or that there are none: Docker's CLI sends `{}` when it has none.
+    /// New credentials, or `None` to clear them. Docker's CLI sends `{}` if it has none.
     Auth(Option<RegistryAuth>),
 }
 
-/// Credentials to keep with a service.
+/// The credentials to store with a service.
 pub(crate) fn of_service(headers: &HeaderMap) -> Result<Sent, ApiError> {
     let Some((text, auth)) = read(headers)? else {
         return Ok(Sent::Nothing);

@@ -1,4 +1,4 @@
-//! What the API stands on: the cluster, this host's volumes, and facts of this host.
+//! The API's backends: the cluster, this host's volumes, and information about this host.
 
 use crate::ApiError;
 use api_types::swarm::TlsInfo;
@@ -14,55 +14,56 @@ use model::node::Availability;
 use model::task::GenericResource;
 use tokio::io::DuplexStream;
 
-/// The swarm that this host is in, or not.
+/// This host's access to a swarm, whether or not it is a member of one.
 #[async_trait]
 pub trait Swarm: Send + Sync + 'static {
-    /// Carries out a change on the leader; returns when it is committed.
+    /// Applies a change on the leader and returns once it is committed.
     async fn write(&self, write: Write) -> Result<Written, ControlError>;
-    /// Answers from the state as of now, on any manager.
+    /// Reads the current state. Works on any manager.
     async fn query(&self, query: Query) -> Result<Found, ControlError>;
-    /// Makes a new cluster with this host as its first manager; with [`Init::force_new_cluster`] out of what it has of one.
+    /// Creates a cluster with this host as its first manager. With [`Init::force_new_cluster`], reuses the host's
+    /// state.
     async fn init(&self, request: Init) -> Result<NodeId, ControlError>;
-    /// Joins a cluster; the token says in which role.
+    /// Joins a cluster. The token determines the role.
     async fn join(&self, request: Join) -> Result<(), ControlError>;
     /// Leaves the cluster.
     async fn leave(&self, force: bool) -> Result<(), ControlError>;
-    /// This host's place, from its own memory.
+    /// This host's swarm membership, from local memory.
     fn local(&self) -> Local;
-    /// Logs of tasks from all hosts. An `Err` is a notice about what could not be had; it comes last.
+    /// Streams task logs from all hosts. An `Err` item reports logs that were unavailable, and comes last.
     async fn logs(
         &self,
         selector: LogSelector,
         options: LogOptions,
     ) -> Result<BoxStream<'static, Result<LogMessage, String>>, ControlError>;
-    /// A connection to the API of a node, which takes this host for a [`crate::Peer::Manager`].
+    /// Connects to the API of a node, which treats this host as a [`crate::Peer::Manager`].
     async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError>;
     /// The join tokens of workers and of managers.
     fn join_tokens(&self, cluster: &Cluster) -> (String, String);
-    /// A labelled join token as a host shows it.
+    /// The text of a labelled join token, as a joining host presents it.
     fn labelled_token(&self, cluster: &Cluster, token: &LabelledToken) -> String;
     /// The cluster's root of trust as clients see it.
     fn tls_info(&self, cluster: &Cluster) -> TlsInfo;
 }
 
-/// What `swarm init` asks for. Empty addresses are chosen by the backend.
+/// The options of `swarm init`. The backend chooses addresses that are empty.
 #[derive(Clone, Debug)]
 pub struct Init {
-    /// A manager goes on as the only one of its cluster. A host that is in none makes a new one.
+    /// Whether a manager continues as the only manager of its cluster. A host outside a cluster creates a new one.
     pub force_new_cluster: bool,
     /// `host:port`, an address, or an interface with a port.
     pub listen_addr: String,
-    /// The same; the port may be missing.
+    /// Like `listen_addr`, but the port is optional.
     pub advertise_addr: String,
-    /// An address or an interface for the packets of networks; empty for the one that managers are reached by.
+    /// An address or an interface for overlay traffic. If empty, the address that reaches the managers is used.
     pub data_path_addr: String,
-    /// What the operator wishes of the cluster.
+    /// The desired settings of the cluster.
     pub spec: ClusterSpec,
-    /// Of this node.
+    /// This node's availability.
     pub availability: Availability,
 }
 
-/// What `swarm join` asks for.
+/// The options of `swarm join`.
 #[derive(Clone, Debug)]
 pub struct Join {
     /// As in [`Init`].
@@ -71,15 +72,15 @@ pub struct Join {
     pub advertise_addr: String,
     /// As in [`Init`].
     pub data_path_addr: String,
-    /// Managers to ask, `host:port`.
+    /// The managers to contact, as `host:port`.
     pub remote_addrs: Vec<String>,
-    /// The token.
+    /// The join token.
     pub token: String,
-    /// Of this node.
+    /// This node's availability.
     pub availability: Availability,
 }
 
-/// This host's place in a swarm.
+/// This host's swarm membership.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
     /// `inactive`, `pending`, `active` or `error`.
@@ -90,25 +91,25 @@ pub struct Local {
     pub node_id: String,
     /// The advertised address without its port.
     pub node_addr: String,
-    /// This node is a manager that serves.
+    /// Whether this node is a manager that is serving requests.
     pub control_available: bool,
-    /// Managers as this node knows them: id and `host:port`.
+    /// The managers known to this node: ID and `host:port`.
     pub managers: Vec<(String, String)>,
-    /// What an operator should know of this node's addresses.
+    /// Warnings for the operator about this node's addresses.
     pub warnings: Vec<String>,
 }
 
 /// States of a host's membership, as `/info` names them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LocalState {
-    /// In no swarm.
+    /// Not in a swarm.
     #[default]
     Inactive,
-    /// On its way.
+    /// Joining or starting.
     Pending,
     /// In a swarm.
     Active,
-    /// Something is wrong.
+    /// The membership has failed.
     Error,
 }
 
@@ -131,39 +132,39 @@ pub trait Volumes: Send + Sync + 'static {
     async fn list(&self) -> Result<Vec<ListedVolume>, ApiError>;
     /// The volume of this name; 404 with Docker's `get NAME: no such volume`.
     async fn inspect(&self, name: &str) -> Result<Volume, ApiError>;
-    /// Makes a volume, or answers the one that has the name; without a name it gets one, and Docker's label of anonymous
-    /// ones. 400 for a name or an option that is none.
+    /// Creates a volume, or returns the existing one of that name. A volume without a name gets a generated one and
+    /// Docker's label for anonymous volumes. Fails with 400 for an invalid name or option.
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, ApiError>;
-    /// Removes a volume with its files. 404 when it is not there (not with `force`), 409 when a container has it.
+    /// Removes a volume and its files. Fails with 404 if it is missing (unless `force`), and 409 if it is in use.
     async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError>;
-    /// Removes volumes that no container has, those for which `wanted` says yes.
+    /// Removes the unused volumes that `wanted` selects.
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError>;
 }
 
 /// A volume in a list.
 #[derive(Clone, Debug)]
 pub struct ListedVolume {
-    /// As it is printed.
+    /// The volume as the API returns it.
     pub volume: Volume,
-    /// A container has it.
+    /// Whether a container uses the volume.
     pub in_use: bool,
 }
 
 /// Whether a volume is to be pruned.
 pub type WantedVolume = Box<dyn Fn(&Volume) -> bool + Send>;
 
-/// Facts of this host.
+/// Information about this host.
 #[async_trait]
 pub trait Host: Send + Sync + 'static {
-    /// `/info` without what the API itself knows (the swarm, counts of images and containers, generic resources).
+    /// `/info` without the parts that the API fills in (the swarm, image and container counts, generic resources).
     fn info(&self) -> system::Info;
-    /// Generic resources that this host was told that it has.
+    /// The generic resources configured for this host.
     fn generic_resources(&self) -> Vec<GenericResource> {
         Vec::new()
     }
     /// `/version`.
     fn version(&self) -> system::VersionInfo;
-    /// Random bytes for ids of requests and for names.
+    /// Random bits for request IDs and names.
     fn random(&self) -> u128;
     /// Nanoseconds since the Unix epoch.
     fn now(&self) -> i64;

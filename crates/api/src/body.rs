@@ -1,4 +1,4 @@
-//! Bodies: JSON in with a bound, JSON and streams out.
+//! HTTP bodies: size-limited JSON requests, and JSON and streaming responses.
 
 use crate::ApiError;
 use bytes::Bytes;
@@ -14,14 +14,14 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// A body of an answer.
+/// A response body.
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// Most JSON that a client may send: a service's spec has a few KiB, and 4 MiB is what managers take in one message.
+/// The size limit of a JSON request. A service spec has a few KiB, and managers accept messages of up to 4 MiB.
 pub(crate) const MAX_JSON: usize = 4 << 20;
 
-/// The body of a request. What no handler takes is read and thrown away: a client that is still sending would see a broken pipe
-/// instead of the answer that says why its request was refused.
+/// A request body. If no handler reads it, it is drained and discarded. Otherwise a client that is still sending would
+/// see a broken pipe instead of the error response.
 pub(crate) struct RequestBody(Option<Incoming>);
 
 impl RequestBody {
@@ -32,14 +32,14 @@ impl RequestBody {
     fn take(mut self) -> Incoming {
         self.0
             .take()
-            .expect("it is there until the value is consumed")
+            .expect("the body is present until the value is consumed")
     }
 }
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
         let left = self.0.take().filter(|body| !body.is_end_stream());
-        // Without a runtime the connection ends, too.
+        // If the runtime is gone, the connection closes anyway.
         if let (Some(body), Ok(runtime)) = (left, Handle::try_current()) {
             runtime.spawn(async move {
                 let mut chunks = Limited::new(body, MAX_JSON).into_data_stream();
@@ -49,14 +49,14 @@ impl Drop for RequestBody {
     }
 }
 
-/// The whole of `bytes`.
+/// A body that consists of `bytes`.
 pub(crate) fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into())
         .map_err(|never| match never {})
         .boxed_unsync()
 }
 
-/// A value as JSON with the line feed that Docker puts behind it.
+/// A value as JSON, followed by a line feed as in Docker.
 pub(crate) fn json_bytes(value: &impl Serialize) -> Body {
     let mut text = serde_json::to_vec(value).expect("types of api-types have string keys only");
     text.push(b'\n');
@@ -86,7 +86,7 @@ pub(crate) fn empty(status: StatusCode) -> Response<Body> {
     response
 }
 
-/// A stream of bytes of some type. Its headers leave at once.
+/// A streaming response with the given content type. The headers are sent immediately.
 pub(crate) fn stream(
     content_type: &'static str,
     items: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -122,7 +122,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     api_types::from_json(bytes).map_err(malformed)
 }
 
-/// JSON that does not fit its type.
+/// The error for JSON that does not match the expected type.
 pub(crate) fn malformed(error: api_types::DecodeError) -> ApiError {
     ApiError::bad_request(error.to_string())
 }
@@ -136,7 +136,7 @@ async fn read(headers: &HeaderMap, body: RequestBody) -> Result<Bytes, ApiError>
             .is_some()
         {
             let text = format!(
-                "the request body is too large: at most {} MiB of JSON are taken",
+                "the request body is too large: at most {} MiB of JSON are accepted",
                 MAX_JSON >> 20
             );
             ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
@@ -161,11 +161,11 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
     )))
 }
 
-/// Chunks of a body that may wait for whoever reads them: a few, since each has some 10 KiB.
+/// How many body chunks are buffered for the reader. The number is small because each has about 10 KiB.
 const WAITING_CHUNKS: usize = 16;
 
-/// The body as a stream of bytes, for tars. When the reader gives up, the rest is read and thrown away: a client that is
-/// still sending would see a broken pipe instead of the answer that says why.
+/// The body as a byte stream, for tar archives. If the reader stops early, the rest is drained and discarded. Otherwise
+/// a client that is still sending would see a broken pipe instead of the error response.
 pub(crate) fn incoming(body: RequestBody) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let (sender, receiver) = mpsc::channel(WAITING_CHUNKS);
     tokio::spawn(async move {

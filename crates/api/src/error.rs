@@ -1,4 +1,4 @@
-//! Errors as HTTP answers: a status and Docker's `{"message": …}`.
+//! Errors as HTTP responses: a status and Docker's `{"message": …}`.
 
 use crate::body::{Body, json_bytes};
 use api_types::ErrorResponse;
@@ -7,11 +7,11 @@ use http::{HeaderValue, Response, StatusCode, header};
 use images::ErrorKind;
 use model::control::ControlError;
 
-/// An error that becomes an HTTP answer.
+/// An error that becomes an HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// Status.
+    /// The HTTP status.
     pub status: StatusCode,
     /// What was wrong and what to do.
     pub message: String,
@@ -37,7 +37,7 @@ impl ApiError {
     pub fn internal(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
-    /// 501 for something that a client asked for by this name.
+    /// 501 for the unimplemented feature `what`.
     pub fn not_built(what: &str) -> ApiError {
         ApiError::new(
             StatusCode::NOT_IMPLEMENTED,
@@ -59,7 +59,7 @@ impl ApiError {
 }
 
 impl From<ControlError> for ApiError {
-    /// Status and text as Docker's daemon makes them of swarmkit's errors.
+    /// Uses the status and text that Docker's daemon derives from swarmkit's errors.
     fn from(error: ControlError) -> ApiError {
         let text = error.to_string();
         let rpc =

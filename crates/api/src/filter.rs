@@ -5,15 +5,15 @@ use api_types::Filters;
 use model::Labels;
 use regex::{Regex, RegexBuilder};
 
-/// A regular expression that needs more when it is made ready is no name's. Bytes.
+/// The size limit of a compiled regular expression, in bytes. No expression for names needs more.
 const MAX_EXPRESSION_BYTES: usize = 256 << 10;
 
-/// Ids and names of swarm objects match by their beginnings; labels by key or key and value.
+/// IDs and names of swarm objects match by prefix; labels match by key, or by key and value.
 pub(crate) fn object(filters: &Filters, id: &str, name: &str, labels: &Labels) -> bool {
     filters.prefix("id", id) && filters.prefix("name", name) && filters.labels("label", labels)
 }
 
-/// What a filter of names wants: the name itself, or a regular expression that is found in it. None stands for all names.
+/// The values of a name filter. Each matches exactly or as a regular expression. An empty list matches all names.
 pub(crate) struct Expressions(Vec<(String, Regex)>);
 
 impl Expressions {
@@ -23,12 +23,12 @@ impl Expressions {
             let mut expression = RegexBuilder::new(value);
             let expression = expression.size_limit(MAX_EXPRESSION_BYTES).build();
             let expression = expression.map_err(|error| {
-                // The first lines point at the place with blanks and a caret.
+                // The first lines only mark the position with spaces and a caret.
                 let why = error.to_string();
                 let why = why.lines().last().unwrap_or_default();
                 let why = why.trim_start_matches("error: ");
                 ApiError::bad_request(format!(
-                    "invalid filter '{filter}={value}': it is no regular expression ({why})"
+                    "invalid filter '{filter}={value}': it is not a valid regular expression ({why})"
                 ))
             })?;
             Ok((value.to_owned(), expression))
@@ -37,7 +37,7 @@ impl Expressions {
         Ok(Expressions(all?))
     }
 
-    /// Whether one of them matches.
+    /// Whether any value matches `name`.
     pub(crate) fn is_match(&self, name: &str) -> bool {
         let mut all = self.0.iter();
         self.0.is_empty() || all.any(|(plain, it)| plain == name || it.is_match(name))

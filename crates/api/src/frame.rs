@@ -16,7 +16,7 @@ pub(crate) fn frame(stream: LogStream, payload: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// A frame of the engine itself: clients print it as an error.
+/// A frame from the engine itself, which clients print as an error.
 pub(crate) fn system_error(text: &str) -> Bytes {
     let mut frame = BytesMut::with_capacity(8 + text.len());
     frame.put_u8(3);

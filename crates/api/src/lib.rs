@@ -1,7 +1,7 @@
-//! The Docker Engine HTTP API: JSON to model and back, streams.
+//! The Docker Engine HTTP API: conversion between JSON and the model, and streams.
 //!
-//! It knows no kernel, no Raft and no scheduling: what a host and a cluster can do stands behind
-//! [`backend`]'s traits. What is not built answers 501 and says so.
+//! This crate knows nothing of the kernel, Raft or scheduling; it reaches the host and the cluster through the traits
+//! in [`backend`]. Unimplemented features respond with 501 and a message that names them.
 #![forbid(unsafe_code)]
 
 mod address;

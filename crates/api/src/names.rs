@@ -1,6 +1,6 @@
-//! Names for services and containers that come without one.
+//! Generated names for unnamed services and containers.
 
-const MANNERS: [&str; 32] = [
+const ADJECTIVES: [&str; 32] = [
     "able", "bold", "brisk", "calm", "clear", "clever", "daring", "eager", "early", "fair", "fast",
     "fine", "fond", "frank", "free", "gentle", "glad", "grand", "keen", "kind", "lively", "lucid",
     "merry", "neat", "proud", "quick", "quiet", "ready", "sharp", "steady", "swift", "warm",
@@ -12,13 +12,13 @@ const BIRDS: [&str; 32] = [
     "tern", "wren",
 ];
 
-/// A name made of random bits: two words and a number, so that two hardly ever meet.
+/// Generates a name from random bits: two words and a number, so that collisions are rare.
 pub(crate) fn generate(random: u128) -> String {
     let pick =
         |words: &[&'static str; 32], shift: u32| words[(random >> shift) as usize % words.len()];
     format!(
         "{}-{}-{}",
-        pick(&MANNERS, 0),
+        pick(&ADJECTIVES, 0),
         pick(&BIRDS, 16),
         (random >> 32) % 10_000
     )

@@ -1,10 +1,10 @@
-//! Refuses requests that a web page of another site makes. A browser sends simple POSTs and opens websockets without asking the
-//! server first, so without this any page could use a daemon that the visitor's browser reaches.
+//! Refuses cross-origin requests from web pages. A browser sends simple POSTs and opens websockets without a preflight
+//! request, so without this check any page could use a daemon that the visitor's browser can reach.
 
 use crate::ApiError;
 use http::{Request, StatusCode, header};
 
-/// Passes a request without `Origin`, and one that names the address that it was sent to, as websocket libraries do.
+/// Accepts a request without `Origin`, or whose `Origin` is the address that it was sent to, as in websocket libraries.
 pub(crate) fn check<B>(request: &Request<B>) -> Result<(), ApiError> {
     let headers = request.headers();
     let host = match request.uri().authority() {
@@ -15,7 +15,7 @@ pub(crate) fn check<B>(request: &Request<B>) -> Result<(), ApiError> {
         let origin = String::from_utf8_lossy(origin.as_bytes());
         if !host.is_some_and(|host| is_same(&origin, host)) {
             let text = format!(
-                "requests of web pages are refused, and this one has the Origin {origin:?}: a proxy that has checked it must remove the header"
+                "requests from web pages are refused, and this one has the Origin {origin:?}: a proxy that has checked it must remove the header"
             );
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }

@@ -1,4 +1,4 @@
-//! Patterns of images' names, as Go's `path.Match` and so Docker reads them: `team/*:1.?`, `app:[^a-z]*`.
+//! Image name patterns in the syntax of Go's `path.Match`, which Docker uses: `team/*:1.?`, `app:[^a-z]*`.
 
 use std::fmt::Write as _;
 use std::iter::Peekable;
@@ -17,7 +17,7 @@ impl Pattern {
         let regex = translate(text).and_then(|regex| Regex::new(&regex).ok());
         regex.map(Self).ok_or_else(|| {
             ApiError::bad_request(format!(
-                "invalid filter '{filter}={text}': syntax error in pattern (write a [ that stands for itself as \\[)"
+                "invalid filter '{filter}={text}': syntax error in pattern (write a literal [ as \\[)"
             ))
         })
     }
@@ -43,7 +43,7 @@ fn translate(pattern: &str) -> Option<String> {
     Some(regex)
 }
 
-/// The rest of `[a-z]`, after its bracket. It holds at least one range.
+/// Translates the rest of `[a-z]` after its opening bracket. A class has at least one range.
 fn class(rest: &mut Peekable<Chars<'_>>, regex: &mut String) -> Option<()> {
     regex.push('[');
     if rest.next_if_eq(&'^').is_some() {

@@ -1,23 +1,23 @@
-//! Who is at the other end of a connection, and what he may ask.
+//! The peer of a connection, and the requests that it may make.
 
 use crate::ApiError;
 use crate::router::Call;
 use http::{Method, StatusCode};
 
-/// One end of a connection.
+/// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// Who was let in at a socket of this host: he may do everything.
+    /// A client that was admitted at one of this host's sockets. It may do everything.
     Client,
-    /// A manager, through a tunnel. It decides what tasks run, and may look into them; the rest of the host is not its.
+    /// A manager, through a tunnel. It decides which tasks run and may access them, but not the rest of the host.
     Manager {
-        /// This host lets services have privileges.
+        /// Whether this host allows privileged services.
         allows_privileged: bool,
     },
 }
 
 impl Peer {
-    /// Refuses what this peer may not ask.
+    /// Refuses requests that this peer may not make.
     pub(crate) fn admit(self, call: &Call, method: &Method, path: &[&str]) -> Result<(), ApiError> {
         if self == Peer::Client {
             return Ok(());
@@ -31,7 +31,7 @@ impl Peer {
             }
             ("GET", ["exec", id, "json"]) | ("POST", ["exec", id, "start" | "resize"]) => {
                 let exec = call.engine()?.inspect_exec(id)?;
-                // A client of this host may have made it, and the task's `ExecIDs` name it.
+                // A local client may have created the exec, and the task's `ExecIDs` reveal its ID.
                 if exec.config.privileged {
                     self.admit_privileges()?;
                 }
@@ -39,11 +39,11 @@ impl Peer {
             }
             _ => {
                 return Err(forbidden(
-                    "a manager may only inspect, exec, attach, copy, and ask for stats and top of tasks: use the node's own socket for the rest",
+                    "a manager may only inspect, exec, attach, copy, and request stats and top of tasks: use the node's own socket for anything else",
                 ));
             }
         };
-        // By the whole id: a name may be another container's by the time that the handler looks.
+        // Require the full ID: a name may belong to another container by the time the handler resolves it.
         let found = call.engine()?.inspect(&id);
         match found {
             Ok(container) if container.record.id == id && container.record.config.managed => Ok(()),
@@ -53,13 +53,13 @@ impl Peer {
         }
     }
 
-    /// Refuses a peer that may have no privileged exec.
+    /// Refuses a peer that may not run a privileged exec.
     pub(crate) fn admit_privileges(self) -> Result<(), ApiError> {
         match self {
             Peer::Manager {
                 allows_privileged: false,
             } => Err(forbidden(
-                "this node gives a manager no privileges: its daemon needs --allow-privileged-services",
+                "this node does not allow privileged access by a manager: its daemon needs --allow-privileged-services",
             )),
             _ => Ok(()),
         }

@@ -4,7 +4,7 @@ use crate::ApiError;
 use api_types::{Filters, Timestamp};
 use std::collections::BTreeMap;
 
-/// Parameters of a request. The first of several equal ones counts, but for [`Query::all`].
+/// The parameters of a request. The first value of a repeated key applies, except in [`Query::all`].
 pub(crate) struct Query(BTreeMap<String, Vec<String>>);
 
 impl Query {
@@ -34,7 +34,7 @@ impl Query {
         !matches!(value.as_str(), "" | "0" | "no" | "false" | "none")
     }
 
-    /// Go's `strconv.ParseBool`; nothing is false.
+    /// Go's `strconv.ParseBool`; a missing value is false.
     pub(crate) fn boolean(&self, key: &str) -> Result<bool, ApiError> {
         match self.get(key) {
             "" | "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
@@ -55,7 +55,7 @@ impl Query {
         }
     }
 
-    /// Filters with the keys in `allowed` only.
+    /// Parses the filters, and rejects keys that are not in `allowed`.
     pub(crate) fn filters(&self, allowed: &[&str]) -> Result<Filters, ApiError> {
         let bad = |error: api_types::filters::FilterError| ApiError::bad_request(error.to_string());
         let filters = Filters::parse(self.get("filters")).map_err(bad)?;
@@ -90,7 +90,7 @@ pub(crate) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
     Ok(Some(Timestamp::new(seconds, nanos).unix_nanos()))
 }
 
-/// `%41` and `+` to bytes; what is not UTF-8 then is replaced.
+/// Decodes `%41` and `+`. Invalid UTF-8 in the result is replaced.
 pub(crate) fn decode(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());

@@ -1,5 +1,5 @@
-//! Requests that are no HTTP, or whose address HTTP does not allow, never reach the router: hyper refuses them with an
-//! empty body. This gives them Docker's error body with the reason.
+//! Requests that are not valid HTTP, or have an invalid URI, never reach the router: hyper rejects them with an empty
+//! body. This module adds Docker's error body with the reason.
 
 use hyper::rt::{Read, ReadBufCursor, Write};
 use std::io::{self, IoSlice};
@@ -8,22 +8,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
-/// What hyper's own refusals begin with. Until the first request of a connection has reached the router, nothing else
-/// can be written that begins so.
+/// The prefix of hyper's own error responses. Until a connection's first request has reached the router, no other
+/// write can start with it.
 const REFUSAL: &[u8] = b"HTTP/1.1 4";
 
-/// A connection whose first answer may be hyper's refusal. Later ones are left as they are: a client that has spoken
-/// HTTP once goes on doing so.
+/// A connection whose first response may be hyper's rejection. Later responses are left alone, because a client that
+/// has sent one valid request keeps doing so.
 pub(crate) struct Explained<S> {
     inner: S,
-    /// A request has reached the router: from now on nothing is touched.
+    /// Set once a request has reached the router. Writes pass through unchanged from then on.
     served: Arc<AtomicBool>,
-    /// What is still to be written in place of the refusal.
+    /// The unwritten rest of the replacement response.
     left: Option<Vec<u8>>,
 }
 
 impl<S> Explained<S> {
-    /// `served` is set by who serves the first request.
+    /// The caller sets `served` when it serves the first request.
     pub(crate) fn new(inner: S, served: Arc<AtomicBool>) -> Explained<S> {
         Explained {
             inner,
@@ -33,7 +33,7 @@ impl<S> Explained<S> {
     }
 }
 
-/// The refusal with a body; none when `written` is something else.
+/// Adds a body to hyper's rejection. Returns `None` if `written` is something else.
 fn explained(written: &[u8]) -> Option<Vec<u8>> {
     let line = written.strip_prefix(b"HTTP/1.1 ")?;
     let line = line.split(|byte| *byte == b'\r').next()?;
@@ -42,7 +42,7 @@ fn explained(written: &[u8]) -> Option<Vec<u8>> {
         "414" => "the request's address is too long",
         "431" => "the request's headers are too large",
         _ => {
-            "malformed HTTP request: characters such as blanks in its address must be percent-encoded"
+            "malformed HTTP request: characters such as spaces in its address must be percent-encoded"
         }
     };
     let body = format!("{{\"message\":\"{reason}\"}}\n");
@@ -54,7 +54,7 @@ fn explained(written: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl<S: Write + Unpin> Explained<S> {
-    /// Whether `first` is a refusal or the rest of one; then it is written in place of all `length` bytes.
+    /// If `first` is a rejection or the rest of one, writes the replacement instead of all `length` bytes.
     fn poll_refusal(
         &mut self,
         cx: &mut Context<'_>,

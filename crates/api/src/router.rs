@@ -1,4 +1,4 @@
-//! Which handler answers which path.
+//! Routes requests to their handlers.
 
 use crate::body::{self, Body, RequestBody};
 use crate::hijack::Connection;
@@ -25,17 +25,22 @@ pub(crate) struct Call {
     pub(crate) query: Query,
     pub(crate) headers: HeaderMap,
     pub(crate) body: RequestBody,
-    /// The connection itself, when the client asks for it.
+    /// The connection, if the client requests an upgrade.
     pub(crate) upgrade: Option<OnUpgrade>,
-    /// The same for one that does not; none when other requests share it.
+    /// The connection, for a client that requests no upgrade. `None` if other requests share it.
     pub(crate) connection: Option<Connection>,
     pub(crate) peer: Peer,
 }
 
 impl Call {
-    /// What runs this host's containers.
+    /// The engine that runs this host's containers.
     pub(crate) fn engine(&self) -> Result<engine::Engine, ApiError> {
-        let none = || ApiError::new(StatusCode::NOT_IMPLEMENTED, "this API runs no containers");
+        let none = || {
+            ApiError::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "this API cannot run containers",
+            )
+        };
         self.api.engine.clone().ok_or_else(none)
     }
 }
@@ -77,7 +82,7 @@ pub(crate) async fn route(
         "services" => services(call, &parts.method, &segments).await,
         "secrets" | "configs" => secrets_and_configs(call, &parts.method, &segments).await,
         "tasks" | "nodes" | "swarm" => cluster(call, &parts.method, &segments).await,
-        "images" | "distribution" => pictures(call, &parts.method, &segments).await,
+        "images" | "distribution" => image_routes(call, &parts.method, &segments).await,
         _ => host(call, &parts.method, &segments).await,
     }
 }
@@ -141,8 +146,12 @@ async fn secrets_and_configs(
     }
 }
 
-/// Names of images have slashes in them, so the verb is the last part.
-async fn pictures(call: Call, method: &Method, path: &[&str]) -> Result<Response<Body>, ApiError> {
+/// Image names contain slashes, so the verb is the last path segment.
+async fn image_routes(
+    call: Call,
+    method: &Method,
+    path: &[&str],
+) -> Result<Response<Body>, ApiError> {
     match (method.as_str(), path) {
         ("GET", ["images", "json"]) => images::list(call),
         ("POST", ["images", "create"]) => images::create(call).await,
@@ -221,7 +230,7 @@ async fn host(call: Call, method: &Method, path: &[&str]) -> Result<Response<Bod
         ("POST", ["volumes", "prune"]) => volumes::prune(call).await,
         ("GET", ["volumes", name]) => volumes::inspect(call, name).await,
         ("DELETE", ["volumes", name]) => volumes::remove(call, name).await,
-        // There are none, and nothing makes one.
+        // There are no plugins, and none can be installed.
         ("GET", ["plugins"]) => Ok(body::json(&[(); 0])),
         ("GET", ["networks"]) => networks::list(call).await,
         ("POST", ["networks", "create"]) => networks::create(call).await,

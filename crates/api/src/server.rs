@@ -1,4 +1,4 @@
-//! The HTTP server: connections of any kind, one answer per request.
+//! The HTTP server, which serves connections of any transport.
 
 use crate::address::Lenient;
 use crate::backend::{Host, Swarm, Volumes};
@@ -26,12 +26,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 
-/// After the word to stop, requests under way get this long; streams that follow something never end by themselves.
+/// The grace period for requests in progress at shutdown. It is needed because following streams never end.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// A pause after the process ran out of file descriptors, so that accepting does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the API serves. Cheap to clone.
+/// The backends that the API serves. Cheap to clone.
 #[derive(Clone)]
 pub struct Api {
     /// The swarm.
@@ -40,13 +40,13 @@ pub struct Api {
     pub volumes: Arc<dyn Volumes>,
     /// This host.
     pub host: Arc<dyn Host>,
-    /// What runs this host's containers. Without it the routes of clusters and images are served, which needs no root.
+    /// The engine that runs this host's containers. Without it, cluster and image routes still work, and need no root.
     pub engine: Option<engine::Engine>,
-    /// What builds images; it needs the engine.
+    /// The image builder, which needs the engine.
     pub builds: Option<crate::Builds>,
     /// This host's images.
     pub images: Images,
-    /// What happens.
+    /// The event hub.
     pub events: EventHub,
 }
 
@@ -61,7 +61,7 @@ pub async fn serve(api: Api, listener: UnixListener, stop: CancellationToken) {
     serve_connections(api, accepted, Peer::Client, stop).await;
 }
 
-/// Serves `api` on `connections`, which are all of this kind of `peer`, until `stop`.
+/// Serves `api` on `connections` until `stop`. Every connection is treated as coming from `peer`.
 pub async fn serve_connections<C>(
     api: Api,
     connections: impl Stream<Item = io::Result<C>>,

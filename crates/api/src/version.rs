@@ -1,4 +1,4 @@
-//! Versions of the API: the prefix of paths, and the headers of every answer.
+//! API versions: the path prefix, and the headers of every response.
 
 use crate::{ApiError, ENGINE_VERSION};
 use api_types::{API_VERSION, MIN_API_VERSION};
@@ -15,7 +15,7 @@ impl Version {
     }
 }
 
-/// The version that a path names (ours without one), and the path behind it.
+/// Splits a path into its version (the newest, if it has none) and the rest.
 pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
     let newest = Version::parse(API_VERSION).expect("a version");
     let oldest = Version::parse(MIN_API_VERSION).expect("a version");
@@ -41,7 +41,7 @@ pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
     Ok((version, rest))
 }
 
-/// What Docker's version middleware puts on every answer.
+/// Adds the headers that Docker's version middleware puts on every response.
 pub(crate) fn add_headers(headers: &mut HeaderMap) {
     let server = format!("Starling/{ENGINE_VERSION} (linux)");
     headers.insert(

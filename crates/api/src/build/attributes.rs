@@ -1,5 +1,5 @@
-//! The attributes of BuildKit's front end for Dockerfiles. Those that are unknown are passed over, as the protocol wants: clients
-//! add notes of their own.
+//! The attributes of BuildKit's Dockerfile frontend. Unknown attributes are ignored, as the protocol requires, because
+//! clients add their own.
 
 use super::options::{self, list, number};
 use api_types::StringMap;
@@ -62,7 +62,7 @@ pub(super) fn read(
     }
     match (frontend, some("source")) {
         ("dockerfile.v0", _) => {}
-        // The builder knows which images it stands in for.
+        // The builder knows which frontend images it can substitute for.
         ("gateway.v0", Some(image)) => drop(request.args.insert("BUILDKIT_SYNTAX".into(), image)),
         _ => {
             return Err(Error::unsupported(format!(
@@ -82,7 +82,7 @@ pub(super) fn is_check(attributes: &StringMap) -> Result<bool> {
         None => Ok(false),
         Some("lint") => Ok(true),
         Some(other) => Err(Error::unsupported(format!(
-            "--call={other} is not supported: there are build and check"
+            "--call={other} is not supported: use build or check"
         ))),
     }
 }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_built_is_named() {
+    fn unsupported_attributes_are_named() {
         for (frontend, text, words) in [
             ("other.v1", "", "other.v1"),
             ("dockerfile.v0", "attest:sbom=", "sbom"),

@@ -1,6 +1,6 @@
-//! The service `LLBBridge`, without LLB: the only graphs that are known name a result or a remote context.
+//! The `LLBBridge` service, without LLB: the only supported graphs name a result or a remote context.
 
-use super::control::Door;
+use super::control::BuildServer;
 use super::job::{Job, once};
 use super::report::{self, status};
 use super::{attributes, policy};
@@ -13,7 +13,7 @@ use buildkit::{Message, Status};
 use images::Digest;
 use std::sync::PoisonError;
 
-const BRIDGE_ABILITIES: &[&str] = &[
+const BRIDGE_CAPS: &[&str] = &[
     "solve.base",
     "return",
     "returnmap",
@@ -25,14 +25,14 @@ const BRIDGE_ABILITIES: &[&str] = &[
     "gateway.evaluate",
     "gateway.solve.evaluate",
 ];
-/// The two caches are refused by name when they are asked for. A client that missed them here would drop them without a word.
-const BUILDER_ABILITIES: &[&str] = &[
+/// The two caches are advertised so that using them fails explicitly. Otherwise clients would drop them silently.
+const BUILDER_CAPS: &[&str] = &[
     "exporter.multiple",
     "gc.freespacefilter",
     "cache.gha",
     "cache.s3",
 ];
-/// Before the id of a result, as the source of a graph.
+/// The prefix of a result ID that is used as the source of a graph.
 const RESULT_SCHEME: &str = "starling-result://";
 
 pub(super) fn pong(worker: WorkerRecord) -> PongResponse {
@@ -45,37 +45,37 @@ pub(super) fn pong(worker: WorkerRecord) -> PongResponse {
             .collect()
     };
     PongResponse {
-        frontend_api_caps: enabled(BRIDGE_ABILITIES),
-        llb_caps: enabled(&[BUILDER_ABILITIES, policy::ABILITIES].concat()),
+        frontend_api_caps: enabled(BRIDGE_CAPS),
+        llb_caps: enabled(&[BUILDER_CAPS, policy::CAPS].concat()),
         workers: vec![worker],
     }
 }
 
 pub(super) async fn solve(
-    door: &Door,
+    server: &BuildServer,
     job: &Job,
     call: BridgeSolveRequest,
 ) -> Result<BridgeSolveResponse, Status> {
     tokio::select! {
         biased;
         why = once(&job.ended) => Err(why),
-        result = build(door, job, call) => Ok(BridgeSolveResponse { result: Some(result.map_err(status)?) }),
+        result = build(server, job, call) => Ok(BridgeSolveResponse { result: Some(result.map_err(status)?) }),
     }
 }
 
-async fn build(door: &Door, job: &Job, call: BridgeSolveRequest) -> Result<BridgeResult> {
+async fn build(server: &BuildServer, job: &Job, call: BridgeSolveRequest) -> Result<BridgeResult> {
     if let Some(id) = call.definition.as_ref().and_then(policy::remote_context) {
         return Ok(BridgeResult {
             reference: Some(Ref { id, def: None }),
             ..BridgeResult::default()
         });
     }
-    let request = job.request(door, &call).await?;
-    let client = job.client(door, &call.frontend_opt).await?;
-    let (builder, progress) = (&door.builds.builder, job.feed.progress());
+    let request = job.request(server, &call).await?;
+    let client = job.client(server, &call.frontend_opt).await?;
+    let (builder, progress) = (&server.builds.builder, job.feed.progress());
     if attributes::is_check(&call.frontend_opt)? {
         let checked = client
-            .attends(builder.check(request, client.clone(), &progress))
+            .while_connected(builder.check(request, client.clone(), &progress))
             .await?;
         let metadata = report::checked(&checked)
             .into_iter()
@@ -86,7 +86,7 @@ async fn build(door: &Door, job: &Job, call: BridgeSolveRequest) -> Result<Bridg
         });
     }
     let solved = client
-        .attends(builder.solve(request, client.clone(), &progress))
+        .while_connected(builder.solve(request, client.clone(), &progress))
         .await?;
     let metadata = [(
         "containerimage.config".to_owned(),
@@ -94,7 +94,7 @@ async fn build(door: &Door, job: &Job, call: BridgeSolveRequest) -> Result<Bridg
     )]
     .into();
     let mut results = job.results.lock().unwrap_or_else(PoisonError::into_inner);
-    let id = format!("{}/{}", job.asked.reference, results.len());
+    let id = format!("{}/{}", job.solve_request.reference, results.len());
     results.push(solved);
     Ok(BridgeResult {
         reference: Some(Ref {
@@ -106,25 +106,25 @@ async fn build(door: &Door, job: &Job, call: BridgeSolveRequest) -> Result<Bridg
     })
 }
 
-/// Nothing here is lazy: a result that has an id is built.
-pub(super) fn evaluate(door: &Door, request: &EvaluateRequest) -> Result<()> {
-    result(door, &request.reference).map(drop)
+/// Evaluation is never lazy: a result that has an ID is already built.
+pub(super) fn evaluate(server: &BuildServer, request: &EvaluateRequest) -> Result<()> {
+    result(server, &request.reference).map(drop)
 }
 
-pub(super) fn result(door: &Door, id: &str) -> Result<Solved> {
+pub(super) fn result(server: &BuildServer, id: &str) -> Result<Solved> {
     let found = id.rsplit_once('/').and_then(|(job, number)| {
-        let job = door.jobs.get(job)?;
+        let job = server.jobs.get(job)?;
         let results = job.results.lock().unwrap_or_else(PoisonError::into_inner);
         results.get(number.parse::<usize>().ok()?).cloned()
     });
     found.ok_or_else(|| {
         Error::not_found(format!(
-            "the result {id:?} of another build is gone: build again"
+            "the result {id:?} of another build no longer exists: build again"
         ))
     })
 }
 
-/// What the client sends back when the result is another build's context: a source, and the last step that every graph has.
+/// The graph that the client sends back to use the result as another build's context: a source and the terminal op.
 fn graph(id: &str) -> Definition {
     let source = SourceOp {
         identifier: format!("{RESULT_SCHEME}{id}"),
@@ -158,7 +158,11 @@ fn graph(id: &str) -> Definition {
 }
 
 /// The result that a [`graph`] names.
-pub(super) fn input(door: &Door, name: &str, graph: Option<&Definition>) -> Result<Solved> {
+pub(super) fn input(
+    server: &BuildServer,
+    name: &str,
+    graph: Option<&Definition>,
+) -> Result<Solved> {
     let graph = graph.ok_or_else(|| Error::invalid(format!("the input {name:?} was not sent")))?;
     if let [source, _] = graph.def.as_slice()
         && let Ok(Op {
@@ -167,7 +171,7 @@ pub(super) fn input(door: &Door, name: &str, graph: Option<&Definition>) -> Resu
         }) = Op::decode(source.clone())
         && let Some(id) = source.identifier.strip_prefix(RESULT_SCHEME)
     {
-        return result(door, id);
+        return result(server, id);
     }
     Err(no_llb())
 }

@@ -1,4 +1,4 @@
-//! What the builder keeps, for `/system/df` and `/build/prune` and for their twins in gRPC.
+//! The build cache, for `/system/df`, `/build/prune` and their gRPC equivalents.
 
 use super::Builds;
 use crate::body::{Body, json};
@@ -26,7 +26,7 @@ const FIELDS: [&str; 8] = [
     "shared",
     "private",
 ];
-/// The others. `docker system prune` sends those for labels to each kind of thing.
+/// The other accepted filters. `docker system prune` sends the label filters for every object type.
 const OTHER_FILTERS: [&str; 4] = ["until", "unused-for", "label", "label!"];
 
 /// `BuildCache` of `/system/df`.
@@ -70,7 +70,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     }))
 }
 
-/// None when a label is asked for, which no record has.
+/// Returns `None` if a label filter is set, because no record has labels.
 fn read(query: &Query) -> Result<Option<Prune>, ApiError> {
     let mut filters = query.filters(&[&FIELDS[..], &OTHER_FILTERS].concat())?;
     for age in filters.clone().values("unused-for") {
@@ -119,7 +119,7 @@ async fn remove(api: &Api, builds: &Builds, prune: Prune) -> Result<Vec<Record>>
     Ok(records)
 }
 
-/// Bytes. A layer that an image has stays on the disk.
+/// The reclaimed bytes. A layer that an image uses stays on disk.
 fn reclaimed(records: &[Record]) -> u64 {
     records
         .iter()
@@ -164,7 +164,7 @@ pub(super) async fn prune_records(
         .collect())
 }
 
-/// Clients send an empty one for none.
+/// Drops empty filters, which clients send to mean no filter.
 fn conditions(mut filters: Vec<String>) -> Vec<String> {
     filters.retain(|filter| !filter.is_empty());
     filters

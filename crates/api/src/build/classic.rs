@@ -1,10 +1,10 @@
 //! `POST /build` and `/build/cancel`.
 
 use super::Builds;
-use super::board::PATIENCE;
 use super::client::Client;
 use super::feed::{Feed, Timed};
 use super::query::{self, SECOND_REQUEST};
+use super::rendezvous::RENDEZVOUS_TIMEOUT;
 use super::text::{self, Text};
 use super::trace::Trace;
 use crate::body::{self, Body, RequestBody, incoming};
@@ -25,15 +25,15 @@ use tokio_util::io::StreamReader;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How other requests reach a build.
+/// A handle through which other requests reach a build.
 #[derive(Clone)]
 pub(super) struct Handle {
     cancel: CancellationToken,
-    /// Takes the context. It is closed when the build is over.
+    /// The channel for the build context. It is closed when the build ends.
     context: mpsc::Sender<RequestBody>,
 }
 
-/// What a build has made, and the arguments that it had no use for.
+/// The output of a build, and its unused build arguments.
 type Built = (Exported, Vec<String>);
 
 pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
@@ -41,7 +41,7 @@ pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
     if let Some((SECOND_REQUEST, id)) = call.query.get("buildid").split_once(':') {
         let build = builds.named.wait(id).await?;
         if build.context.send(call.body).await.is_ok() {
-            // An answer would make the client stop sending.
+            // A response would make the client stop sending.
             build.context.closed().await;
         }
         return Ok(body::empty(StatusCode::OK));
@@ -51,11 +51,11 @@ pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
         "2" => Style::Trace(Trace::default()),
         _ => Style::Text(Text::default()),
     };
-    // A task of its own does not wait for a slow client, and ends when he goes.
+    // A separate task is not blocked by a slow client. It is aborted when the client disconnects.
     let task = AbortOnDropHandle::new(tokio::spawn({
         let feed = feed.clone();
         async move {
-            let built = carry_out(builds, call, &feed).await;
+            let built = run_build(builds, call, &feed).await;
             feed.close();
             built
         }
@@ -73,12 +73,12 @@ pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
                 stream::iter(id.map(|line| Ok(progress_line(&line)))),
             ))
         }
-        // What led to a failure is shown after all.
+        // A quiet build that fails still shows its output.
         failed => answer(feed, style, async { failed }).await,
     }
 }
 
-/// A build that is over already is no error: clients ask whenever they give up.
+/// Cancelling a finished build is not an error, because clients send this request whenever they give up.
 pub(crate) fn cancel(call: &Call) -> Result<Response<Body>, ApiError> {
     let id = call.query.get("id");
     if id.is_empty() {
@@ -91,10 +91,10 @@ pub(crate) fn cancel(call: &Call) -> Result<Response<Body>, ApiError> {
 }
 
 fn joined(task: Result<Result<Built>, tokio::task::JoinError>) -> Result<Built> {
-    task.map_err(Error::because("the build ended badly"))?
+    task.map_err(Error::because("the build ended unexpectedly"))?
 }
 
-async fn carry_out(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
+async fn run_build(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
     let Call {
         api,
         query,
@@ -102,7 +102,7 @@ async fn carry_out(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
         body,
         ..
     } = call;
-    // First of all, so that a large context does not hide why it was refused.
+    // Start reading first, so that a large context does not hide an error response.
     let mut context = reader(body);
     let (cancel, (sender, mut second)) = (CancellationToken::new(), mpsc::channel(1));
     let handle = Handle {
@@ -110,23 +110,24 @@ async fn carry_out(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
         context: sender,
     };
     let id = Some(query.get("buildid")).filter(|id| !id.is_empty());
-    let _posted = id.map(|id| builds.named.post(id, handle)).transpose()?;
+    let _registration = id.map(|id| builds.named.register(id, handle)).transpose()?;
     let (request, export) = query::read(&query)?;
     let work = async {
         if query.get("remote") == SECOND_REQUEST {
-            let body = tokio::time::timeout(PATIENCE, second.recv())
+            let body = tokio::time::timeout(RENDEZVOUS_TIMEOUT, second.recv())
                 .await
                 .ok()
                 .flatten();
-            context = reader(
-                body.ok_or_else(|| Error::invalid("the request with the context did not come"))?,
-            );
+            context =
+                reader(body.ok_or_else(|| {
+                    Error::invalid("the request with the context did not arrive")
+                })?);
         }
         let client = Client::find(&builds, query.get("session"), &Default::default()).await?;
         let client = Arc::new(client.with_request(context, auth::of_build(&headers)));
         let progress = feed.progress();
         let solved = client
-            .attends(builds.builder.solve(request, client.clone(), &progress))
+            .while_connected(builds.builder.solve(request, client.clone(), &progress))
             .await?;
         let exported = builds
             .export(&api, &solved, &export, &client, &progress)
@@ -143,7 +144,7 @@ fn reader(body: RequestBody) -> Reader {
     Box::pin(StreamReader::new(Box::pin(incoming(body))))
 }
 
-/// What fails before its first line answers with the error's status.
+/// Streams the response. A build that fails before its first line responds with the error's HTTP status.
 async fn answer(
     feed: Feed,
     style: Style,
@@ -181,14 +182,14 @@ async fn answer(
                 .boxed()
         }
     };
-    // Docker's library for Python takes each chunk for one line.
+    // Docker's Python library treats each chunk as one line.
     let lines = lines
         .flat_map(stream::iter)
         .map(|line| Ok(progress_line(&line)));
     Ok(body::stream("application/json", lines))
 }
 
-/// What the lines of the answer carry.
+/// The format of the response lines.
 enum Style {
     Text(Text),
     /// `version=2`: the messages of gRPC's `Status`.
@@ -218,7 +219,7 @@ fn aux(id: &str, value: Value) -> ProgressMessage {
     }
 }
 
-/// Clients exit with its code.
+/// The final error line. Clients use its code as their exit code.
 fn failure(error: Error) -> ProgressMessage {
     let code = match error.kind {
         ErrorKind::Exited { code, .. } => code.into(),

@@ -1,4 +1,4 @@
-//! The client of a build, as the builder asks things of it.
+//! The builder's interface to the client of a build.
 
 use super::Builds;
 use super::directory::Directory;
@@ -29,21 +29,21 @@ use tokio_util::task::AbortOnDropHandle;
 /// The name of the upload that is the body of `POST /build`.
 pub(super) const BODY: &str = "body";
 
-/// What came with the request, and the sessions that have the rest.
+/// The data that came with the build request, and the sessions that provide the rest.
 #[derive(Default)]
 pub(super) struct Client {
     session: Option<Link>,
-    /// Directories that several builds read from one session of their own.
+    /// The dedicated sessions of directories that several builds share.
     shared: BTreeMap<String, Link>,
-    /// Of directories that have another key than their session.
+    /// The keys of directories whose key differs from their session's.
     keys: StringMap,
     body: Mutex<Option<Reader>>,
-    /// By the registry's domain.
+    /// Credentials by registry domain.
     credentials: BTreeMap<String, Auth>,
 }
 
 impl Client {
-    /// Waits for the session, unless its id is empty, and for those that the attributes name.
+    /// Waits for the session, unless its ID is empty, and for the sessions that the attributes name.
     pub(super) async fn find(
         builds: &Builds,
         session: &str,
@@ -73,8 +73,8 @@ impl Client {
         }
     }
 
-    /// Does `work` as long as the session is open.
-    pub(super) fn attends<T>(
+    /// Runs `work`, and cancels it if the session closes.
+    pub(super) fn while_connected<T>(
         &self,
         work: impl Future<Output = builder::Result<T>>,
     ) -> impl Future<Output = builder::Result<T>> {
@@ -83,7 +83,7 @@ impl Client {
             .as_ref()
             .map(|link| link.closed.clone())
             .unwrap_or_default();
-        // A build's state is large, and would be copied into each future around this one.
+        // The build future is large. Unboxed, it would be copied into each enclosing future.
         let work = Box::pin(work);
         async move {
             let done = closed.run_until_cancelled(work).await;
@@ -92,7 +92,7 @@ impl Client {
     }
 
     fn link(&self) -> io::Result<&Link> {
-        let text = "this client has no session, which that needs: use `starling build` or `docker buildx build`";
+        let text = "this feature needs a session, and this client has none: use `starling build` or `docker buildx build`";
         self.session
             .as_ref()
             .ok_or_else(|| io::Error::new(io::ErrorKind::Unsupported, text))
@@ -109,7 +109,7 @@ impl Client {
         Ok(self.link()?.channel.open(method, metadata))
     }
 
-    /// None when the client has no such thing, or none of its kind.
+    /// Requests an item from the client. Returns `None` if the client lacks the item or does not implement the method.
     pub(super) async fn ask<A: Message + Default>(
         &self,
         method: &'static str,
@@ -132,7 +132,7 @@ impl Client {
     }
 }
 
-/// What a client has answered, without gRPC's wrapping.
+/// Converts a client's gRPC error into an I/O error.
 pub(super) fn failed(status: Status) -> io::Error {
     let kind = match status.code() {
         Code::NotFound => io::ErrorKind::NotFound,
@@ -161,7 +161,7 @@ impl Session for Client {
 
     async fn has_ssh(&self, id: &str) -> io::Result<bool> {
         match self.ask::<Empty>(names::CHECK_AGENT, id).await {
-            // Docker's clients have no code for an agent that they do not know.
+            // Docker's clients report an unknown agent without a specific status code.
             Err(error) if error.kind() == io::ErrorKind::Other => Ok(false),
             answer => Ok(answer?.is_some()),
         }
@@ -173,7 +173,7 @@ impl Session for Client {
         let questions = async {
             output.copy_from(&mut reader).await?;
             output.finish().await;
-            // The last answers are still to come.
+            // The last responses have yet to arrive.
             std::future::pending::<Result<(), Status>>().await
         };
         tokio::select! {
@@ -186,7 +186,7 @@ impl Session for Client {
         if let Some(auth) = self.credentials.get(domain) {
             return Ok(Some(auth.clone()));
         }
-        // Clients are asked for the host that is spoken to.
+        // Clients look up credentials by the host that is actually contacted.
         let host = if domain == "docker.io" {
             "registry-1.docker.io"
         } else {
@@ -236,7 +236,7 @@ impl Session for Client {
                 output.finish().await;
             }
             drop(output);
-            // The client's word says more than a broken stream.
+            // The client's error is more informative than a broken stream.
             input.end().await.and(sent).map_err(failed)
         });
         Ok(Box::pin(File {
@@ -261,7 +261,7 @@ impl Session for Client {
 /// A file on the client's machine.
 struct File {
     pipe: DuplexStream,
-    /// Says that the pipe's end is the file's, and no failure.
+    /// Signals that the pipe ended because the file is complete, not because of a failure.
     whole: Option<oneshot::Sender<()>>,
     sending: Option<AbortOnDropHandle<io::Result<()>>>,
 }

@@ -1,7 +1,7 @@
 //! `POST /grpc`: BuildKit's services, as far as clients need them to build a Dockerfile.
 
-use super::board::Board;
 use super::job::{self, Job};
+use super::rendezvous::Rendezvous;
 use super::report::status;
 use super::trace::Trace;
 use super::{Builds, bridge, cache, policy, session};
@@ -19,33 +19,37 @@ use http::Response;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// The label from which clients take the address for `--add-host NAME:host-gateway`.
+/// The label from which clients read the address for `--add-host NAME:host-gateway`.
 const HOST_GATEWAY: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
 
-/// One connection. It sees no builds but its own.
-pub(super) struct Door {
+/// The server for one connection. It sees only the builds of that connection.
+pub(super) struct BuildServer {
     pub(super) api: Api,
     pub(super) builds: Builds,
-    pub(super) jobs: Board<Arc<Job>>,
+    pub(super) jobs: Rendezvous<Arc<Job>>,
     pub(super) closed: CancellationToken,
 }
 
 pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
-    let door = Arc::new(Door {
+    let server = Arc::new(BuildServer {
         builds: Builds::of(&call.api)?,
         api: call.api.clone(),
-        jobs: Board::new("build"),
+        jobs: Rendezvous::new("build"),
         closed: CancellationToken::new(),
     });
     session::upgrade(call, |io| async move {
-        let _closes = door.closed.clone().drop_guard();
-        grpc::serve(io, Arc::new(move |call| answer(door.clone(), call).boxed())).await;
+        let _closes = server.closed.clone().drop_guard();
+        grpc::serve(
+            io,
+            Arc::new(move |call| answer(server.clone(), call).boxed()),
+        )
+        .await;
     })
 }
 
-async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
+async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status> {
     let build = call.get(names::BUILD_ID).unwrap_or_default().to_owned();
-    let job = async { door.jobs.wait(&build).await.map_err(status) };
+    let job = async { server.jobs.wait(&build).await.map_err(status) };
     let grpc::Call {
         method,
         mut input,
@@ -56,8 +60,8 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
         names::LIST_WORKERS => {
             input.end().await?;
             let record = WorkerRecord {
-                labels: labels(&door.api).await,
-                ..worker(&door.api)
+                labels: labels(&server.api).await,
+                ..worker(&server.api)
             };
             output
                 .send(&ListWorkersResponse {
@@ -69,17 +73,17 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
             input.end().await?;
             output
                 .send(&InfoResponse {
-                    buildkit_version: worker(&door.api).buildkit_version,
+                    buildkit_version: worker(&server.api).buildkit_version,
                 })
                 .await
         }
         names::SOLVE => {
-            let exporter_response = job::solve(&door, input.only().await?).await?;
+            let exporter_response = job::solve(&server, input.only().await?).await?;
             output.send(&SolveResponse { exporter_response }).await
         }
         names::STATUS => {
             let StatusRequest { reference } = input.only().await?;
-            let feed = door
+            let feed = server
                 .jobs
                 .wait(&reference)
                 .await
@@ -92,15 +96,15 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
             }
             Ok(())
         }
-        names::SESSION => session::tunnel(door.builds.clone(), &metadata, input, output).await,
+        names::SESSION => session::tunnel(server.builds.clone(), &metadata, input, output).await,
         names::DISK_USAGE => {
-            let usage = cache::usage_records(&door.builds, input.only().await?)
+            let usage = cache::usage_records(&server.builds, input.only().await?)
                 .await
                 .map_err(status)?;
             output.send(&usage).await
         }
         names::PRUNE => {
-            let pruned = cache::prune_records(&door.api, &door.builds, input.only().await?)
+            let pruned = cache::prune_records(&server.api, &server.builds, input.only().await?)
                 .await
                 .map_err(status)?;
             for record in pruned {
@@ -110,21 +114,21 @@ async fn answer(door: Arc<Door>, call: grpc::Call) -> Result<(), Status> {
         }
         names::BRIDGE_PING => {
             input.end().await?;
-            output.send(&bridge::pong(worker(&door.api))).await
+            output.send(&bridge::pong(worker(&server.api))).await
         }
         names::BRIDGE_SOLVE => {
             let (request, job) = (input.only().await?, job.await?);
             output
-                .send(&bridge::solve(&door, &job, request).await?)
+                .send(&bridge::solve(&server, &job, request).await?)
                 .await
         }
         names::BRIDGE_EVALUATE => {
-            bridge::evaluate(&door, &input.only().await?).map_err(status)?;
+            bridge::evaluate(&server, &input.only().await?).map_err(status)?;
             output.send(&Empty {}).await
         }
         names::BRIDGE_STAT_FILE => {
             let (request, job) = (input.only().await?, job.await?);
-            Err(status(policy::search(&door, &job, request).await))
+            Err(status(policy::search(&server, &job, request).await))
         }
         names::BRIDGE_RETURN => {
             let request = input.only().await?;
@@ -153,7 +157,7 @@ fn worker(api: &Api) -> WorkerRecord {
     }
 }
 
-/// There is none for a snapshotter: with it clients would ask for lists of manifests, attestations and BuildKit's own caches.
+/// Omits the snapshotter label, which would make clients request manifest lists, attestations and BuildKit's caches.
 async fn labels(api: &Api) -> StringMap {
     let gateways = match &api.engine {
         Some(engine) => engine.networks().host_gateway().await.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! A directory of a client, from the protocol's words into the builder's.
+//! A client's directory, converted from the protocol's types to the builder's.
 
 use super::client::failed;
 use async_trait::async_trait;
@@ -13,11 +13,11 @@ use std::io;
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// What a session has under a name.
+/// A named directory that a session offers.
 pub(super) struct Directory {
     pub(super) channel: Channel,
     pub(super) name: String,
-    /// By which the client tells it from those of other projects; may be empty.
+    /// The key that distinguishes it from the directories of other projects; may be empty.
     pub(super) key: String,
 }
 
@@ -56,19 +56,19 @@ impl Transfer for Reading {
     }
 
     fn request(&mut self, files: Vec<usize>) {
-        // The receiver takes no list that is too long for this.
+        // The receiver rejects lists whose indexes would not fit into a `u32`.
         self.0
-            .request(files.into_iter().map(|place| place as u32).collect());
+            .request(files.into_iter().map(|index| index as u32).collect());
     }
 
     async fn next(&mut self) -> io::Result<(usize, Bytes)> {
-        let (place, piece) = self
+        let (index, piece) = self
             .0
             .next()
             .await
             .map_err(failed)?
             .ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok((place as usize, piece))
+        Ok((index as usize, piece))
     }
 
     async fn finish(&mut self) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The events of a build on their way to its client. The build never waits for him.
+//! Buffers the events of a build for its client. The build never waits for the client.
 
 use builder::{Event, Progress};
 use bytes::Bytes;
@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 use tokio::sync::Notify;
 
-/// Bytes that wait for a client who does not read, before output is left out: eight times what Docker shows of a step.
+/// The bytes buffered for a slow client before output is dropped: eight times what Docker shows for one step.
 const MAX_WAITING: usize = 16 << 20;
-/// Bytes of events that are handed out at once, well below the 4 MiB that gRPC's clients take in a message.
+/// The bytes of events returned per batch, well below the 4 MiB message limit of gRPC clients.
 const PORTION: usize = 512 << 10;
-const CLIPPED: &[u8] = b"\n[output clipped: it comes faster than the client reads]\n";
+const CLIPPED: &[u8] = b"\n[output clipped: it is produced faster than the client reads it]\n";
 
 /// An event with its time.
 pub(super) type Timed = (SystemTime, Event);
 
-/// Clones share it; one of them reads.
+/// A queue of events. Clones share it, and only one of them reads.
 #[derive(Clone, Default)]
 pub(super) struct Feed(Arc<(Mutex<Waiting>, Notify)>);
 
@@ -69,13 +69,13 @@ impl Feed {
         self.0.1.notify_one();
     }
 
-    /// The build is over.
+    /// Marks the build as finished.
     pub(super) fn close(&self) {
         self.waiting().is_closed = true;
         self.0.1.notify_one();
     }
 
-    /// The next events, at least one; none after the last.
+    /// Returns the next batch of at least one event, or `None` after the last event.
     pub(super) async fn next(&self) -> Option<Vec<Timed>> {
         loop {
             {
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_does_not_read_loses_only_output_and_is_told() {
+    async fn a_slow_reader_loses_only_output_and_is_notified() {
         let (feed, data) = (Feed::default(), Bytes::from(vec![b'x'; 1 << 20]));
         for _ in 0..100 {
             feed.push(Event::Log {

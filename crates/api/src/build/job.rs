@@ -1,10 +1,10 @@
-//! One call of `Control/Solve`. With a front end it is the whole build. Without one the client builds through the bridge, and
-//! returns what is to be exported.
+//! One `Control/Solve` call. With a frontend, the call runs the whole build. Without one, the client builds through the
+//! bridge and returns the result to export.
 
-use super::board::{PATIENCE, Posted};
 use super::client::Client;
-use super::control::Door;
+use super::control::BuildServer;
 use super::feed::Feed;
+use super::rendezvous::{RENDEZVOUS_TIMEOUT, Registration};
 use super::report::{self, status};
 use super::{attributes, bridge, policy};
 use api_types::StringMap;
@@ -15,77 +15,80 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// What the calls of one build share.
+/// The state shared by the calls of one build.
 pub(super) struct Job {
-    pub(super) asked: SolveRequest,
+    pub(super) solve_request: SolveRequest,
     pub(super) feed: Feed,
-    /// What was built through the bridge.
+    /// The results built through the bridge.
     pub(super) results: Mutex<Vec<Solved>>,
     pub(super) returned: watch::Sender<Option<ReturnRequest>>,
-    /// What the other calls fail with once it is over. Clients show the first error that they get, from whichever call.
+    /// The error for other calls after the job has ended. Clients show the first error that any call returns.
     pub(super) ended: watch::Sender<Option<Status>>,
 }
 
-/// Ends a job, also when its call is given up.
-struct Ending {
+/// A guard that ends a job, even if its call is cancelled.
+struct JobGuard {
     job: Arc<Job>,
-    posted: Option<Posted<Arc<Job>>>,
+    registration: Option<Registration<Arc<Job>>>,
     failure: Option<Status>,
     closed: CancellationToken,
 }
 
-impl Drop for Ending {
+impl Drop for JobGuard {
     fn drop(&mut self) {
         let failure = self
             .failure
             .take()
-            .unwrap_or_else(|| Status::cancelled("the build is over"));
+            .unwrap_or_else(|| Status::cancelled("the build has ended"));
         self.job.ended.send_replace(Some(failure));
         self.job.feed.close();
-        // A quick build is over before its progress is asked for, or before another one asks for its result.
-        let (posted, closed) = (self.posted.take(), self.closed.clone());
+        // A fast build may finish before the client requests its progress, or another build requests its result.
+        let (registration, closed) = (self.registration.take(), self.closed.clone());
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
-                let _ = tokio::time::timeout(PATIENCE, closed.cancelled()).await;
-                drop(posted);
+                let _ = tokio::time::timeout(RENDEZVOUS_TIMEOUT, closed.cancelled()).await;
+                drop(registration);
             });
         }
     }
 }
 
-pub(super) async fn solve(door: &Door, asked: SolveRequest) -> Result<StringMap, Status> {
+pub(super) async fn solve(
+    server: &BuildServer,
+    solve_request: SolveRequest,
+) -> Result<StringMap, Status> {
     let job = Arc::new(Job {
-        asked,
+        solve_request,
         feed: Feed::default(),
         results: Mutex::default(),
         returned: watch::Sender::new(None),
         ended: watch::Sender::new(None),
     });
-    let posted = door
+    let registration = server
         .jobs
-        .post(&job.asked.reference, job.clone())
+        .register(&job.solve_request.reference, job.clone())
         .map_err(status)?;
-    let mut ending = Ending {
+    let mut guard = JobGuard {
         job,
-        posted: Some(posted),
+        registration: Some(registration),
         failure: None,
-        closed: door.closed.clone(),
+        closed: server.closed.clone(),
     };
-    let answer = match ending.job.export() {
+    let answer = match guard.job.export() {
         Err(error) => Err(status(error)),
-        Ok(export) if ending.job.asked.frontend.is_empty() => {
-            ending.job.bridged(door, export).await
+        Ok(export) if guard.job.solve_request.frontend.is_empty() => {
+            guard.job.bridged(server, export).await
         }
-        Ok(export) => ending.job.whole(door, export).await.map_err(status),
+        Ok(export) => guard.job.whole(server, export).await.map_err(status),
     };
-    ending.failure = answer.as_ref().err().cloned();
-    drop(ending);
+    guard.failure = answer.as_ref().err().cloned();
+    drop(guard);
     answer
 }
 
-/// Waits until it is there.
-pub(super) async fn once<T: Clone>(place: &watch::Sender<Option<T>>) -> T {
-    let mut changes = place.subscribe();
+/// Waits until the channel holds a value.
+pub(super) async fn once<T: Clone>(slot: &watch::Sender<Option<T>>) -> T {
+    let mut changes = slot.subscribe();
     loop {
         if let Some(value) = changes.borrow_and_update().clone() {
             return value;
@@ -96,23 +99,26 @@ pub(super) async fn once<T: Clone>(place: &watch::Sender<Option<T>>) -> T {
 }
 
 impl Job {
-    /// Where the result goes. What cannot be done is refused here, before anything is built.
+    /// Parses the export targets. Unsupported ones are rejected here, before anything is built.
     fn export(&self) -> Result<Export> {
-        let asked = &self.asked;
-        bridge::refuse_llb(asked.definition.as_ref())?;
-        policy::refuse_rules(asked.source_policy.as_slice())?;
+        let solve_request = &self.solve_request;
+        bridge::refuse_llb(solve_request.definition.as_ref())?;
+        policy::refuse_rules(solve_request.source_policy.as_slice())?;
         let outputs = match (
-            asked.exporters.as_slice(),
-            asked.exporter_deprecated.as_str(),
+            solve_request.exporters.as_slice(),
+            solve_request.exporter_deprecated.as_str(),
         ) {
             ([], "") => Vec::new(),
-            ([], kind) => vec![Output::parse(kind, &asked.exporter_attrs_deprecated)?],
+            ([], kind) => vec![Output::parse(
+                kind,
+                &solve_request.exporter_attrs_deprecated,
+            )?],
             (all, _) => all
                 .iter()
                 .map(|one| Output::parse(&one.kind, &one.attrs))
                 .collect::<Result<_>>()?,
         };
-        let caches = asked.cache.iter().flat_map(|cache| &cache.exports);
+        let caches = solve_request.cache.iter().flat_map(|cache| &cache.exports);
         let caches = caches
             .map(|one| CacheTarget::parse(&one.kind, &one.attrs))
             .collect::<Result<_>>()?;
@@ -121,19 +127,23 @@ impl Job {
         Ok(export)
     }
 
-    /// What a call of the front end asks for, with the job's caches and entitlements.
-    pub(super) async fn request(&self, door: &Door, call: &BridgeSolveRequest) -> Result<Request> {
+    /// Converts a frontend call into a build request, with the job's caches and entitlements.
+    pub(super) async fn request(
+        &self,
+        server: &BuildServer,
+        call: &BridgeSolveRequest,
+    ) -> Result<Request> {
         bridge::refuse_llb(call.definition.as_ref())?;
         policy::refuse_rules(&call.source_policies)?;
-        policy::refuse_verifier(door, &self.asked.source_policy_session).await?;
-        // These would stand in for the client's directories.
+        policy::refuse_verifier(server, &self.solve_request.source_policy_session).await?;
+        // These inputs would replace the client's directories.
         for name in ["context", "dockerfile"] {
             bridge::refuse_llb(call.frontend_inputs.get(name))?;
         }
-        let input = |name: &str| bridge::input(door, name, call.frontend_inputs.get(name));
+        let input = |name: &str| bridge::input(server, name, call.frontend_inputs.get(name));
         let mut request = attributes::read(&call.frontend, &call.frontend_opt, input)?;
         for entry in self
-            .asked
+            .solve_request
             .cache
             .iter()
             .flat_map(|cache| &cache.imports)
@@ -144,13 +154,13 @@ impl Job {
                 request.cache_from.push(source);
             }
         }
-        for entitlement in &self.asked.entitlements {
+        for entitlement in &self.solve_request.entitlements {
             match entitlement.as_str() {
                 "network.host" => request.run.allow_host_network = true,
                 "security.insecure" => request.run.allow_insecure = true,
                 other => {
                     return Err(Error::unsupported(format!(
-                        "--allow {other} is not supported: there are network.host and security.insecure"
+                        "--allow {other} is not supported: use network.host or security.insecure"
                     )));
                 }
             }
@@ -158,25 +168,29 @@ impl Job {
         Ok(request)
     }
 
-    pub(super) async fn client(&self, door: &Door, attributes: &StringMap) -> Result<Arc<Client>> {
-        Client::find(&door.builds, &self.asked.session, attributes)
+    pub(super) async fn client(
+        &self,
+        server: &BuildServer,
+        attributes: &StringMap,
+    ) -> Result<Arc<Client>> {
+        Client::find(&server.builds, &self.solve_request.session, attributes)
             .await
             .map(Arc::new)
     }
 
-    async fn whole(&self, door: &Door, export: Export) -> Result<StringMap> {
+    async fn whole(&self, server: &BuildServer, export: Export) -> Result<StringMap> {
         let call = BridgeSolveRequest {
-            frontend: self.asked.frontend.clone(),
-            frontend_opt: self.asked.frontend_attrs.clone(),
-            frontend_inputs: self.asked.frontend_inputs.clone(),
+            frontend: self.solve_request.frontend.clone(),
+            frontend_opt: self.solve_request.frontend_attrs.clone(),
+            frontend_inputs: self.solve_request.frontend_inputs.clone(),
             ..BridgeSolveRequest::default()
         };
-        let request = self.request(door, &call).await?;
-        let client = self.client(door, &call.frontend_opt).await?;
-        let (builder, progress) = (&door.builds.builder, self.feed.progress());
+        let request = self.request(server, &call).await?;
+        let client = self.client(server, &call.frontend_opt).await?;
+        let (builder, progress) = (&server.builds.builder, self.feed.progress());
         if attributes::is_check(&call.frontend_opt)? {
             let mut checked = client
-                .attends(builder.check(request, client.clone(), &progress))
+                .while_connected(builder.check(request, client.clone(), &progress))
                 .await?;
             return checked
                 .error
@@ -184,12 +198,12 @@ impl Job {
                 .map_or_else(|| Ok(report::checked(&checked)), Err);
         }
         let solved = client
-            .attends(builder.solve(request, client.clone(), &progress))
+            .while_connected(builder.solve(request, client.clone(), &progress))
             .await?;
-        self.deliver(door, &solved, &export).await
+        self.deliver(server, &solved, &export).await
     }
 
-    async fn bridged(&self, door: &Door, export: Export) -> Result<StringMap, Status> {
+    async fn bridged(&self, server: &BuildServer, export: Export) -> Result<StringMap, Status> {
         let returned = once(&self.returned).await;
         if let Some(error) = returned.error {
             return Err(error.into());
@@ -197,25 +211,30 @@ impl Job {
         let result = returned.result.unwrap_or_default();
         if result.refs.is_some_and(|map| !map.refs.is_empty()) {
             return Err(Status::unimplemented(
-                "a result for several platforms is not supported: build each by itself",
+                "a result for several platforms is not supported: build each platform separately",
             ));
         }
-        // Without a result the client has only asked what we can do, or had a Dockerfile checked.
+        // Without a result, the client only queried the capabilities or checked a Dockerfile.
         let Some(reference) = result
             .reference
             .filter(|reference| !reference.id.is_empty())
         else {
             return Ok(StringMap::new());
         };
-        let solved = bridge::result(door, &reference.id).map_err(status)?;
-        self.deliver(door, &solved, &export).await.map_err(status)
+        let solved = bridge::result(server, &reference.id).map_err(status)?;
+        self.deliver(server, &solved, &export).await.map_err(status)
     }
 
-    async fn deliver(&self, door: &Door, solved: &Solved, export: &Export) -> Result<StringMap> {
-        let client = self.client(door, &StringMap::new()).await?;
-        let exported = door
+    async fn deliver(
+        &self,
+        server: &BuildServer,
+        solved: &Solved,
+        export: &Export,
+    ) -> Result<StringMap> {
+        let client = self.client(server, &StringMap::new()).await?;
+        let exported = server
             .builds
-            .export(&door.api, solved, export, &client, &self.feed.progress())
+            .export(&server.api, solved, export, &client, &self.feed.progress())
             .await?;
         Ok(report::exported(&exported))
     }

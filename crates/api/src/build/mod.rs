@@ -1,8 +1,7 @@
-//! The two doors to the builder: `POST /build`, and gRPC behind `POST /grpc`. Through `POST /session` a client of either offers
-//! its files, secrets and credentials.
+//! The builder's two endpoints: `POST /build`, and gRPC behind `POST /grpc`. A client of either one offers its files,
+//! secrets and credentials through `POST /session`.
 
 mod attributes;
-mod board;
 mod bridge;
 pub(crate) mod cache;
 pub(crate) mod classic;
@@ -14,35 +13,36 @@ mod job;
 mod options;
 mod policy;
 mod query;
+mod rendezvous;
 mod report;
 pub(crate) mod session;
 mod text;
 mod trace;
 
-use crate::routes::images::tell;
+use crate::routes::images::publish_image_event;
 use crate::{Api, ApiError};
-use board::Board;
 use builder::{Builder, Error, ErrorKind, Export, Exported, Progress, Solved};
 use client::Client;
 use http::StatusCode;
+use rendezvous::Rendezvous;
 use std::sync::Arc;
 
-/// A builder, and the clients that are at it. Cheap to clone.
+/// A builder and its connected clients. Cheap to clone.
 #[derive(Clone)]
 pub struct Builds {
     builder: Builder,
-    sessions: Board<session::Link>,
-    /// The builds of `POST /build` that their clients gave an id.
-    named: Board<classic::Handle>,
+    sessions: Rendezvous<session::Link>,
+    /// The `POST /build` builds that have a client-chosen ID.
+    named: Rendezvous<classic::Handle>,
 }
 
 impl Builds {
-    /// With no client yet.
+    /// Wraps a builder that has no clients yet.
     pub fn new(builder: Builder) -> Builds {
         Builds {
             builder,
-            sessions: Board::new("session"),
-            named: Board::new("build"),
+            sessions: Rendezvous::new("session"),
+            named: Rendezvous::new("build"),
         }
     }
 
@@ -50,13 +50,13 @@ impl Builds {
         let none = || {
             ApiError::new(
                 StatusCode::NOT_IMPLEMENTED,
-                "this daemon builds no images: its log says why",
+                "this daemon cannot build images: see its log for the reason",
             )
         };
         api.builds.clone().ok_or_else(none)
     }
 
-    /// Brings a result to where it is wanted, and publishes the events of that.
+    /// Exports a result to its targets and publishes the resulting events.
     async fn export(
         &self,
         api: &Api,
@@ -68,19 +68,19 @@ impl Builds {
         let work = self
             .builder
             .export(solved, export, client.clone(), progress);
-        let exported = client.attends(work).await?;
-        let is_here = export
+        let exported = client.while_connected(work).await?;
+        let is_local = export
             .outputs
             .iter()
             .any(|output| matches!(output, builder::Output::Image { .. }));
-        if let Some(id) = exported.image.as_ref().filter(|_| is_here) {
-            tell(api, "create", id.as_str(), id.as_str());
+        if let Some(id) = exported.image.as_ref().filter(|_| is_local) {
+            publish_image_event(api, "create", id.as_str(), id.as_str());
             for name in &exported.tagged {
-                tell(api, "tag", id.as_str(), &name.familiar());
+                publish_image_event(api, "tag", id.as_str(), &name.familiar());
             }
         }
         for (name, _) in &exported.pushed {
-            tell(api, "push", &name.familiar(), &name.familiar_name());
+            publish_image_event(api, "push", &name.familiar(), &name.familiar_name());
         }
         Ok(exported)
     }

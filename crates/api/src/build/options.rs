@@ -1,4 +1,4 @@
-//! What the query of `POST /build` and the attributes of gRPC say in the same words.
+//! Options that have the same format in the query of `POST /build` and in the gRPC attributes.
 
 use crate::container::{extra_host, resources};
 use api_types::container::HostConfig;
@@ -6,12 +6,12 @@ use builder::{Error, Result};
 use engine::{ResourceConfig, UlimitConfig};
 use std::str::FromStr;
 
-/// The parts of a list with commas.
+/// Splits a comma-separated list.
 pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').filter(|part| !part.is_empty())
 }
 
-/// Nothing is zero.
+/// Parses a number. Empty text means zero.
 pub(super) fn number<T: FromStr + Default>(key: &str, text: &str) -> Result<T> {
     match text {
         "" => Ok(T::default()),
@@ -21,7 +21,7 @@ pub(super) fn number<T: FromStr + Default>(key: &str, text: &str) -> Result<T> {
     }
 }
 
-/// Memory and CPUs.
+/// Parses the memory and CPU limits.
 pub(super) fn limits<'a>(get: impl Fn(&str) -> &'a str) -> Result<ResourceConfig> {
     let read = |key| number::<i64>(key, get(key));
     let asked = HostConfig {

@@ -1,18 +1,18 @@
-//! Source policies are refused. But newer versions of buildx look for one unasked whenever the context is no directory, and those
-//! builds must work.
+//! Source policies are rejected. However, newer versions of buildx search for one by default whenever the context is
+//! not a directory, and those builds must work.
 
 use super::client::Client;
-use super::control::Door;
+use super::control::BuildServer;
 use super::job::Job;
 use api_types::StringMap;
 use builder::{ContextSource, Error, Progress, Result};
 use buildkit::proto::{Definition, Op, PolicyResponse, SourcePolicy, StatFileRequest};
 use buildkit::{Message, names};
 
-/// Before its address, in the id of a context that can only be searched for a policy.
+/// The prefix before the address in the ID of a remote context, which can only be searched for a policy.
 const REMOTE: &str = "remote:";
 /// The client checks for each of these before it sends the graph of [`remote_context`].
-pub(super) const ABILITIES: &[&str] = &[
+pub(super) const CAPS: &[&str] = &[
     "constraints",
     "platform",
     "meta.description",
@@ -43,12 +43,12 @@ pub(super) fn refuse_rules(policies: &[SourcePolicy]) -> Result<()> {
         .ok_or_else(refusal)
 }
 
-/// Refuses a session that has a policy. Asked about no source at all, only one that has none allows it.
-pub(super) async fn refuse_verifier(door: &Door, session: &str) -> Result<()> {
+/// Rejects a session that has a policy. Only a session without one allows a request that names no source.
+pub(super) async fn refuse_verifier(server: &BuildServer, session: &str) -> Result<()> {
     if session.is_empty() {
         return Ok(());
     }
-    let client = Client::find(&door.builds, session, &StringMap::new()).await?;
+    let client = Client::find(&server.builds, session, &StringMap::new()).await?;
     match client.ask(names::CHECK_POLICY, "").await {
         Ok(Some(PolicyResponse {
             decision: Some(decision),
@@ -73,21 +73,22 @@ pub(super) fn remote_context(graph: &Definition) -> Option<String> {
     }
 }
 
-/// `LLBBridge/StatFile`. The answer is always an error; the client goes on when it says that there is no such file.
-pub(super) async fn search(door: &Door, job: &Job, request: StatFileRequest) -> Error {
+/// `LLBBridge/StatFile`. Always returns an error. The client continues if the error is that the file does not exist.
+pub(super) async fn search(server: &BuildServer, job: &Job, request: StatFileRequest) -> Error {
     let Some(address) = request.reference.strip_prefix(REMOTE) else {
         return Error::unsupported(
             "the files of a result cannot be read here: use an output of type local",
         );
     };
-    // After an error here buildx 0.34 closes its display but still listens: progress that arrives then makes it panic.
+    // After an error here, buildx 0.34 closes its display but keeps listening, and panics on further progress.
     let silent = Progress::new(drop);
     let found = async {
         let (context, client) = (
             ContextSource::Remote(address.to_owned()),
-            job.client(door, &StringMap::new()).await?,
+            job.client(server, &StringMap::new()).await?,
         );
-        door.builds
+        server
+            .builds
             .builder
             .require_file(&context, &request.path, client, &silent)
             .await

@@ -1,4 +1,4 @@
-//! The query of `POST /build`. `rm` and `forcerm` have nothing to act on: no step leaves a container.
+//! The query of `POST /build`. `rm` and `forcerm` have no effect, because no step leaves a container behind.
 
 use super::client::BODY;
 use super::options::{self, list, number};
@@ -12,9 +12,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
-/// As `remote`: the context is the body of a second request. That one has it, with a colon, before its `buildid`.
+/// As `remote`: the context is the body of a second request, whose `buildid` is prefixed with this value and a colon.
 pub(super) const SECOND_REQUEST: &str = "upload-request";
-/// As `remote`: the session has the context and the Dockerfile.
+/// As `remote`: the session provides the context and the Dockerfile.
 const SESSION: &str = "client-session";
 
 #[derive(Deserialize)]
@@ -24,7 +24,7 @@ struct Exporter {
     attrs: Option<StringMap>,
 }
 
-/// The request is sequential when the client wants the classic builder's text.
+/// Parses the query. The build is sequential if the client requests the classic builder's output.
 pub(super) fn read(query: &Query) -> Result<(Request, Export)> {
     refuse_unbuilt(query)?;
     let sequential = match query.get("version") {
@@ -128,7 +128,7 @@ fn outputs(query: &Query) -> Result<Vec<Output>> {
     exporters.into_iter().map(output).collect()
 }
 
-/// Go's clients send `null` for what is empty.
+/// Parses a JSON parameter. Go clients send `null` for empty values.
 fn json<T: DeserializeOwned + Default>(query: &Query, key: &str) -> Result<T> {
     match query.get(key) {
         "" | "null" => Ok(T::default()),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn invalid_parameters_are_named() {
         for (text, words) in [
             ("version=3", "invalid version"),
             ("t=UPPER", "invalid tag"),

@@ -9,10 +9,11 @@ use buildkit::{Code, Status, names};
 use serde_json::{Value, json};
 
 const LANGUAGE: &str = "Dockerfile";
-/// Bytes of a Dockerfile that goes along with an error. It travels in a header, and a client that refuses that sees no error at all.
+/// The size limit of a Dockerfile attached to an error. It is sent in a header, and a client that rejects the header
+/// sees no error at all.
 const MAX_SOURCE: usize = 512 << 10;
 
-/// An error, with the lines that the client is to show.
+/// Converts an error to a gRPC status, with the source lines for the client to show.
 pub(super) fn status(error: Error) -> Status {
     let location = error
         .location
@@ -85,7 +86,7 @@ pub(super) fn warning(vertex: String, warning: &Warning) -> VertexWarning {
     }
 }
 
-/// The answer to `--check`.
+/// The response to `--check`.
 pub(super) fn checked(checked: &Checked) -> StringMap {
     let warnings = checked.warnings.iter().map(|warning| {
         json!({
@@ -110,11 +111,11 @@ pub(super) fn checked(checked: &Checked) -> StringMap {
     ])
 }
 
-/// What `--iidfile` and `--metadata-file` are made of.
+/// The data for `--iidfile` and `--metadata-file`.
 pub(super) fn exported(exported: &Exported) -> StringMap {
     let mut answer = StringMap::new();
     if let Some(id) = &exported.image {
-        // Only what was pushed has a manifest.
+        // Only a pushed image has a manifest.
         let digest = exported
             .pushed
             .first()

@@ -1,4 +1,4 @@
-//! `POST /session`: a connection on which the daemon calls and the client answers.
+//! `POST /session`: a connection on which the daemon makes gRPC calls and the client serves them.
 
 use super::{Builds, report};
 use crate::ApiError;
@@ -15,18 +15,18 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Between two questions whether the client lives: one whose machine has gone closes nothing.
-const HEALTH_PAUSE: Duration = Duration::from_secs(10);
-/// For his answer, which on a slow link waits behind the context.
-const HEALTH_LIMIT: Duration = Duration::from_secs(120);
-/// Bytes between who writes and a call that carries them: a few messages.
+/// The interval between health checks. A client whose machine has disappeared never closes the connection.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
+/// The timeout of a health check. On a slow link, the response queues behind the build context.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(120);
+/// The buffer size in bytes between a writer and the call that carries its data: a few messages.
 pub(super) const PIPE: usize = 512 << 10;
 
 /// An open session.
 #[derive(Clone)]
 pub(super) struct Link {
     pub(super) channel: Channel,
-    /// The same in each session about the same directory; may be empty.
+    /// Identical in all sessions for the same directory; may be empty.
     pub(super) key: String,
     pub(super) closed: CancellationToken,
 }
@@ -37,7 +37,7 @@ pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
     upgrade(call, |io| keep(builds, names, io))
 }
 
-/// `Control/Session`: the same inside of a call. So bake offers a directory that several targets share.
+/// `Control/Session`: a session tunnelled through a call. Bake uses it for a directory that several targets share.
 pub(super) async fn tunnel(
     builds: Builds,
     metadata: &HeaderMap,
@@ -63,14 +63,14 @@ fn id_and_key(builds: &Builds, headers: &HeaderMap) -> Result<[String; 2], Error
     });
     if id.is_empty() || builds.sessions.get(&id).is_some() {
         return Err(Error::invalid(format!(
-            "a session needs an id of its own in the header {}",
+            "a session needs a unique id in the header {}",
             names::SESSION_ID
         )));
     }
     Ok([id, key])
 }
 
-/// Builds find the session until this ends.
+/// Keeps the session registered for builds until this future completes.
 async fn keep(builds: Builds, [id, key]: [String; 2], io: Box<dyn Io>) {
     let Ok((channel, connection)) = grpc::connect(io).await else {
         return;
@@ -82,26 +82,26 @@ async fn keep(builds: Builds, [id, key]: [String; 2], io: Box<dyn Io>) {
         key,
         closed,
     };
-    if let Ok(_posted) = builds.sessions.post(&id, link) {
+    if let Ok(_registration) = builds.sessions.register(&id, link) {
         tokio::select! {
             () = connection => {}
-            () = silence(channel) => {}
+            () = until_unresponsive(channel) => {}
         }
     }
 }
 
-/// Ends when the client answers no more. A refusal is an answer.
-async fn silence(channel: Channel) {
+/// Completes when the client stops responding. An error response counts as a response.
+async fn until_unresponsive(channel: Channel) {
     loop {
-        sleep(HEALTH_PAUSE).await;
+        sleep(HEALTH_INTERVAL).await;
         let answer = channel.unary::<Empty>(names::HEALTH, &Empty {});
-        if timeout(HEALTH_LIMIT, answer).await.is_err() {
+        if timeout(HEALTH_TIMEOUT, answer).await.is_err() {
             return;
         }
     }
 }
 
-/// Agrees to HTTP/2, and hands the connection to `serve`.
+/// Accepts the upgrade to HTTP/2 and passes the connection to `serve`.
 pub(super) fn upgrade<F: Future<Output = ()> + Send>(
     call: Call,
     serve: impl FnOnce(Box<dyn Io>) -> F + Send + 'static,

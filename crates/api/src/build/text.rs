@@ -1,4 +1,4 @@
-//! A build in the words of Docker's classic builder, which programs match.
+//! Build output in the format of Docker's classic builder, which clients parse.
 
 use super::report;
 use crate::routes::images::progress::step;
@@ -9,9 +9,9 @@ use serde_json::json;
 /// Turns the events of one build into lines.
 #[derive(Default)]
 pub(super) struct Text {
-    /// Of standard output and error: the beginning of a character whose rest has not come yet.
+    /// For stdout and stderr: the first bytes of a character whose remaining bytes have not arrived yet.
     halves: [Vec<u8>; 2],
-    /// The instruction at hand may be found in the cache, which `FROM` is not said to be.
+    /// Whether the current instruction may be reported as cached. `FROM` never is.
     may_be_cached: bool,
 }
 
@@ -59,7 +59,7 @@ fn whole_characters(half: &mut Vec<u8>, data: &[u8]) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The last lines.
+/// The final lines of a successful build.
 pub(super) fn success(exported: &Exported, unused_args: &[String]) -> Vec<ProgressMessage> {
     let mut lines = Vec::new();
     if !unused_args.is_empty() {
@@ -87,7 +87,8 @@ pub(super) fn success(exported: &Exported, unused_args: &[String]) -> Vec<Progre
     lines
 }
 
-/// The builder speaks as BuildKit does, whose clients show the line by themselves.
+/// Rewords an error for the classic builder. The builder uses BuildKit's wording, whose clients show the line
+/// themselves.
 pub(super) fn reworded(mut error: Error) -> Error {
     if let ErrorKind::Exited { command, code } = &error.kind {
         // The lines after the first name the cause.

@@ -1,4 +1,4 @@
-//! A build as the messages from which BuildKit's clients draw their progress.
+//! Converts build events into the messages from which BuildKit's clients render progress.
 
 use super::feed::Timed;
 use super::report;
@@ -8,7 +8,7 @@ use buildkit::proto::{StatusResponse, Timestamp, Vertex, VertexLog, VertexStatus
 use images::ProgressMessage;
 use std::collections::BTreeMap;
 
-/// What has begun and not ended: each message says all about it again.
+/// The vertexes and statuses in progress. They are kept because each message repeats all of their fields.
 #[derive(Default)]
 pub(super) struct Trace {
     vertexes: BTreeMap<VertexId, Vertex>,
@@ -70,7 +70,7 @@ impl Trace {
                 out.statuses
                     .push(self.part(now, vertex, id, (current, total), done));
             }
-            // Of a pull or a push, the layers that move.
+            // The layers that a pull or a push is transferring.
             Event::Transfer {
                 vertex,
                 message:

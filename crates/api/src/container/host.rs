@@ -1,4 +1,4 @@
-//! `HostConfig`, as far as it is not about limits, rights, mounts or networks.
+//! `HostConfig`, except for limits, security, mounts and networks.
 
 use super::{invalid, mounts, or_null, refuse_unbuilt, resources, security, signed, unsigned};
 use crate::ApiError;
@@ -70,7 +70,7 @@ pub(super) fn read(
 }
 
 fn check(asked: &HostConfig) -> Result<(), ApiError> {
-    // `runc` is how Docker's containers, and files that were written for them, say "the usual one".
+    // Docker's containers, and files written for them, use `runc` to mean the default runtime.
     if !["", RUNTIME, "runc"].contains(&asked.runtime.as_str()) {
         return invalid(format!(
             "unknown or invalid runtime name: {}",
@@ -143,7 +143,7 @@ fn namespace(kind: &str, mode: &str) -> Result<NamespaceMode, ApiError> {
     }
 }
 
-/// It stays one word in the file that it is written to.
+/// Whether the text stays a single word in the file that it is written to.
 fn is_word(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
 }
@@ -172,7 +172,7 @@ fn dns(asked: &HostConfig) -> Result<DnsConfig, ApiError> {
     }
 }
 
-/// `name:address` as `/etc/hosts` has it.
+/// Converts `name:address` into a line of `/etc/hosts`.
 fn hosts_line(host: &str) -> Result<String, ApiError> {
     extra_host(host).map(|(names, address)| format!("{address} {names}"))
 }
@@ -266,7 +266,7 @@ fn show_restart(policy: RestartPolicy) -> json::RestartPolicy {
     }
 }
 
-/// With the rotation in effect, which Docker does not have unless it is asked for.
+/// Includes the effective log rotation. Docker rotates logs only on request.
 fn show_log(log: &LogConfig) -> json::LogConfig {
     let mut shown = json::LogConfig {
         kind: log.driver.clone(),

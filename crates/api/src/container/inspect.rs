@@ -8,7 +8,7 @@ use engine::{ContainerRecord, ContainerView, Engine, HealthStatus, Phase, Places
 use notation::units::human_duration;
 use std::time::Duration;
 
-/// Docker's name of the way in which layers are stacked.
+/// Docker's name for the overlayfs storage driver.
 const STORAGE_DRIVER: &str = "overlay2";
 
 pub(crate) fn inspected(engine: &Engine, view: &ContainerView) -> json::Container {
@@ -100,7 +100,7 @@ fn time(nanos: u64) -> String {
     }
 }
 
-/// A line of a list; `now` is in nanoseconds since 1970.
+/// A list entry. `now` is in nanoseconds since the Unix epoch.
 pub(crate) fn summary(engine: &Engine, view: &ContainerView, now: i64) -> json::Summary {
     let record = &view.record;
     let mut shown = json::Summary {
@@ -121,7 +121,7 @@ pub(crate) fn summary(engine: &Engine, view: &ContainerView, now: i64) -> json::
     shown
 }
 
-/// By its name as long as that does not mean another image.
+/// The image's name, or its ID if the name now refers to another image.
 fn image<'a>(engine: &Engine, record: &'a ContainerRecord) -> &'a str {
     match engine.images().inspect(&record.config.image) {
         Ok(image) if image.id.as_str() != record.image_id => &record.image_id,
@@ -137,7 +137,7 @@ fn command(record: &ContainerRecord) -> String {
     words.join(" ")
 }
 
-/// Docker's words for the state of a container.
+/// Docker's status text for a container.
 fn status(state: &State, now: u64) -> String {
     let since = |then: u64| human_duration(Duration::from_nanos(now.saturating_sub(then)));
     let ended = |word| {

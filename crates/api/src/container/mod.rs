@@ -1,5 +1,5 @@
-//! The JSON of containers, to and from the engine's nouns. Each file has both directions of its matter: `read` fills a
-//! [`ContainerConfig`], `show` says the same again, so that what `inspect` returns is accepted by `create`.
+//! Conversion between container JSON and the engine's types. Each file covers both directions of its topic: `read`
+//! fills a [`ContainerConfig`] and `show` converts it back, so that `create` accepts what `inspect` returns.
 
 mod host;
 mod inspect;
@@ -19,7 +19,7 @@ use crate::ApiError;
 use api_types::container::CreateRequest;
 use engine::{ContainerConfig, ContainerDefaults};
 
-/// What a request asks for, but for the name.
+/// Converts a create request, except for the name.
 pub(crate) fn read(
     request: &CreateRequest,
     defaults: &ContainerDefaults,
@@ -38,7 +38,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, ApiError> {
     Err(ApiError::bad_request(text))
 }
 
-/// Refuses the first of these that is asked for, by its name.
+/// Rejects the first of these unimplemented options that is set, and names it.
 fn refuse_unbuilt(options: &[(bool, &str)]) -> Result<(), ApiError> {
     match options.iter().find(|(asked, _)| *asked) {
         Some((_, name)) => Err(ApiError::not_built(name)),
@@ -55,7 +55,7 @@ pub(crate) fn signed(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }
 
-/// Go prints a list to which nothing was added as `null`.
+/// Go prints a list that was never appended to as `null`.
 fn or_null<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
     Some(Vec::from_iter(items)).filter(|items| !items.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Mounts: Docker has four fields to ask for them, and a fifth that tells what came of it.
+//! Mounts. Docker has four fields that request them, and a fifth that reports the result.
 
 use super::{invalid, short_mounts, signed, unsigned};
 use crate::ApiError;
@@ -113,7 +113,7 @@ fn volume(name: &str, options: VolumeOptions) -> Result<MountKind, ApiError> {
     }))
 }
 
-/// Links on the way are looked at when it is mounted.
+/// Validates a subpath lexically. Symlinks in it are checked at mount time.
 fn subpath(path: String) -> Result<String, ApiError> {
     if path.starts_with('/') || path.split('/').any(|part| part == "..") {
         return invalid("subpath must be a relative path within the volume");
@@ -137,7 +137,7 @@ fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
     (value != T::default()).then_some(value)
 }
 
-/// Each in the field by which it was asked for.
+/// Shows each mount in the field through which it was requested.
 pub(super) fn show(mounts: &[MountConfig], shown: &mut HostConfig) {
     for mount in mounts {
         match (&mount.origin, &mount.kind) {

@@ -1,4 +1,4 @@
-//! A container's networks, ports and links, both ways.
+//! Converts a container's networks, ports and links in both directions.
 
 use crate::ApiError;
 use crate::convert::local_network::{list, read_endpoint, read_links, show_endpoint, text};
@@ -30,7 +30,7 @@ pub(crate) fn read(request: &CreateRequest, config: &mut ContainerConfig) -> Res
     }
     for (port, bindings) in host.port_bindings.iter().flatten() {
         let port = port.parse()?;
-        // An empty list asks for any port.
+        // An empty list requests any host port.
         let any = bindings
             .as_ref()
             .filter(|all| all.is_empty())
@@ -82,7 +82,7 @@ pub(crate) fn read(request: &CreateRequest, config: &mut ContainerConfig) -> Res
     Ok(())
 }
 
-/// Older clients name one hardware address, which is for the first network.
+/// Older clients send a single MAC address, which applies to the first network.
 fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) -> Result<(), ApiError> {
     if !mac.is_empty() {
         if endpoints.is_empty() {
@@ -107,7 +107,8 @@ fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) -> Resul
     Ok(())
 }
 
-/// What is the other container's to say. An inspection shows a host name that nobody chose, and that is no conflict.
+/// Rejects settings that belong to the container whose network is shared. A generated host name, as `inspect` shows it,
+/// does not conflict.
 fn check_shared(request: &CreateRequest, other: &str) -> Result<(), ApiError> {
     if other.is_empty() {
         return Err(ApiError::bad_request(
@@ -307,7 +308,7 @@ fn ports(view: &ContainerView, place: Option<&Place>) -> Vec<json::Port> {
     all
 }
 
-/// By the names of the networks.
+/// The container's endpoints by network name.
 fn networks(
     engine: &Engine,
     record: &ContainerRecord,
@@ -349,7 +350,7 @@ fn networks(
     match &record.config.network {
         NetworkMode::Host => only(HOST_NETWORK),
         NetworkMode::Loopback => only(NO_NETWORK),
-        // Docker's name of the way outside.
+        // Docker's name for the network that provides external connectivity.
         NetworkMode::Joined { networks, .. } if networks.is_empty() => only(BRIDGE_NETWORK),
         NetworkMode::Joined { networks, .. } => networks
             .iter()

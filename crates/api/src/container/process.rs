@@ -1,4 +1,4 @@
-//! `Config`: what runs, on whichever host.
+//! `Config`: the host-independent settings of a container's process.
 
 use super::{invalid, or_null, signed, unsigned};
 use crate::ApiError;
@@ -6,22 +6,22 @@ use api_types::container::{self as json, StrSlice};
 use engine::{ContainerConfig, ContainerRecord, HealthConfig, MountOrigin};
 use std::time::Duration;
 
-/// Docker's least time of a health check: less is a number of seconds that was taken for nanoseconds.
+/// Docker's minimum health check duration. A smaller value is a number of seconds that was read as nanoseconds.
 const MIN_PROBE_TIME: Duration = Duration::from_millis(1);
 /// Stands for a stop timeout of -1: 68 years, which clocks can still add.
-const FOR_EVER: Duration = Duration::from_secs(i32::MAX as u64);
+const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 
 pub(super) fn read(asked: &json::Config) -> Result<ContainerConfig, ApiError> {
     let words = |words: &Option<StrSlice>| words.clone().unwrap_or_default().0;
     let env = asked.env.clone().unwrap_or_default();
     if env.iter().any(|it| it.is_empty() || it.starts_with('=')) {
-        return invalid("invalid environment variable: one has no name");
+        return invalid("invalid environment variable: the name is empty");
     }
-    let seconds = |seconds: i64| u64::try_from(seconds).map_or(FOR_EVER, Duration::from_secs);
+    let seconds = |seconds: i64| u64::try_from(seconds).map_or(FOREVER, Duration::from_secs);
     Ok(ContainerConfig {
         image: asked.image.clone(),
         entrypoint: match &asked.entrypoint {
-            // An empty list takes the image's away, unlike none at all.
+            // An empty list clears the image's entrypoint, unlike an absent one.
             Some(StrSlice(none)) if none.is_empty() => vec![String::new()],
             other => words(other),
         },
@@ -34,7 +34,7 @@ pub(super) fn read(asked: &json::Config) -> Result<ContainerConfig, ApiError> {
         domain_name: asked.domainname.clone(),
         labels: asked.labels.clone(),
         stop_signal: asked.stop_signal.clone(),
-        stop_timeout: asked.stop_timeout.map(|time| seconds(time).min(FOR_EVER)),
+        stop_timeout: asked.stop_timeout.map(|time| seconds(time).min(FOREVER)),
         tty: asked.tty,
         open_stdin: asked.open_stdin,
         stdin_once: asked.stdin_once,
@@ -98,7 +98,7 @@ pub(super) fn show(record: &ContainerRecord) -> json::Config {
         attach_stderr: asked.attach_stderr,
         healthcheck: show_health(record),
         stop_signal: asked.stop_signal.clone(),
-        stop_timeout: asked.stop_timeout.map(|time| match time < FOR_EVER {
+        stop_timeout: asked.stop_timeout.map(|time| match time < FOREVER {
             true => signed(time.as_secs()),
             false => -1,
         }),
@@ -106,7 +106,7 @@ pub(super) fn show(record: &ContainerRecord) -> json::Config {
     }
 }
 
-/// The check in effect; one that was switched off is shown as it was asked for.
+/// The effective health check. A disabled check is shown as it was requested.
 fn show_health(record: &ContainerRecord) -> Option<json::HealthConfig> {
     let config = record.process.probe.as_ref().map(|probe| &probe.config);
     let config = config.or(record.config.healthcheck.as_ref())?;

@@ -1,4 +1,4 @@
-//! Random requests: every field comes back as it was sent, and what comes back asks for the same again.
+//! Property tests: every request field is returned as it was sent, and the returned value is an equivalent request.
 
 use super::{host, process, read};
 use api_types::container::CreateRequest;
@@ -16,7 +16,7 @@ const CONFIG: &str = r#"{
     "Healthcheck": [{"Test": ["NONE"]}, {"Interval": 1000001, "Timeout": 1000002, "StartPeriod": 1000003, "StartInterval": 1000004, "Retries": 5}]
 }"#;
 
-/// Of `HostConfig`.
+/// Values of the fields of `HostConfig`.
 const HOST_CONFIG: &str = r#"{
     "Binds": [["/a:/b:ro,rslave", "vv:/v:nocopy"], ["/c"]], "Tmpfs": [{"/t": ""}, {"/t": "ro,size=1m"}], "VolumesFrom": [["a:ro"]],
     "Mounts": [
@@ -53,7 +53,7 @@ fn some_of(fields: &str) -> impl Strategy<Value = Value> + use<> {
     Vec::from_iter(fields).prop_map(|fields| Value::Object(fields.into_iter().flatten().collect()))
 }
 
-/// As the engine makes it of an image that says nothing.
+/// The record that the engine would create from an image with an empty configuration.
 fn record(config: ContainerConfig) -> ContainerRecord {
     let asked = config.clone();
     let process = Process {
@@ -73,7 +73,7 @@ fn record(config: ContainerConfig) -> ContainerRecord {
     }
 }
 
-/// By way of what is stored.
+/// Round-trips a request through the stored record.
 fn echo([mut request, host_config]: [Value; 2]) -> [Value; 2] {
     request["HostConfig"] = host_config;
     let config = read(

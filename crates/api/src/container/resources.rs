@@ -5,7 +5,7 @@ use crate::ApiError;
 use api_types::container::{HostConfig, ThrottleDevice};
 use engine::{DiskLimit, DiskRate, ResourceConfig};
 
-/// Changes what is named; zero and empty name nothing.
+/// Applies the limits that are set. Zero and empty values mean unchanged.
 pub(crate) fn read(asked: &HostConfig, limits: &mut ResourceConfig) -> Result<(), ApiError> {
     check(asked)?;
     let tuning = &mut limits.tuning;
@@ -35,7 +35,7 @@ pub(crate) fn read(asked: &HostConfig, limits: &mut ResourceConfig) -> Result<()
         &mut tuning.oom_kill_disable,
         asked.oom_kill_disable == Some(true),
     );
-    // Docker's command line sends -1 unasked.
+    // Docker's CLI sends -1 by default.
     if let Some(swappiness) = asked.memory_swappiness.filter(|it| *it != -1) {
         tuning.swappiness = Some(unsigned("MemorySwappiness", swappiness)?);
     }
@@ -59,13 +59,13 @@ pub(crate) fn read(asked: &HostConfig, limits: &mut ResourceConfig) -> Result<()
     Ok(())
 }
 
-fn set<T: Default + PartialEq>(place: &mut T, value: T) {
+fn set<T: Default + PartialEq>(slot: &mut T, value: T) {
     if value != T::default() {
-        *place = value;
+        *slot = value;
     }
 }
 
-/// Refuses limits that are not built.
+/// Rejects limits that are not implemented.
 pub(crate) fn check(asked: &HostConfig) -> Result<(), ApiError> {
     let weighs_disks = asked
         .blkio_weight_device

@@ -1,11 +1,11 @@
-//! What a container may do: capabilities, devices, `--security-opt`.
+//! A container's privileges: capabilities, devices and `--security-opt`.
 
 use super::{invalid, or_null, refuse_unbuilt};
 use crate::ApiError;
 use api_types::container::{DeviceMapping, HostConfig};
 use engine::{ContainerConfig, DeviceConfig, MASKED_PATHS, READONLY_PATHS, SeccompConfig};
 
-/// The parts of a SELinux label, and what the usual policy of containers has there.
+/// The parts of an SELinux label, with their values in the standard container policy.
 const LABEL_PARTS: [(&str, &str); 4] = [
     ("user", "system_u"),
     ("role", "system_r"),
@@ -26,7 +26,7 @@ pub(super) fn read(asked: &HostConfig, config: &mut ContainerConfig) -> Result<(
     config.groups = asked.group_add.clone().unwrap_or_default();
     config.devices = asked.devices.iter().flatten().map(device).collect();
     config.device_rules = asked.device_cgroup_rules.clone().unwrap_or_default();
-    // A copy of a container keeps following the defaults, which later versions may add to.
+    // A copy of a container keeps following the defaults, which later versions may extend.
     config.masked_paths = asked.masked_paths.clone().filter(|it| *it != MASKED_PATHS);
     config.readonly_paths = asked
         .readonly_paths
@@ -76,7 +76,7 @@ fn read_option(option: &str, config: &mut ContainerConfig) -> Result<(), ApiErro
     Ok(())
 }
 
-/// The label so far with one part replaced: `type:svirt_t`.
+/// Replaces one part of the current label, as in `type:svirt_t`.
 fn label(so_far: Option<&str>, part: &str) -> Result<String, ApiError> {
     let mut parts = match so_far {
         Some(label) => label.splitn(LABEL_PARTS.len(), ':').collect(),
@@ -88,7 +88,7 @@ fn label(so_far: Option<&str>, part: &str) -> Result<String, ApiError> {
         .zip(&mut parts)
         .find(|((known, _), _)| *known == name)
     {
-        Some((_, place)) => *place = value,
+        Some((_, slot)) => *slot = value,
         None => {
             return invalid(format!(
                 "bad label option {part:?}: use disable, user:, role:, type: or level:"
@@ -121,7 +121,7 @@ pub(super) fn show(config: &ContainerConfig, shown: &mut HostConfig) {
         or_null(config.security_options.clone()).or_else(|| or_null(security_options(config)));
 }
 
-/// For a container that was not asked for in the words of `--security-opt`: a task's.
+/// Reconstructs the options of a container that was not configured through `--security-opt`, that is, a task's.
 fn security_options(asked: &ContainerConfig) -> Vec<String> {
     let mut options = Vec::new();
     if asked.no_new_privileges {

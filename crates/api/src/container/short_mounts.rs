@@ -1,11 +1,11 @@
-//! Mounts in one text: `-v source:target:options` and `--tmpfs target:options`.
+//! The short mount syntax: `-v source:target:options` and `--tmpfs target:options`.
 
 use super::invalid;
 use crate::ApiError;
 use engine::{MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
 
-/// The options of `-v`, of each kind one at most. The last two kinds ask for what holds anyway: files are not kept from
-/// containers by SELinux labels, and a bind mount has no cache of its own.
+/// The options of `-v`, at most one from each group. The last two groups have no effect: SELinux labels do not keep
+/// containers from accessing files, and a bind mount has no cache of its own.
 const OPTIONS: [&[&str]; 5] = [
     &["ro", "rw"],
     &[
@@ -48,7 +48,7 @@ pub(super) fn bind(text: &str, driver: &str) -> Result<MountConfig, ApiError> {
         }),
         _ => {
             return invalid(format!(
-                "invalid volume specification: '{text}': nocopy is for volumes, propagation for paths of the host"
+                "invalid volume specification: '{text}': nocopy applies only to volumes, and propagation only to host paths"
             ));
         }
     };
@@ -60,7 +60,7 @@ pub(super) fn bind(text: &str, driver: &str) -> Result<MountConfig, ApiError> {
     })
 }
 
-/// What is given of each kind of [`OPTIONS`].
+/// The option given from each group of [`OPTIONS`].
 fn options(mode: &str) -> Option<[&str; OPTIONS.len()]> {
     let mut given = [""; OPTIONS.len()];
     for word in mode.split_terminator(',') {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slash_tells_a_path_from_a_volume() {
+    fn a_slash_distinguishes_a_path_from_a_volume() {
         let path = bind("/srv:/data:ro,rslave,z", "").unwrap();
         assert!(path.read_only);
         assert!(
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_refused() {
+    fn typos_are_refused() {
         for text in [
             "",
             ":/a",

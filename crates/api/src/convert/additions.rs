@@ -1,4 +1,4 @@
-//! What Starling adds to services: the object `Starling` in specs and answers, and revisions.
+//! Starling's extensions to services: the `Starling` object in specs and responses, and revisions.
 
 use super::plan::differences;
 use super::service_out::service_spec;
@@ -13,8 +13,8 @@ use model::secret_or_config::SecretEnv;
 use model::service::{HostWait, Revision, RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
 
-/// Puts what was `sent` into `spec`; what was not mentioned comes from the `current` spec, which is absent for a new
-/// service. A service that gets replicas again is no longer stopped, also when the client does not know that it was.
+/// Applies `sent` to `spec`. Omitted values come from the `current` spec, which is absent for a new service. A service
+/// that gets replicas again is no longer stopped, even if the client does not know that it was.
 pub(crate) fn settle(
     spec: &mut ServiceSpec,
     sent: Option<json::StarlingServiceSpec>,
@@ -76,7 +76,7 @@ fn dependency(asked: json::ServiceDependency) -> Result<Dependency, ApiError> {
     let mut conditions = Condition::ALL.into_iter();
     let Some(condition) = conditions.find(|known| known.name() == asked.condition) else {
         return Err(invalid(format!(
-            "Starling.DependsOn: the condition is started, healthy or completed, not {:?}",
+            "Starling.DependsOn: the condition must be started, healthy or completed, not {:?}",
             asked.condition
         )));
     };
@@ -100,7 +100,7 @@ fn variable(asked: json::SecretEnv) -> SecretEnv {
     }
 }
 
-/// The additions of a spec; none when it has none, so that a spec of Docker's is echoed as it was sent.
+/// The extensions of a spec, or `None` if it has none, so that a plain Docker spec is echoed as it was sent.
 pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
     let container = &spec.task.container;
     let devices = container.devices.iter().map(|d| json::Device {
@@ -139,7 +139,7 @@ fn shown_if<T>(is_set: bool, value: T) -> Change<T> {
     Change::shown(is_set.then_some(value))
 }
 
-/// The additions of a service in an answer.
+/// The extensions of a service in a response.
 pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
     let current = service.history.last()?;
     let summary = |revision: &Revision| json::RevisionSummary {
@@ -155,18 +155,18 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
     })
 }
 
-/// The revision to which a rollback without a number goes. As in Docker that is the specification before the last change,
-/// which may have been one within the current revision.
+/// The revision that a rollback without a number targets. As in Docker, the target is the spec before the last change,
+/// which may belong to the current revision.
 fn rollback_to(service: &Service) -> Option<u64> {
     let previous = service.previous_spec.as_ref()?;
     let back = usize::from(service.spec.begins_revision(previous));
     let mut older = service.history.iter().rev().skip(back);
-    // Revisions that only waited for their dependencies lie in between.
+    // Skip revisions in between that only waited for their dependencies.
     let revision = older.find(|revision| !previous.begins_revision(&revision.spec));
     revision.map(|revision| revision.number)
 }
 
-/// What a rollback without a number changes.
+/// The changes that a rollback without a number makes.
 fn rollback_diff(service: &Service) -> Vec<json::Difference> {
     let printed = |spec: &ServiceSpec| service_spec(spec, false);
     let previous = service.previous_spec.as_ref();
@@ -175,7 +175,7 @@ fn rollback_diff(service: &Service) -> Vec<json::Difference> {
     })
 }
 
-/// What whoever asks for a rollback without a number may not expect: that it stays at the revision.
+/// A warning that a rollback without a number stays at the current revision, which the user may not expect.
 pub(crate) fn rollback_warning(service: &Service) -> Option<String> {
     let current = service.history.last()?;
     if rollback_to(service) != Some(current.number) {
@@ -191,10 +191,12 @@ pub(crate) fn rollback_warning(service: &Service) -> Option<String> {
     let image = &current.spec.task.container.image;
     let older = service.history.iter().rev().nth(1).map(|older| {
         let number = older.number;
-        format!("; 'starling service rollback --to {number} {name}' goes to the revision before")
+        format!(
+            "; 'starling service rollback --to {number} {name}' returns to the previous revision"
+        )
     });
     Some(format!(
-        "a rollback takes back the last change only, which was of {changed}: service {name} stays at revision {} (image {image}){}",
+        "a rollback undoes only the last change, which changed {changed}: service {name} stays at revision {} (image {image}){}",
         current.number,
         older.unwrap_or_default()
     ))
@@ -225,7 +227,7 @@ fn cause(cause: RevisionCause) -> String {
     }
 }
 
-/// The drain configuration of a node, read.
+/// Converts a node's drain configuration from JSON.
 pub(super) fn drain(
     sent: Option<json::StarlingNodeSpec>,
     current: Option<model::node::DrainConfig>,
@@ -245,7 +247,7 @@ pub(super) fn drain(
     })
 }
 
-/// The drain configuration of a node, shown.
+/// Converts a node's drain configuration to JSON.
 pub(super) fn of_node(drain: Option<model::node::DrainConfig>) -> Option<json::StarlingNodeSpec> {
     let drain = drain?;
     Some(json::StarlingNodeSpec {

@@ -1,4 +1,4 @@
-//! Clients that read a service, change one thing and send it back without what they do not know: nothing of it is lost.
+//! Tests that no field is lost when a client reads a service, edits it and sends it back without unknown fields.
 
 use super::tests::read;
 use super::{keep_unknown, service_spec, service_spec_out, settle_additions};
@@ -7,7 +7,7 @@ use model::ServiceSpec;
 use model::service::Mode;
 use serde_json::{Map, Value, json};
 
-/// A service in which everything that some client may not know is set.
+/// A service that sets every field that some client may not know.
 const RICH: &str = r#"{"Name":"w","Labels":{"l":"1"},"TaskTemplate":{"ContainerSpec":{"Image":"i","Hostname":"h","Groups":["7"],"Privileges":{"SELinuxContext":{"Disable":true},"Seccomp":{"Mode":"unconfined"},"AppArmor":{"Mode":"disabled"},"NoNewPrivileges":true},"Init":true,"TTY":true,"ReadOnly":true,"StopSignal":"SIGINT","Mounts":[{"Type":"bind","Source":"/a","Target":"/b","ReadOnly":true,"BindOptions":{"Propagation":"rprivate","NonRecursive":true,"CreateMountpoint":true,"ReadOnlyNonRecursive":true}},{"Type":"volume","Source":"v1","Target":"/v","VolumeOptions":{"Subpath":"s"}},{"Type":"tmpfs","Target":"/t","TmpfsOptions":{"SizeBytes":5,"Options":[["noexec"]]}}],"Healthcheck":{"Test":["CMD","x"],"StartInterval":4000000},"Hosts":["1.2.3.4 h"],"DNSConfig":{"Search":["a"]},"Secrets":[{"File":{"Name":"s","UID":"0","GID":"0","Mode":292},"SecretID":"i","SecretName":"n"}],"Configs":[{"File":{"Name":"c","UID":"0","GID":"0","Mode":292},"ConfigID":"j","ConfigName":"m"}],"Sysctls":{"net.core.somaxconn":"1"},"CapabilityAdd":["CAP_KILL"],"CapabilityDrop":["CAP_CHOWN"],"Ulimits":[{"Name":"nofile","Hard":2,"Soft":1}],"OomScoreAdj":5},"Resources":{"Limits":{"Pids":9},"Reservations":{"GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":1}}]}},"Placement":{"Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.r"}}],"MaxReplicas":2,"Platforms":[{"Architecture":"amd64","OS":"linux"}]},"ForceUpdate":7},"Mode":{"Replicated":{"Replicas":3}},"UpdateConfig":{"Parallelism":2,"Monitor":7000000000,"FailureAction":"rollback","MaxFailureRatio":0.5,"Order":"start-first"},"RollbackConfig":{"Parallelism":3,"MaxFailureRatio":0,"Order":"start-first"},"Starling":{"ProgressDeadline":120000000000,"DrainPeriod":5000000000,"AutoRebalance":true,"Devices":[{"HostPath":"/dev/a","ContainerPath":"/dev/b","Permissions":"rw"}],"Privileged":true,"SecretEnv":[{"SecretID":"i","SecretName":"n","Variable":"V"}]}}"#;
 
 fn current() -> ServiceSpec {
@@ -29,7 +29,7 @@ fn updated(current: &ServiceSpec, sent: Value, version: Version) -> ServiceSpec 
     spec
 }
 
-/// What the API answers for the current spec.
+/// The API's response for the current spec.
 fn answered(current: &ServiceSpec) -> Value {
     serde_json::to_value(service_spec_out(current, false)).expect("JSON")
 }
@@ -56,7 +56,7 @@ fn remove(value: &mut Value, path: &str) {
     }
 }
 
-/// A client that has no types for `unknown` changes the image and sends back what it has.
+/// Simulates a client that has no types for `unknown`, changes the image and sends the spec back.
 fn client(unknown: &[&str], version: Version) {
     let current = current();
     let mut sent = answered(&current);
@@ -72,7 +72,7 @@ fn client(unknown: &[&str], version: Version) {
 
 const C: &str = "TaskTemplate.ContainerSpec";
 
-/// What types of each age do not have, as paths below the container, and elsewhere.
+/// The fields that each API version lacks: paths below the container spec, and other paths.
 const AGES: [(u32, &[&str], &[&str]); 7] = [
     (45, &["OomScoreAdj", "Mounts.*.TmpfsOptions.Options"], &[]),
     (44, &["Mounts.*.VolumeOptions.Subpath"], &[]),
@@ -131,7 +131,7 @@ const AGES: [(u32, &[&str], &[&str]); 7] = [
 
 #[test]
 fn clients_of_any_age_lose_nothing() {
-    // Docker's own CLI reads and sends all that Docker knows, whatever version it is told to speak.
+    // Docker's CLI reads and sends every field that Docker knows, whichever API version it uses.
     for minor in [24, 37, 40, 41, 44, 46, 50] {
         client(&["Starling"], Version(1, minor));
     }
@@ -144,7 +144,7 @@ fn clients_of_any_age_lose_nothing() {
     }
 }
 
-/// As docker-py's `update_service(fetch_current_spec=True)`: dictionaries, in which only what was given stands.
+/// Like docker-py's `update_service(fetch_current_spec=True)`, whose dictionaries contain only the given keys.
 #[test]
 fn clients_made_of_dictionaries_lose_nothing() {
     client(&["Starling", "TaskTemplate.ForceUpdate"], Version(1, 50));
@@ -152,7 +152,7 @@ fn clients_made_of_dictionaries_lose_nothing() {
         &["Starling", "TaskTemplate.ForceUpdate", "Mode"],
         Version(1, 41),
     );
-    // In small letters, as Go reads them.
+    // Lowercase keys, which Go accepts.
     let current = current();
     let mut sent = answered(&current);
     remove(&mut sent, "Starling");
@@ -166,7 +166,7 @@ fn clients_made_of_dictionaries_lose_nothing() {
 }
 
 #[test]
-fn what_is_mentioned_is_taken_as_it_is() {
+fn sent_fields_are_applied_as_sent() {
     let current = current();
     let mut sent = answered(&current);
     sent["TaskTemplate"]["ForceUpdate"] = json!(0);
@@ -179,7 +179,7 @@ fn what_is_mentioned_is_taken_as_it_is() {
     assert_eq!(new.task.container.oom_score_adj, 0);
     let replicas = Some(1);
     assert_eq!(new.mode, Mode::Replicated { replicas });
-    // A client of today that leaves out what it knows means it.
+    // A current client that omits a field that it knows removes it on purpose.
     let mut sent = answered(&current);
     for path in ["CapabilityAdd", "Secrets", "Healthcheck", "Sysctls"] {
         remove(&mut sent, &format!("{C}.{path}"));
@@ -197,7 +197,7 @@ fn what_is_mentioned_is_taken_as_it_is() {
             .max_replicas,
         0
     );
-    // What was removed as a whole does not come back in parts.
+    // The fields of a removed object are not restored.
     let mut sent = answered(&current);
     remove(&mut sent, &format!("{C}.Healthcheck"));
     remove(&mut sent, "UpdateConfig");
@@ -208,7 +208,7 @@ fn what_is_mentioned_is_taken_as_it_is() {
 }
 
 #[test]
-fn additions_stay_change_and_go() {
+fn additions_are_kept_changed_and_cleared() {
     let current = current();
     let with = |additions: Value| {
         let mut sent = answered(&current);

@@ -8,7 +8,7 @@ use api_types::swarm as json;
 use api_types::{Driver, Version};
 use model::cluster::{Cluster, ClusterSpec, NetworkDefaults, SUBNET_SIZE};
 
-/// What clients see of the cluster without its tokens.
+/// The cluster as clients see it, without its tokens.
 pub(crate) fn cluster_info(cluster: &Cluster, tls: json::TlsInfo) -> json::ClusterInfo {
     let networks = &cluster.spec.networks;
     json::ClusterInfo {
@@ -86,7 +86,7 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
     }
 }
 
-/// What `swarm init` says of networks; later it cannot be changed.
+/// The network defaults of `swarm init`. They cannot be changed later.
 pub(crate) fn network_defaults(request: &json::InitRequest) -> Result<NetworkDefaults, ApiError> {
     let pools = request.default_addr_pool.iter().map(|pool| {
         pool.trim().parse().map_err(|_| {
@@ -101,7 +101,7 @@ pub(crate) fn network_defaults(request: &json::InitRequest) -> Result<NetworkDef
     let port = u16::try_from(request.data_path_port);
     let defaults = NetworkDefaults {
         pools,
-        // Docker's command line always sends its default.
+        // Docker's CLI always sends its default.
         subnet_size: match size {
             SUBNET_SIZE if !has_own => 0,
             size => size,
@@ -114,8 +114,8 @@ pub(crate) fn network_defaults(request: &json::InitRequest) -> Result<NetworkDef
     Ok(defaults)
 }
 
-/// What a client wishes of the cluster. Zero and absent numbers stand for those of `base`: the defaults for a new cluster, what it
-/// has for an update. (Docker stores the zero, and then takes the default.)
+/// Converts a client's cluster spec. Zero and absent numbers come from `base`: the defaults for a new cluster, or the
+/// current values for an update. (Docker stores the zero and then uses the default.)
 pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<ClusterSpec, ApiError> {
     refuse_certificates(&spec)?;
     let heartbeat = duration_or(

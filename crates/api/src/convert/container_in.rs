@@ -176,7 +176,7 @@ fn seccomp(options: json::SeccompOpts) -> Result<SeccompOption, ApiError> {
                 .map_err(|_| bad(".Profile is not base64"))?;
             if !serde_json::from_slice(&profile).is_ok_and(|v: serde_json::Value| v.is_object()) {
                 return Err(bad(
-                    ".Profile is not a profile in JSON, which the mode custom needs",
+                    ".Profile is not a JSON profile, which the mode custom requires",
                 ));
             }
             Ok(SeccompOption::Custom(profile))

@@ -1,4 +1,4 @@
-//! Networks of one host and containers' places on them, both ways.
+//! Converts local networks and their container endpoints in both directions.
 
 use super::network::parse;
 use super::unless;
@@ -25,7 +25,7 @@ pub(crate) fn status(error: &NetworkError) -> StatusCode {
     }
 }
 
-/// What a client wishes a network of this host to be.
+/// Converts a request to create a local network.
 pub(crate) fn read(asked: json::CreateRequest) -> Result<Network, ApiError> {
     let forbidden = |text: String| Err(ApiError::new(StatusCode::FORBIDDEN, text));
     unless(asked.config_only, "ConfigOnly")?;
@@ -56,7 +56,7 @@ pub(crate) fn read(asked: json::CreateRequest) -> Result<Network, ApiError> {
         }
         other => {
             return Err(ApiError::bad_request(format!(
-                "invalid scope {other:?}: it is local or swarm"
+                "invalid scope {other:?}: use local or swarm"
             )));
         }
     }
@@ -122,7 +122,7 @@ fn pool(asked: json::IpamConfig) -> Result<Pool, ApiError> {
     })
 }
 
-/// Without who is on it.
+/// Converts a network to JSON, without its containers.
 pub(crate) fn show(network: &Network) -> json::Network {
     let pools = network.pools.iter().map(|pool| json::IpamConfig {
         subnet: pool.subnet.to_string(),
@@ -155,7 +155,7 @@ pub(crate) fn show(network: &Network) -> json::Network {
     }
 }
 
-/// `NAME`, `NAME:ALIAS`, or `/NAME:/OWNER/ALIAS` as an inspection shows it.
+/// Parses `NAME`, `NAME:ALIAS`, or `/NAME:/OWNER/ALIAS` as `inspect` shows it.
 pub(crate) fn read_links(links: Option<&Vec<String>>) -> Result<Vec<(String, String)>, ApiError> {
     let read = |link: &String| {
         let (name, alias) = link.split_once(':').unwrap_or((link, link));
@@ -179,7 +179,7 @@ pub(crate) fn read_links(links: Option<&Vec<String>>) -> Result<Vec<(String, Str
     links.into_iter().flatten().map(read).collect()
 }
 
-/// How a client wishes a container to be on a network.
+/// Converts the requested settings of a container's endpoint on a network.
 pub(crate) fn read_endpoint(
     network: &str,
     asked: &json::EndpointSettings,
@@ -217,7 +217,7 @@ pub(crate) fn read_endpoint(
     })
 }
 
-/// It is copied from an inspection, and belongs to whoever has that IP address.
+/// Whether the MAC address was copied from `inspect`. It is then derived from the IP address and must not be pinned.
 fn is_given_mac(asked: &json::EndpointSettings) -> bool {
     let addresses = [&asked.ip_address, &asked.global_ipv6_address];
     let addresses: Vec<IpAddr> = addresses
@@ -227,7 +227,7 @@ fn is_given_mac(asked: &json::EndpointSettings) -> bool {
     model::network::endpoint_mac_text(&addresses) == asked.mac_address
 }
 
-/// What was asked for, and what a running container was given.
+/// Shows an endpoint's requested settings and, for a running container, its assigned ones.
 pub(crate) fn show_endpoint(
     config: &EndpointConfig,
     given: Option<&Endpoint>,
@@ -288,12 +288,12 @@ pub(crate) fn show_member(name: &str, endpoint: &Endpoint) -> json::EndpointReso
     }
 }
 
-/// Empty for nothing.
+/// The value as text, or an empty string for `None`.
 pub(crate) fn text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
-/// `null` for none.
+/// Collects the items; an empty list becomes `null`.
 pub(crate) fn list<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
     Some(items.collect::<Vec<T>>()).filter(|items| !items.is_empty())
 }

@@ -1,32 +1,34 @@
-//! Updates by clients that do not know a field: what they cannot know, and leave out, stays as it is.
+//! Merges updates from older clients: a field that the client cannot know, and omits, keeps its value.
 //!
-//! Docker replaces the whole spec, and drops what is newer than the version in the path; a client that reads a spec into its own
-//! types, changes one field and sends it back so loses the fields that its types do not have. Here an update keeps
+//! Docker replaces the whole spec and drops fields newer than the API version in the path. A client that reads a spec
+//! into its own types, changes one field and sends it back therefore loses the fields that its types lack. Here an
+//! update keeps:
 //!
-//! - what is newer than the client's version of the API and is not mentioned,
+//! - omitted fields that are newer than the client's API version,
 //! - `ForceUpdate`, when the key is missing: 0 instead of 3 would restart every task,
-//! - the mode, when none is given: Docker takes one replica for it,
-//! - our own additions, see [`super::settle_additions`].
+//! - the mode, when none is given: Docker would assume one replica,
+//! - Starling's extensions, see [`super::settle_additions`].
 //!
-//! A field that the client does mention, be it as `null`, is taken as it is sent. It works on the JSON, since only there a missing
-//! field differs from an empty one.
+//! A field that the client sends, even as `null`, is applied as sent. The merge works on JSON, because only JSON
+//! distinguishes a missing field from an empty one.
 
 use crate::version::Version;
 use api_types::service::ServiceSpec;
 use serde_json::{Map, Value};
 
-/// Whether a missing object on the way to a field is made for it.
+/// Whether a missing parent object is created to keep a field.
 #[derive(Clone, Copy, PartialEq)]
 enum Parent {
-    /// Its absence says nothing of the field.
+    /// Create the parent: its absence implies nothing about the field.
     Make,
-    /// Without it, the field has no meaning: the client has removed the whole.
+    /// The parent is required: if it is missing, the client removed the whole object.
     Need,
 }
 use Parent::{Make, Need};
 
-/// Fields below `TaskTemplate.ContainerSpec` with the version that brought them (`moby/docs/api/version-history.md`,
-/// `moby/api/server/router/swarm/helpers.go`), the newest first: a whole is kept before its parts.
+/// Fields below `TaskTemplate.ContainerSpec` with the version that added them (`moby/docs/api/version-history.md`,
+/// `moby/api/server/router/swarm/helpers.go`), newest first. They are applied in reverse, so that an
+/// object is kept before its fields.
 const CONTAINER: &[(Version, &str, Parent)] = &[
     (Version(1, 46), "OomScoreAdj", Make),
     (Version(1, 46), "Mounts.*.TmpfsOptions.Options", Make),
@@ -89,7 +91,7 @@ const SERVICE: &[(Version, &str, Parent)] = &[
     (Version(1, 25), "UpdateConfig.MaxFailureRatio", Need),
 ];
 
-/// What `sent`, an update by a client that speaks `version`, means for a service whose spec is `current`.
+/// Fills `sent`, an update from a client of API `version`, with the fields of `current` that the client cannot know.
 pub(crate) fn keep_unknown(mut sent: Value, current: &ServiceSpec, version: Version) -> Value {
     let current = serde_json::to_value(current).expect("types of api-types have string keys only");
     let Some(spec) = sent.as_object_mut() else {
@@ -124,8 +126,8 @@ pub(crate) fn keep_unknown(mut sent: Value, current: &ServiceSpec, version: Vers
     sent
 }
 
-/// As [`keep_unknown`] for a node: Docker's clients know all of its spec, and what is ours stays by [`super::node_spec`].
-/// Labels that are not mentioned at all stay.
+/// Like [`keep_unknown`] for a node. Docker's clients know its whole spec, and [`super::node_spec`] keeps Starling's
+/// extensions. Labels are kept if their key is omitted.
 pub(crate) fn node(mut sent: Value, current: &api_types::swarm::NodeSpec) -> Value {
     let current = serde_json::to_value(current).expect("types of api-types have string keys only");
     if let Some(spec) = sent.as_object_mut() {
@@ -135,12 +137,12 @@ pub(crate) fn node(mut sent: Value, current: &api_types::swarm::NodeSpec) -> Val
     sent
 }
 
-/// Whether an object does not mention a key.
+/// Whether an object lacks a key.
 pub(crate) fn is_missing(sent: &Value, key: &str) -> bool {
     sent.as_object().is_some_and(|map| find(map, key).is_none())
 }
 
-/// Copies the field at `path` from `current` when `sent` does not mention it.
+/// Copies the field at `path` from `current` if `sent` omits it.
 fn keep(sent: &mut Map<String, Value>, current: &Value, path: &[&str], parent: Parent) {
     let [key, rest @ ..] = path else {
         return;
@@ -160,7 +162,7 @@ fn keep(sent: &mut Map<String, Value>, current: &Value, path: &[&str], parent: P
         }
         return;
     }
-    // The template and the container are always there, or the update has nothing to run and is refused.
+    // The template and the container spec are never created: an update without them has nothing to run and is refused.
     let is_fixed = matches!(*key, "TaskTemplate" | "ContainerSpec");
     if find(sent, key).is_none_or(Value::is_null) && parent == Make && !is_fixed {
         let mut made = Map::new();
@@ -207,7 +209,7 @@ fn find_mut<'a>(map: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Va
         .map(|(_, value)| value)
 }
 
-/// Under the exact key, which wins over one in another case.
+/// Sets the value under the exact key, which wins over a key in another case.
 fn set(map: &mut Map<String, Value>, key: &str, value: Value) {
     map.insert(key.into(), value);
 }

@@ -1,4 +1,4 @@
-//! JSON to model and back, by hand: a field that is not converted is refused, not dropped.
+//! Hand-written conversion between JSON and the model. A field that is not converted is refused, not dropped.
 
 mod additions;
 mod cluster;
@@ -44,7 +44,7 @@ fn duration(nanos: i64, field: &str) -> Result<Duration, ApiError> {
     Ok(Duration::from_nanos(nanos))
 }
 
-/// As [`duration`], with the text that Docker has for this field.
+/// Like [`duration`], with Docker's error text for this field.
 fn duration_or(nanos: i64, text: &str) -> Result<Duration, ApiError> {
     let nanos = u64::try_from(nanos).map_err(|_| invalid(text))?;
     Ok(Duration::from_nanos(nanos))
@@ -58,7 +58,7 @@ fn timestamp(at: model::Timestamp) -> api_types::Timestamp {
     api_types::Timestamp::from_unix_nanos(at.0)
 }
 
-/// Text from a file that was saved on Windows, as shells hand it on: without the end of its line.
+/// Strips the Windows line ending that shells leave on text read from a file.
 fn line(text: String) -> String {
     match text.strip_suffix("\r\n").or(text.strip_suffix('\r')) {
         Some(line) => line.into(),
@@ -66,7 +66,7 @@ fn line(text: String) -> String {
     }
 }
 
-/// Labels as they were meant: see [`line`].
+/// Strips Windows line endings from labels. See [`line`].
 pub(crate) fn labels(sent: Labels) -> Labels {
     if !sent
         .iter()
@@ -78,7 +78,7 @@ pub(crate) fn labels(sent: Labels) -> Labels {
     sent.map(|(key, value)| (line(key), line(value))).collect()
 }
 
-/// What is said of a service's values that [`line`] has changed.
+/// A warning about the values of a service that [`line`] has changed.
 pub(crate) fn line_end_warning(sent: &api_types::service::ServiceSpec) -> Option<String> {
     let template = &sent.task_template;
     let of_container = template.container_spec.as_ref().map(|c| &c.labels);
@@ -93,18 +93,18 @@ pub(crate) fn line_end_warning(sent: &api_types::service::ServiceSpec) -> Option
         .collect();
     (!changed.is_empty()).then(|| {
         format!(
-            "the carriage return at the end of {} was left out: it looks like the line end of a file saved on Windows",
+            "the carriage return at the end of {} was removed: it looks like the line ending of a file saved on Windows",
             changed.join(", ")
         )
     })
 }
 
-/// Docker's manager says this: 400 with the text that gRPC puts before it.
+/// An error as Docker's manager reports it: 400, with gRPC's prefix.
 fn invalid(text: impl Into<String>) -> ApiError {
     ControlError::InvalidArgument(text.into()).into()
 }
 
-/// Refuses a field that was asked for and is not built.
+/// Refuses a field that is set but not implemented.
 fn unless(asked: bool, field: &str) -> Result<(), ApiError> {
     if asked {
         Err(ApiError::not_built(field))

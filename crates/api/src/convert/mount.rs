@@ -1,4 +1,4 @@
-//! Mounts, both ways.
+//! Converts mounts in both directions.
 
 use super::unless;
 use crate::ApiError;
@@ -9,7 +9,7 @@ use model::container::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOption
 const FIELD: &str = "TaskTemplate.ContainerSpec.Mounts";
 
 pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
-    let stray = |options: [bool; 2]| {
+    let refuse_foreign_options = |options: [bool; 2]| {
         if options.contains(&true) || asked.image_options.is_some() {
             return Err(ApiError::bad_request(format!(
                 "invalid mount config for type {:?}: it has options of another type",
@@ -25,15 +25,15 @@ pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
     );
     let kind = match asked.kind.as_str() {
         "bind" => {
-            stray([is_volume, is_tmpfs])?;
+            refuse_foreign_options([is_volume, is_tmpfs])?;
             MountKind::Bind(asked.bind_options.map(bind))
         }
         "volume" => {
-            stray([is_bind, is_tmpfs])?;
+            refuse_foreign_options([is_bind, is_tmpfs])?;
             MountKind::Volume(asked.volume_options.map(volume).transpose()?)
         }
         "tmpfs" => {
-            stray([is_bind, is_volume])?;
+            refuse_foreign_options([is_bind, is_volume])?;
             MountKind::Tmpfs(asked.tmpfs_options.map(tmpfs))
         }
         "npipe" | "cluster" | "image" => {

@@ -1,4 +1,4 @@
-//! Networks of the cluster and published ports, both ways.
+//! Converts cluster networks and published ports in both directions.
 
 use super::{invalid, labels, timestamp, unless};
 use crate::ApiError;
@@ -10,7 +10,7 @@ use model::{Driver, Network, NetworkSpec};
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// What a client wishes a network over hosts to be.
+/// Converts a request to create a cluster network.
 pub(crate) fn network_spec(asked: json::CreateRequest) -> Result<NetworkSpec, ApiError> {
     unless(asked.config_only, "ConfigOnly")?;
     unless(
@@ -143,7 +143,7 @@ pub(crate) fn swarm_network(network: &Network) -> json::SwarmNetwork {
     }
 }
 
-/// A place of a task. Only its network's id is known here.
+/// A task's network attachment. Only the network's ID is known here.
 pub(super) fn attachment(attachment: &Attachment) -> json::NetworkAttachment {
     json::NetworkAttachment {
         network: json::SwarmNetwork {
@@ -158,7 +158,7 @@ pub(super) fn attachment(attachment: &Attachment) -> json::NetworkAttachment {
     }
 }
 
-/// Docker takes what it does not know for the default; a typing error is told here.
+/// Converts a port. Docker treats unknown values as the default; Starling reports them as errors.
 pub(super) fn port(asked: PortConfig) -> Result<Port, ApiError> {
     let number = |number: u32| {
         u16::try_from(number)
@@ -191,7 +191,9 @@ pub(super) fn port(asked: PortConfig) -> Result<Port, ApiError> {
             "" => None,
             text => {
                 let address: IpAddr = text.parse().map_err(|_| {
-                    invalid(format!("invalid HostIP {text:?}: it is no IP address"))
+                    invalid(format!(
+                        "invalid HostIP {text:?}: it is not a valid IP address"
+                    ))
                 })?;
                 unless(address.is_ipv6(), "HostIP of IPv6")?;
                 Some(address).filter(|address| !address.is_unspecified())

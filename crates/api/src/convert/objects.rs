@@ -21,7 +21,7 @@ pub(super) fn resources(resources: Resources, generic: &[GenericResource]) -> js
     }
 }
 
-/// Generic resources, offered, asked for or given.
+/// Converts generic resources, whether offered, requested or assigned.
 pub(crate) fn generic_resources(resources: &[GenericResource]) -> Vec<json_task::GenericResource> {
     resources.iter().map(generic_resource).collect()
 }
@@ -63,7 +63,7 @@ const PLUGINS: [(&str, &str); 3] = [
 /// A node.
 pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
     let node = &found.node;
-    let said = node.description.clone().unwrap_or_default();
+    let description = node.description.clone().unwrap_or_default();
     let reachability = if found.reachable {
         "reachable"
     } else {
@@ -78,12 +78,12 @@ pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
         updated_at: timestamp(node.meta.updated_at),
         spec: node_spec_out(&node.spec),
         description: json::NodeDescription {
-            hostname: said.hostname,
-            platform: platform(&said.platform),
-            resources: resources(said.resources, &said.generic),
+            hostname: description.hostname,
+            platform: platform(&description.platform),
+            resources: resources(description.resources, &description.generic),
             engine: json::EngineDescription {
-                engine_version: said.engine_version,
-                labels: said.engine_labels,
+                engine_version: description.engine_version,
+                labels: description.engine_labels,
                 plugins: model::validate::LOG_DRIVERS
                     .map(|name| ("Log", name))
                     .iter()
@@ -130,14 +130,14 @@ pub(crate) fn role(text: &str) -> Result<Role, ApiError> {
     }
 }
 
-/// What a client wishes of a node. Role and availability have to be given; additions that are not mentioned stay as they are in
-/// `current`, as long as they apply.
+/// Converts a client's node spec. Role and availability are required. Omitted extensions keep their value from
+/// `current` as long as they apply.
 pub(crate) fn node_spec(spec: json::NodeSpec, current: &NodeSpec) -> Result<NodeSpec, ApiError> {
     let role = role(&spec.role)?;
     let availability = availability(&spec.availability).ok_or_else(|| {
         ApiError::bad_request(format!("invalid Availability: {:?}", spec.availability))
     })?;
-    // How a drain goes ends with it: a client that does not know of it drains the next time as Docker does.
+    // The drain configuration ends with the drain, so a client that does not know it gets Docker's behaviour next time.
     let drain = current
         .drain
         .filter(|_| availability == Availability::Drain);
@@ -171,7 +171,7 @@ pub(crate) fn task(task: &Task) -> json_task::Task {
             .map(super::network::attachment)
             .collect()
     };
-    // Those of its own host, while it has them.
+    // The ports on the task's own host, while it is running.
     let runs = status.state == TaskState::Running;
     let own_ports = task.own_ports().filter(|_| runs);
     json_task::Task {
@@ -231,7 +231,7 @@ fn host_network() -> NetworkAttachment {
     }
 }
 
-/// Clients look for a job's tasks in slots from 0; ours count from 1 everywhere, and 0 is a global service's.
+/// Clients expect a job's slots to start at 0. Starling's always start at 1, and 0 means a global service's task.
 fn slot(task: &model::Task) -> i64 {
     let first = u64::from(task.job_iteration.is_some());
     i64::try_from(task.slot.saturating_sub(first)).unwrap_or(i64::MAX)

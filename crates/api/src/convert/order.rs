@@ -1,11 +1,11 @@
-//! Lists whose order means nothing: an update that only brings them into another order changes nothing.
+//! Lists whose order is irrelevant: an update that only reorders them changes nothing.
 //!
-//! Docker's command line sorts the mounts of a service with each update, whatever it was asked to change, and its daemon
-//! then replaces every task of a service that was created with another order.
+//! Docker's CLI sorts a service's mounts on every update, whatever the update changes. Docker's daemon then replaces
+//! every task of a service that was created with a different order.
 
 use model::ContainerSpec;
 
-/// Longer lists are compared as they are: the search below takes the square of their length.
+/// Longer lists are compared as they are, because the search below is quadratic.
 const LONGEST: usize = 256;
 
 /// Keeps the order of `current` in the lists of `new` that have the same items.

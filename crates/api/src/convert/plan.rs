@@ -1,4 +1,4 @@
-//! What a write would lead to, as it is answered to a dry run.
+//! The predicted effects of a write, as returned for a dry run.
 
 use api_types::starling as json;
 use model::SlotKey;
@@ -37,7 +37,7 @@ pub(crate) fn plan(plan: &Plan, diff: Vec<json::Difference>) -> json::Plan {
     }
 }
 
-/// The number, 0 for a node.
+/// The slot number, or 0 for a node slot.
 fn slot(slot: &SlotKey) -> u64 {
     match slot {
         SlotKey::Replica(number) => *number,
@@ -78,7 +78,7 @@ pub(crate) fn moves(plan: &Plan) -> Vec<json::Move> {
     moved.collect()
 }
 
-/// The fields in which two specs differ, from the outermost key to the value; lists are shown whole.
+/// The fields in which two specs differ, each with its full path. Lists are compared as a whole.
 pub(crate) fn differences<T: Serialize>(old: Option<&T>, new: &T) -> Vec<json::Difference> {
     let value = |spec: &T| serde_json::to_value(spec).expect("types of api-types are JSON");
     let mut found = Vec::new();
@@ -90,7 +90,7 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<json::Differenc
     if old == new {
         return;
     }
-    // An object that appears or goes is told by its fields, but for an empty one, which has none to tell.
+    // An added or removed object is reported field by field, unless it is empty.
     let fields = |value: &Value| value.as_object().filter(|map| !map.is_empty()).cloned();
     let (olds, news) = (fields(old), fields(new));
     let is_mixed = (olds.is_none() && !old.is_null() && !old.is_object())

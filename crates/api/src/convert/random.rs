@@ -1,4 +1,4 @@
-//! Random JSON: what is accepted is echoed as it was sent, and nothing makes the conversion or the validation fall over.
+//! Property tests: accepted JSON is echoed as it was sent, and no input makes conversion or validation panic.
 
 use super::{keep_unknown, service_spec, service_spec_out, settle_additions};
 use crate::ApiError;
@@ -249,7 +249,7 @@ fn template() -> BoxedStrategy<Value> {
     ])
 }
 
-/// A spec in the form in which it is echoed: what Go always prints is there.
+/// A spec in its echoed form, which includes the fields that Go always prints.
 fn spec() -> BoxedStrategy<Value> {
     let modes = prop_oneof![
         number(0..9).prop_map(|n| json!({"Replicated": {"Replicas": n}})),
@@ -298,7 +298,7 @@ fn spec() -> BoxedStrategy<Value> {
     .boxed()
 }
 
-/// As the route does it.
+/// Converts and validates a spec as the route does.
 fn accept(sent: Value) -> Result<model::ServiceSpec, ApiError> {
     let sent: api_types::service::ServiceSpec =
         api_types::from_value(sent).map_err(crate::body::malformed)?;
@@ -309,7 +309,7 @@ fn accept(sent: Value) -> Result<model::ServiceSpec, ApiError> {
     Ok(spec)
 }
 
-/// Values that belong nowhere, and some that belong somewhere else.
+/// Values that are invalid everywhere, and some that are valid only in other fields.
 fn wrong() -> BoxedStrategy<Value> {
     prop_oneof![
         Just(Value::Null),
@@ -331,16 +331,16 @@ fn wrong() -> BoxedStrategy<Value> {
     .boxed()
 }
 
-/// The number of places in a value, itself included.
-fn places(value: &Value) -> usize {
+/// The number of JSON nodes in a value, including the value itself.
+fn count_nodes(value: &Value) -> usize {
     1 + match value {
-        Value::Array(list) => list.iter().map(places).sum(),
-        Value::Object(map) => map.values().map(places).sum(),
+        Value::Array(list) => list.iter().map(count_nodes).sum(),
+        Value::Object(map) => map.values().map(count_nodes).sum(),
         _ => 0,
     }
 }
 
-/// Puts `new` at the `at`th place.
+/// Replaces the JSON node at position `at` with `new`.
 fn replace(value: &mut Value, at: &mut usize, new: &Value) {
     if *at == 0 {
         value.clone_from(new);
@@ -371,7 +371,7 @@ proptest! {
         let spec = accepted.expect("checked");
         let echoed = serde_json::to_value(service_spec_out(&spec, false)).expect("JSON");
         prop_assert_eq!(&echoed, &sent);
-        // And again: an update with what was read changes nothing, whatever version the client speaks.
+        // An update with the echoed spec changes nothing, whichever API version the client uses.
         for minor in [24, 40, 44, 50] {
             let merged = keep_unknown(echoed.clone(), &service_spec_out(&spec, false), Version(1, minor));
             prop_assert_eq!(&merged, &echoed);
@@ -386,7 +386,7 @@ proptest! {
     ) {
         let current = accept(sent.clone()).expect("a good spec");
         for (at, value) in &changes {
-            let mut at = at.index(places(&sent));
+            let mut at = at.index(count_nodes(&sent));
             replace(&mut sent, &mut at, value);
         }
         let merged = keep_unknown(sent.clone(), &service_spec_out(&current, false), Version(1, minor));
@@ -397,7 +397,7 @@ proptest! {
                     prop_assert!((400..500).contains(&status) || status == 501, "{error}: {sent}");
                     prop_assert!(!error.message.is_empty());
                 }
-                // What is understood is echoed in one form.
+                // Accepted input is echoed in a canonical form.
                 Ok(spec) => {
                     let echoed = serde_json::to_value(service_spec_out(&spec, false)).expect("JSON");
                     prop_assert_eq!(accept(echoed).expect("its own echo"), spec);

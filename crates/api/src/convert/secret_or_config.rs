@@ -1,4 +1,4 @@
-//! Secrets and configs, both ways. The data of a secret is never printed.
+//! Converts secrets and configs in both directions. The data of a secret is never printed.
 
 use super::{invalid, labels, timestamp, unless};
 use crate::ApiError;
@@ -10,7 +10,7 @@ use model::secret_or_config::{
     SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
 };
 
-/// What a client wishes a secret or a config to be: a config's JSON is a secret's without the driver.
+/// Converts the spec of a secret or a config. A config's JSON is the same as a secret's, without the driver.
 pub(crate) fn secret_or_config_spec(
     kind: SecretOrConfigKind,
     spec: json::SecretSpec,

@@ -18,8 +18,8 @@ use model::task::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Converts what Docker's clients know and refuses what is not built, by the name of the field. What Starling adds
-/// comes after it: see [`super::settle_additions`].
+/// Converts the fields that Docker's clients know, and refuses unimplemented ones by name. Starling's extensions are
+/// applied afterwards by [`super::settle_additions`].
 pub(crate) fn service_spec(spec: json::ServiceSpec) -> Result<ServiceSpec, ApiError> {
     let mut template = spec.task_template;
     if template.networks.is_empty() {
@@ -46,7 +46,7 @@ fn mode(mode: json::ServiceMode) -> Result<Mode, ApiError> {
         mode.replicated_job,
         mode.global_job,
     ) {
-        // The numbers are filled in, as in Docker: its command line cannot show a service without them.
+        // The numbers are filled in, as in Docker, whose CLI cannot show a service without them.
         (None, None, None, None) => Ok(Mode::Replicated {
             replicas: Some(DEFAULT_REPLICAS),
         }),
@@ -66,7 +66,7 @@ fn mode(mode: json::ServiceMode) -> Result<Mode, ApiError> {
     }
 }
 
-/// `of` is `update` or `rollback`, for refusals that Docker does not have for a rollback; its own say `update` for both.
+/// `of` is `update` or `rollback`. It appears in errors that Docker lacks for rollbacks; Docker's always say `update`.
 fn update_config(config: &json::UpdateConfig, of: &str) -> Result<UpdateConfig, ApiError> {
     let failure_action = match config.failure_action.as_str() {
         "" | "pause" => FailureAction::Pause,
@@ -96,7 +96,7 @@ fn bad(what: &str, text: &str) -> ApiError {
     ApiError::bad_request(format!("{what} {text}"))
 }
 
-/// Reads an order of stop and start; an empty text is the default one.
+/// Parses an update order. Empty text means the default.
 pub(super) fn order(text: &str) -> Option<UpdateOrder> {
     match text {
         "" | "stop-first" => Some(UpdateOrder::StopFirst),
@@ -135,7 +135,7 @@ fn task_spec(spec: json_task::TaskSpec) -> Result<TaskSpec, ApiError> {
             spec.runtime
         )));
     }
-    let networks = spec.networks.into_iter().map(network_wish);
+    let networks = spec.networks.into_iter().map(network_attachment);
     Ok(TaskSpec {
         container: container_spec(spec.container_spec.unwrap_or_default())?,
         resources: spec.resources.map(resources).transpose()?,
@@ -182,7 +182,7 @@ fn generic(asked: json_task::GenericResource) -> Result<GenericResource, ApiErro
             value: GenericValue::Named(named.value),
         }),
         _ => Err(invalid(
-            "invalid generic resource: it is either a NamedResourceSpec or a DiscreteResourceSpec",
+            "invalid generic resource: it must be either a NamedResourceSpec or a DiscreteResourceSpec",
         )),
     }
 }
@@ -215,7 +215,7 @@ fn restart_policy(policy: json_task::RestartPolicy) -> Result<RestartPolicy, Api
 fn placement(asked: json_task::Placement) -> Result<Placement, ApiError> {
     let spread = |preference: json_task::PlacementPreference| {
         let spread = preference.spread.ok_or_else(|| {
-            ApiError::bad_request("TaskTemplate.Placement.Preferences: only Spread is known")
+            ApiError::bad_request("TaskTemplate.Placement.Preferences: only Spread is supported")
         })?;
         Ok(line(spread.spread_descriptor))
     };
@@ -232,7 +232,7 @@ fn placement(asked: json_task::Placement) -> Result<Placement, ApiError> {
     })
 }
 
-fn network_wish(asked: NetworkAttachmentConfig) -> Result<NetworkAttachment, ApiError> {
+fn network_attachment(asked: NetworkAttachmentConfig) -> Result<NetworkAttachment, ApiError> {
     let predefined = predefined_network(&asked.target);
     unless(
         !asked.driver_opts.is_empty(),
@@ -248,8 +248,8 @@ fn network_wish(asked: NetworkAttachmentConfig) -> Result<NetworkAttachment, Api
     })
 }
 
-/// Drivers and options that Docker has and this engine has not are not built; `field` says where they were asked for.
-/// What Docker does not have, either, is refused when the whole specification is validated.
+/// Refuses Docker's log drivers and options that this engine does not implement; `field` names where they were set.
+/// Those that Docker lacks too are refused when the whole spec is validated.
 pub(super) fn log_driver(driver: api_types::Driver, field: &str) -> Result<Driver, ApiError> {
     let driver = Driver {
         name: driver.name,

@@ -1,4 +1,4 @@
-//! Services as they are answered.
+//! Converts services to their response JSON.
 
 use super::container_out::container_spec;
 use super::{additions, nanos, network, objects, timestamp};
@@ -22,7 +22,7 @@ pub(crate) struct ServiceCounts {
     pub(crate) completed: u64,
 }
 
-/// `defaults` fills in what the client left out, as `insertDefaults=true` asks for.
+/// `defaults` fills in the values that the client omitted, for `insertDefaults=true`.
 pub(crate) fn service(
     service: &Service,
     counts: Option<ServiceCounts>,
@@ -80,7 +80,7 @@ fn update_status(status: &UpdateStatus) -> json::UpdateStatus {
     }
 }
 
-/// A spec as it was sent, or with `defaults` in what was left out.
+/// A spec as it was sent. With `defaults`, omitted values are filled in.
 pub(crate) fn service_spec(spec: &ServiceSpec, defaults: bool) -> json::ServiceSpec {
     let config = |config: &Option<UpdateConfig>| {
         let config = if defaults && !spec.mode.is_job() {
@@ -169,7 +169,7 @@ fn update_config(config: &UpdateConfig, defaults: bool) -> json::UpdateConfig {
     }
 }
 
-/// The name of an order of stop and start.
+/// The name of an update order.
 pub(super) fn order(order: UpdateOrder) -> &'static str {
     match order {
         UpdateOrder::StopFirst => "stop-first",

@@ -1,4 +1,4 @@
-//! What a client sends comes back as it was sent, or is refused by the name of the field.
+//! Tests that a spec is echoed as it was sent, or is refused with the name of the field.
 
 use super::{service, service_spec, settle_additions};
 use crate::ApiError;
@@ -32,7 +32,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
     }
 }
 
-/// The spec as it is answered after it was sent.
+/// The spec that the API returns after `text` was sent.
 fn echo(text: &str) -> Value {
     let spec = read(text).expect("a good spec");
     serde_json::to_value(service(&object(spec), None, false).spec).expect("JSON")
@@ -125,7 +125,7 @@ fn check_refused(spec: &str, status: StatusCode, text: &str) {
 }
 
 #[test]
-fn what_is_not_built_is_refused_by_its_field() {
+fn unimplemented_fields_are_refused_by_name() {
     for (container, field) in [
         (
             r#""Privileges":{"CredentialSpec":{"Config":"c"}}"#,
@@ -231,7 +231,7 @@ fn nonsense_is_refused() {
         ),
         (
             r#""TaskTemplate":{"ContainerSpec":{"Privileges":{"Seccomp":{"Mode":"custom","Profile":"AAAA"}}}}"#,
-            "not a profile in JSON",
+            "not a JSON profile",
         ),
         (
             r#""TaskTemplate":{"ContainerSpec":{"Privileges":{"AppArmor":{"Mode":"odd"}}}}"#,
@@ -288,19 +288,19 @@ fn values_from_windows_files_have_no_carriage_return() {
     model::validate::service(&spec).expect("a size");
     let sent = |text: &str| api_types::from_json(text.as_bytes()).expect("a spec");
     let warning = |text: &str| super::line_end_warning(&sent(text));
-    let said = warning(
+    let message = warning(
         r#"{"Labels":{"a":"1\r"},"TaskTemplate":{"Placement":{"Constraints":["node.labels.rack==7\r"]}}}"#,
     );
-    let said = said.expect("a warning");
-    assert!(said.contains("'1', 'node.labels.rack==7'"), "{said}");
+    let message = message.expect("a warning");
+    assert!(message.contains("'1', 'node.labels.rack==7'"), "{message}");
     assert_eq!(warning(r#"{"Labels":{"a":"1\r\n2"}}"#), None);
-    // What only has one inside was meant so.
+    // A line break inside a value is intentional.
     let spec = read(r#"{"Name":"w","Labels":{"a":"1\r\n2"}}"#).expect("a good spec");
     assert_eq!(spec.labels["a"], "1\r\n2");
 }
 
 #[test]
-fn the_history_says_where_a_plain_rollback_goes() {
+fn the_history_marks_the_default_rollback_target() {
     let with = |image: &str, replicas: u64| {
         let text = format!(
             r#"{{"Name":"w","TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}},"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#
@@ -323,8 +323,8 @@ fn the_history_says_where_a_plain_rollback_goes() {
         };
         let targets: Vec<_> = targets.map(|(n, diff)| (n, paths(diff))).collect();
         let summary = super::service(service, None, false).starling;
-        let told = summary.map_or(0, |s| s.rollback_to);
-        assert_eq!(told, targets.first().map_or(0, |(number, _)| *number));
+        let reported = summary.map_or(0, |s| s.rollback_to);
+        assert_eq!(reported, targets.first().map_or(0, |(number, _)| *number));
         targets
     };
     assert_eq!(target(&service), []);
@@ -335,7 +335,7 @@ fn the_history_says_where_a_plain_rollback_goes() {
     assert_eq!(target(&service), [(1, vec![image])]);
     assert_eq!(super::rollback_warning(&service), None);
 
-    // Scaled since: Docker's rollback takes that back, and the image stays.
+    // The service was scaled since. Docker's rollback undoes the scaling and keeps the image.
     service.previous_spec = Some(specs[1].clone());
     service.spec = specs[2].clone();
     service.history[1].spec = specs[2].clone();

@@ -1,4 +1,4 @@
-//! Events of images that go, whether a client or the garbage collection removes them.
+//! Events for images that a client or the garbage collector removes.
 
 use super::{Event, event};
 use api_types::StringMap;

@@ -1,7 +1,7 @@
-//! What happens, for `/events`: rings of the last ones, and a channel of those to come.
+//! Events for `/events`: ring buffers of recent events, and a channel for new ones.
 //!
-//! Events of the cluster carry the index of their log entry, the same on every manager: a client that lost its stream goes on from the
-//! last index that it saw, also on another manager. Events of this host have none.
+//! Cluster events carry the index of their log entry, which is the same on every manager. A client that lost its stream
+//! resumes from the last index that it saw, on any manager. Local events have no index.
 
 mod images;
 mod swarm;
@@ -15,14 +15,14 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::broadcast;
 
-/// Events of this host that are kept, as many as in Docker.
+/// The number of local events that are kept, the same as in Docker.
 const KEPT: usize = 256;
-/// Events of the cluster that are kept, and as many again of tasks: minutes of a busy cluster, some MiB.
+/// The number of cluster events kept, and separately of task events: minutes of a busy cluster, and a few MiB.
 const EVENT_RING: usize = 4096;
-/// Events that a slow reader may be behind before its stream ends.
+/// How many events a slow reader may fall behind before its stream ends.
 const CHANNEL: usize = 4096;
 
-/// Where events are put and read. Cheap to clone.
+/// The hub where events are published and subscribed to. Cheap to clone.
 #[derive(Clone)]
 pub struct EventHub(Arc<Hub>);
 
@@ -35,11 +35,11 @@ struct Hub {
 struct Kept {
     local: VecDeque<Arc<Event>>,
     swarm: Ring,
-    /// Beside the others, since there are many more of them.
+    /// Kept separately, because task events far outnumber the others.
     tasks: Ring,
 }
 
-/// Events by index. All that came after `floor` are in it; none when no index is known yet.
+/// Events by index. Contains every event after `floor`, which is `None` while no index is known.
 #[derive(Default)]
 struct Ring {
     floor: Option<u64>,
@@ -62,12 +62,12 @@ impl Ring {
     }
 }
 
-/// What a reader wants of the past.
+/// Which past events a subscriber requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Past {
-    /// Nothing.
+    /// No past events.
     Nothing,
-    /// All that is kept.
+    /// All retained events.
     All,
     /// From this point in time on, Unix nanoseconds.
     Since(i64),
@@ -75,14 +75,14 @@ pub(crate) enum Past {
     After(u64),
 }
 
-/// Events after an index are not kept here any more.
+/// The error for an index whose following events are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
-    /// After this index, they are; none when this host knows of no index.
+    /// The index after which events are retained, or `None` if this host knows no index.
     pub(crate) kept_after: Option<u64>,
 }
 
-/// Kept events in the order of their time, and those to come.
+/// The retained events in time order, and a receiver for new ones.
 pub(crate) type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>);
 
 impl Default for EventHub {
@@ -96,7 +96,7 @@ impl Default for EventHub {
 }
 
 impl EventHub {
-    /// Tells everybody. Events with an index must come in its order.
+    /// Sends an event to all subscribers. Events with an index must be published in index order.
     pub fn publish(&self, event: Event) {
         let event = Arc::new(event);
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -110,27 +110,27 @@ impl EventHub {
                 kept.local.push_back(event.clone());
             }
         }
-        // Under the lock, so that a reader sees each event once: in a ring or on the channel. Nobody may listen.
+        // Sent under the lock, so a reader sees each event once: in a ring or on the channel. There may be no receiver.
         let _ = self.0.sender.send(event);
     }
 
-    /// All events of the cluster from now on have an index above `index`; what came before is not known here. To be called when this
-    /// host begins to be a manager, after a snapshot was taken over, and when events were missed.
+    /// Declares that all further cluster events have an index above `index`, and that earlier ones are unknown. Call
+    /// this when the host becomes a manager, after it installs a snapshot, and when events were missed.
     pub fn begin_after(&self, index: u64) {
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.swarm.begin(index);
         kept.tasks.begin(index);
     }
 
-    /// No event with an index comes any more: this host has ceased to be a manager. Nobody can go on by index here; what was
-    /// told is still found by its time.
+    /// Declares that no more indexed events follow, because this host is no longer a manager. Clients cannot resume by
+    /// index here, but published events can still be found by time.
     pub fn end(&self) {
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.swarm.floor = None;
         kept.tasks.floor = None;
     }
 
-    /// What is kept, and what is to come; `tasks` are told only to those who ask for them.
+    /// Returns the retained events and a receiver for new ones. Task events are included only if `tasks` is set.
     pub(crate) fn subscribe(&self, past: Past, tasks: bool) -> Result<Subscription, Gone> {
         let kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let rings = [Some(&kept.swarm), tasks.then_some(&kept.tasks)];
@@ -139,7 +139,7 @@ impl EventHub {
         match past {
             Past::Nothing => {}
             Past::After(index) => {
-                // The highest floor: no ring has less than what came after it.
+                // Use the highest floor, after which every ring is complete.
                 let floor = rings.iter().map(|ring| ring.floor).max().flatten();
                 if floor.is_none_or(|floor| index < floor) {
                     return Err(Gone { kept_after: floor });
@@ -167,7 +167,7 @@ impl EventHub {
     }
 }
 
-/// The type of events that Docker's clients do not know.
+/// The type of task events, which Docker's clients do not know.
 pub(crate) const TASK: &str = "task";
 
 /// An event with everything that Docker prints. `scope` is `local` or `swarm`; `at` is in Unix nanoseconds.
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_go_on_after_an_index() {
+    fn readers_resume_after_an_index() {
         let hub = EventHub::default();
         assert_eq!(
             indexes(&hub, Past::After(0), false),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_ceased_to_be_a_manager_is_not_asked_by_index() {
+    fn a_former_manager_cannot_resume_by_index() {
         let hub = EventHub::default();
         hub.begin_after(9);
         hub.publish(indexed("service", 10));
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_dropped_is_gone() {
+    fn dropped_events_are_reported_as_gone() {
         let hub = EventHub::default();
         hub.begin_after(0);
         for index in 1..=EVENT_RING as u64 + 2 {

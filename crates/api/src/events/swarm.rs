@@ -74,7 +74,7 @@ pub fn of_service(
     ))
 }
 
-/// The event of a change of a node; none when nothing changed that clients know.
+/// The event of a change of a node, or `None` if nothing changed that clients can see.
 pub fn of_node(old: Option<&Node>, new: Option<&Node>, index: u64, now: i64) -> Option<Event> {
     let subject = new.or(old)?;
     let hostname = subject
@@ -116,7 +116,7 @@ pub fn of_node(old: Option<&Node>, new: Option<&Node>, index: u64, now: i64) -> 
     ))
 }
 
-/// The event of a manager that begins or ceases to lead. The log does not say who leads, so it has no index.
+/// The event of a manager gaining or losing leadership. The log does not record the leader, so it has no index.
 pub fn of_leader(node: &Node, leads: bool, now: i64) -> Event {
     let hostname = node.description.as_ref().map(|d| d.hostname.clone());
     let mut attributes = StringMap::from([("name".into(), hostname.unwrap_or_default())]);
@@ -142,7 +142,7 @@ pub fn of_secret_or_config(
     Some(indexed(kind, action(old, new), id, attributes, index, now))
 }
 
-/// The event of a change of a network of the cluster. Where hosts are on it is nobody's business.
+/// The event of a change of a cluster network. Changes to the hosts on the network are internal and produce none.
 pub fn of_network(
     old: Option<&Network>,
     new: Option<&Network>,
@@ -168,7 +168,7 @@ pub fn of_network(
     ))
 }
 
-/// The event of a change of a task, which only those get who ask for the type: ours, Docker has none.
+/// The event of a change of a task. A Starling extension, sent only to clients that request this type.
 pub fn of_task(old: Option<&Task>, new: Option<&Task>, index: u64, now: i64) -> Option<Event> {
     let subject = new.or(old)?;
     let mut attributes = StringMap::from([

@@ -1,4 +1,4 @@
-//! A connection that a handler can take away from the HTTP server, which by itself gives one up only with status 101.
+//! A connection that a handler can take over from the HTTP server, which otherwise releases one only with status 101.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Any stream of bytes in both directions.
+/// A bidirectional byte stream.
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// Clones share it. Once it is taken they are broken.
+/// A connection shared by its clones. Once it is taken, all I/O on them fails.
 #[derive(Clone)]
 pub(crate) struct Connection(Arc<Mutex<Option<Box<dyn Duplex>>>>);
 
@@ -20,10 +20,10 @@ impl Connection {
     }
 
     pub(super) fn take(&self) -> Option<Box<dyn Duplex>> {
-        self.place().take()
+        self.lock_stream().take()
     }
 
-    fn place(&self) -> MutexGuard<'_, Option<Box<dyn Duplex>>> {
+    fn lock_stream(&self) -> MutexGuard<'_, Option<Box<dyn Duplex>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -31,7 +31,7 @@ impl Connection {
         &self,
         poll: impl FnOnce(Pin<&mut Box<dyn Duplex>>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        match &mut *self.place() {
+        match &mut *self.lock_stream() {
             Some(stream) => poll(Pin::new(stream)),
             None => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         }
@@ -66,7 +66,7 @@ impl AsyncWrite for Connection {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.place()
+        self.lock_stream()
             .as_ref()
             .is_some_and(AsyncWrite::is_write_vectored)
     }

@@ -1,4 +1,4 @@
-//! Connections that stop being HTTP, and carry the streams of a process from then on.
+//! Hijacked connections, which leave HTTP and then carry the streams of a process.
 
 mod connection;
 mod websocket;
@@ -24,26 +24,26 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Pieces that wait for the client: one is read while another is written.
+/// The number of chunks queued for the client: one is read while another is written.
 const QUEUE: usize = 2;
-/// How often it is tried whether the client of a silent process is still there. The end of its input does not tell: clients
-/// close that side and listen on.
-pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// How long input is thrown away after the end. Closing with unread input resets the connection, and the client may lose the
-/// last output by it.
+/// How often to probe whether the client of a silent process is still connected. EOF on its input proves nothing,
+/// because clients close that half and keep reading.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// How long input is discarded after the output ends. Closing with unread input resets the connection, which can make
+/// the client lose the last output.
 pub(crate) const LINGER: Duration = Duration::from_secs(2);
-/// Docker's library for Python reads the head through a buffer and the stream past it: what comes together with the head is
-/// lost. It relies on the time that dockerd needs to start a process, which is about this.
+/// Docker's Python library reads the response head through a buffer but the stream directly, so it loses data that
+/// arrives with the head. It relies on the time that dockerd needs to start a process, which is about this long.
 const PYTHON_PAUSE: Duration = Duration::from_millis(40);
 
-/// A connection that is about to be taken.
+/// A connection that is about to be hijacked.
 pub(crate) struct Hijack {
-    way: Way,
+    hijack_kind: HijackKind,
     version: Version,
     is_python: bool,
 }
 
-enum Way {
+enum HijackKind {
     Upgrade(OnUpgrade),
     /// Status 200, and a body without length or chunks.
     Plain(Connection),
@@ -51,12 +51,12 @@ enum Way {
 
 impl Hijack {
     pub(crate) fn of(call: &mut Call) -> Result<Hijack, ApiError> {
-        let way = match (call.upgrade.take(), call.connection.take()) {
-            (Some(upgrade), _) => Way::Upgrade(upgrade),
-            (None, Some(connection)) => Way::Plain(connection),
+        let hijack_kind = match (call.upgrade.take(), call.connection.take()) {
+            (Some(upgrade), _) => HijackKind::Upgrade(upgrade),
+            (None, Some(connection)) => HijackKind::Plain(connection),
             (None, None) => {
                 return Err(ApiError::bad_request(
-                    "streams need a connection of their own: use HTTP/1.1",
+                    "streams need a dedicated connection: use HTTP/1.1",
                 ));
             }
         };
@@ -64,13 +64,13 @@ impl Hijack {
         let is_python =
             agent.is_some_and(|agent| agent.as_bytes().starts_with(b"docker-sdk-python"));
         Ok(Hijack {
-            way,
+            hijack_kind,
             version: call.version,
             is_python,
         })
     }
 
-    /// The handler's answer; the relay runs behind it. A terminal's output has no frames.
+    /// Returns the handler's response and runs the relay in the background. A terminal's output has no frames.
     pub(crate) fn answer(self, relay: Relay, is_terminal: bool) -> Response<Body> {
         let serve = async move |stream: Box<dyn Duplex>| {
             if self.is_python {
@@ -78,8 +78,8 @@ impl Hijack {
             }
             serve(stream, relay, is_terminal).await;
         };
-        match self.way {
-            Way::Upgrade(upgrade) => {
+        match self.hijack_kind {
+            HijackKind::Upgrade(upgrade) => {
                 tokio::spawn(async move {
                     if let Ok(stream) = upgrade.await {
                         serve(Box::new(TokioIo::new(stream))).await;
@@ -87,7 +87,7 @@ impl Hijack {
                 });
                 upgraded(!is_terminal && self.version >= Version(1, 42))
             }
-            Way::Plain(connection) => {
+            HijackKind::Plain(connection) => {
                 let stream = connection.take();
                 let head =
                     format!("HTTP/1.1 200 OK\r\nContent-Type: {MEDIA_TYPE_RAW_STREAM}\r\n\r\n");
@@ -98,7 +98,7 @@ impl Hijack {
                         serve(stream).await;
                     }
                 });
-                // The server fails to write it, and forgets the connection.
+                // The server fails to write this response and drops the connection.
                 body::empty(StatusCode::OK)
             }
         }
@@ -145,7 +145,7 @@ async fn write(
     is_terminal: bool,
 ) -> io::Result<()> {
     loop {
-        match timeout(PROBE_PAUSE, pieces.recv()).await {
+        match timeout(PROBE_INTERVAL, pieces.recv()).await {
             Ok(Some((_, bytes))) if is_terminal => send(&mut to, &bytes).await?,
             Ok(Some((stream, bytes))) => send(&mut to, &frame(stream, &bytes)).await?,
             Ok(None) => return to.shutdown().await,

@@ -19,10 +19,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role};
 use tokio_util::io::StreamReader;
 
-/// What RFC 6455 appends to a client's key.
+/// The suffix that RFC 6455 appends to a client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// A connection that is about to become one.
+/// A connection that is about to be upgraded to a websocket.
 pub(crate) struct Websocket {
     upgrade: OnUpgrade,
     accept: HeaderValue,
@@ -33,7 +33,7 @@ impl Websocket {
     pub(crate) fn of(call: &mut Call) -> Result<Websocket, ApiError> {
         let wrong = || {
             ApiError::bad_request(
-                "this address takes websockets only: send Upgrade and Sec-WebSocket-Key",
+                "this endpoint accepts only websockets: send Upgrade and Sec-WebSocket-Key",
             )
         };
         let key = call
@@ -54,7 +54,7 @@ impl Websocket {
         })
     }
 
-    /// The handler's answer; the relay runs behind it.
+    /// Returns the handler's response and runs the relay in the background.
     pub(crate) fn answer(self, relay: Relay) -> Response<Body> {
         let mut response = switching_to("websocket");
         response
@@ -72,7 +72,7 @@ impl Websocket {
 async fn serve(stream: Upgraded, relay: Relay, is_binary: bool) {
     let socket = WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Server, None).await;
     let (mut writer, mut messages) = socket.split();
-    // A websocket is never half closed: with its input the client is gone.
+    // A websocket is never half closed, so the end of its input means that the client is gone.
     let gone = Notify::new();
     let input = messages.by_ref().filter_map(|message| {
         ready(match message {

@@ -10,7 +10,7 @@ use api_types::MEDIA_TYPE_RAW_STREAM;
 use engine::streams::{AttachOptions, StreamError, TerminalSize, Wanted};
 use http::{HeaderValue, Response, StatusCode, header};
 
-/// Its errors are plain text, as Docker's.
+/// Errors are plain text, as in Docker.
 pub(crate) async fn attach(call: Call, id: &str) -> Response<Body> {
     try_attach(call, id).await.unwrap_or_else(|error| {
         let mut response = Response::new(body::full(format!("{error}\r\n")));

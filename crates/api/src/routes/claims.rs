@@ -1,4 +1,4 @@
-//! Volume claims: their list, their release, and what operators are warned of.
+//! Volume claims: listing and releasing them, and related warnings for operators.
 
 use super::system::CLUSTER_WAIT;
 use crate::body::{self, Body};
@@ -11,9 +11,9 @@ use model::control::{ControlError, Found, Query, Selector, Write};
 use model::doctor::Finding;
 use model::{Availability, Claim, NodeState, ServiceId, ServiceSpec};
 
-/// What turns claims on.
+/// The command that enables claims.
 const TURN_ON: &str = "starling swarm update --volume-claims";
-/// The status of a claim whose node is not there.
+/// The status of a claim whose node no longer exists.
 const REMOVED: &str = "removed";
 
 pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
@@ -22,15 +22,15 @@ pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, 
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-/// What is asked here comes with other answers, which must not wait for a cluster without a leader.
-async fn ask(api: &Api, query: Query) -> Result<Found, ControlError> {
+/// Queries with a timeout. The results are part of other responses, which must not wait for a leaderless cluster.
+async fn query_with_timeout(api: &Api, query: Query) -> Result<Found, ControlError> {
     let answer = tokio::time::timeout(CLUSTER_WAIT, api.swarm.query(query)).await;
     answer.unwrap_or_else(|_| Err(ControlError::Unavailable(ControlError::NO_LEADER.into())))
 }
 
 /// All claims, by volume.
 pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
-    let found = ask(api, Query::Claims).await?;
+    let found = query_with_timeout(api, Query::Claims).await?;
     let here = api.swarm.local().node_id;
     let shown = |claim: &Claim| {
         let mut nodes = found.nodes.iter().map(|found| &found.node);
@@ -56,13 +56,15 @@ pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
 }
 
 async fn are_on(api: &Api) -> Result<bool, ControlError> {
-    let cluster = ask(api, Query::Cluster).await?.cluster;
+    let cluster = query_with_timeout(api, Query::Cluster).await?.cluster;
     Ok(cluster.is_some_and(|cluster| cluster.spec.volume_claims))
 }
 
-/// While claims are off: the services that need them.
+/// A finding for when claims are off, which lists the services that need them.
 pub(super) async fn risk(api: &Api) -> Result<Option<Finding>, ControlError> {
-    let services = ask(api, Query::Services(Selector::All)).await?.services;
+    let services = query_with_timeout(api, Query::Services(Selector::All))
+        .await?
+        .services;
     let names = claim::at_risk(services.iter().map(AsRef::as_ref));
     let problem = format!(
         "volume claims are off, so these services can start on an empty volume of another host: {}",
@@ -72,14 +74,14 @@ pub(super) async fn risk(api: &Api) -> Result<Option<Finding>, ControlError> {
     Ok((!names.is_empty()).then(|| finding(Vec::new(), problem, remedy)))
 }
 
-/// What `swarm doctor` says of volumes.
+/// The findings of `swarm doctor` about volumes.
 pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
     if !are_on(api).await? {
         return Ok(Vec::from_iter(risk(api).await?));
     }
     let claims = list(api).await?.into_iter();
     let stranded = claims.filter(|c| c.status == REMOVED || c.status == NodeState::Down.name());
-    let told = |claim: VolumeClaim| {
+    let to_finding = |claim: VolumeClaim| {
         let VolumeClaim {
             volume,
             host,
@@ -91,11 +93,11 @@ pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
             "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
         );
         let remedy = format!(
-            "bring the host back, or give the data up with 'starling volume release {volume}'"
+            "bring the host back, or abandon the data with 'starling volume release {volume}'"
         );
         finding(vec![host], problem, remedy)
     };
-    Ok(stranded.map(told).collect())
+    Ok(stranded.map(to_finding).collect())
 }
 
 fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
@@ -109,8 +111,8 @@ fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
     }
 }
 
-/// What may surprise whoever has just given a service several replicas that write to one volume name. The write has
-/// succeeded, so a cluster that does not answer only costs the warning.
+/// Warnings for a service that now has several replicas writing to one volume name. The write has already succeeded,
+/// so if the cluster does not respond, only the warnings are lost.
 pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
     let mut shared = spec.local_volumes(id);
     shared.retain(|volume| spec.replicas() > 1 && volume.writable && !volume.per_slot);

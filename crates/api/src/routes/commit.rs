@@ -1,6 +1,6 @@
-//! `/commit`: an image of a container.
+//! `/commit`: creates an image from a container.
 
-use super::images::tell;
+use super::images::publish_image_event;
 use crate::ApiError;
 use crate::body::{Body, json_with, read_json_if_any};
 use crate::container::inspected;
@@ -34,14 +34,14 @@ pub(crate) async fn commit(call: Call) -> Result<Response<Body>, ApiError> {
         .commit(&view.record.id, commit, pause)
         .await?
         .to_string();
-    tell(&call.api, "create", &id, &id);
+    publish_image_event(&call.api, "create", &id, &id);
     if let Some(name) = reference {
-        tell(&call.api, "tag", &id, &name);
+        publish_image_event(&call.api, "tag", &id, &name);
     }
     Ok(json_with(StatusCode::CREATED, &CommitResponse { id }))
 }
 
-/// What the client asks for, and the container's own for the rest.
+/// Merges the requested configuration over the container's own.
 fn merge(asked: Config, own: Config) -> ImageConfig {
     let text = |asked: String, own| if asked.is_empty() { own } else { asked };
     let words =

@@ -12,11 +12,11 @@ use futures_util::StreamExt;
 use http::{Response, StatusCode};
 
 pub(crate) fn read(call: &Call, id: &str) -> Result<Response<Body>, ApiError> {
-    // Docker answers 400 here, and 500 for services.
+    // Docker returns 400 here, and 500 for services.
     let mut options = options(call).map_err(|error| ApiError::bad_request(error.message))?;
     let engine = call.engine()?;
     let ContainerView { record, state } = engine.inspect(id)?;
-    // As in Docker, nobody waits for a first start, nor for a line that is too late anyway.
+    // As in Docker, do not follow a container that is not running, or when `until` has already passed.
     options.follow &= state.is_up()
         && options
             .until
@@ -48,16 +48,16 @@ fn details(record: &ContainerRecord) -> String {
     Vec::from_iter(pairs).join(",")
 }
 
-/// How lines are sent.
+/// The output format of log lines.
 struct Layout {
-    /// What a terminal wrote has no frames.
+    /// A terminal's output has no frames.
     is_terminal: bool,
     timestamps: bool,
     details: Option<String>,
 }
 
 impl Layout {
-    /// A frame for each line, since libraries hand frames on as lines; but all of them in one write.
+    /// Encodes one frame per line, because libraries treat frames as lines, but returns them all for a single write.
     fn bytes(&self, lines: &[LogLine]) -> Bytes {
         let (mut all, mut text) = (Vec::new(), Vec::new());
         for line in lines {

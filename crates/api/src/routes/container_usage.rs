@@ -1,4 +1,4 @@
-//! What a container uses: `top` and `stats`.
+//! A container's resource usage: `top` and `stats`.
 
 use crate::ApiError;
 use crate::body::{self, Body};
@@ -44,7 +44,7 @@ pub(crate) async fn stats(call: Call, id: &str) -> Result<Response<Body>, ApiErr
         .next()
         .await
         .ok_or_else(|| FindError::NotFound(id.into()))?;
-    // The share of the processor takes two samples.
+    // Computing the CPU percentage needs two samples.
     if !is_one_shot && !stats.read.is_zero() {
         stats = documents.next().await.unwrap_or(stats);
     }

@@ -1,4 +1,4 @@
-//! `/containers`: what they are asked to be, and what they are.
+//! `/containers`: create, inspect, update and list.
 
 mod list;
 
@@ -14,7 +14,7 @@ use engine::{CreateError, ResourceConfig, UpdateError};
 use http::{Response, StatusCode};
 use images::{ImageRecord, WantedPlatform};
 
-/// Names that are tried for a container without one. Of ten million, a second one is rarely needed.
+/// How many generated names are tried for an unnamed container. With ten million names, a retry is rarely needed.
 const NAME_TRIES: usize = 6;
 
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
@@ -43,7 +43,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if config.network == engine::NetworkMode::Host && !config.networking.ports.is_empty() {
         warnings.push("Published ports are discarded when using host network mode".into());
     }
-    // Unlike `[""]`, an empty list leaves the image's command.
+    // Unlike `[""]`, an empty list keeps the image's command.
     if config.command.is_empty() && request.config.entrypoint.is_some_and(|it| it.0.is_empty()) {
         config.command = image.config.cmd.clone().unwrap_or_default();
     }
@@ -67,7 +67,8 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     ))
 }
 
-/// An image of another platform than was asked for counts as missing, so that clients pull. Unasked, it gets a warning.
+/// Treats an image that does not match the requested platform as missing, so that clients pull. If no platform was
+/// requested, a mismatch with the host only produces a warning.
 fn check_platform(
     name: &str,
     image: &ImageRecord,
@@ -94,7 +95,7 @@ fn check_platform(
 }
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
-    // Clients ask here first for an object of any kind.
+    // Clients try this route first when they inspect an object of unknown type.
     let engine = call
         .engine()
         .map_err(|_| engine::FindError::NotFound(id.into()))?;

@@ -17,7 +17,7 @@ pub(crate) async fn measure(call: Call) -> Result<Response<Body>, ApiError> {
     let (engine, kinds) = (call.engine()?, call.query.all("type"));
     if let Some(kind) = kinds.iter().find(|kind| !KINDS.contains(&kind.as_str())) {
         return Err(ApiError::bad_request(format!(
-            "unknown object type: {kind} (there are {})",
+            "unknown object type: {kind} (use one of {})",
             KINDS.join(", ")
         )));
     }
@@ -46,7 +46,7 @@ pub(crate) async fn measure(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&usage))
 }
 
-/// Without those that are removed meanwhile.
+/// Skips containers that are removed during the measurement.
 async fn containers(engine: &Engine, now: i64) -> Vec<Summary> {
     let (mut views, mut lines) = (engine.list(), Vec::new());
     views.sort_by_key(|view| Reverse(view.record.created_at));

@@ -1,4 +1,4 @@
-//! `/swarm/doctor`: what is wrong between hosts.
+//! `/swarm/doctor`: diagnoses problems between hosts.
 
 use crate::ApiError;
 use crate::body::{Body, json};
@@ -13,7 +13,7 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
     let found = call.api.swarm.query(Query::Diagnosis).await;
     let diagnosis = match found {
         Ok(found) => found.diagnosis,
-        // There is nothing in the question that could be wrong.
+        // The query has no arguments, so this error means that the leader does not know the query.
         Err(ControlError::InvalidArgument(_)) => None,
         Err(error) => return Err(error.into()),
     };

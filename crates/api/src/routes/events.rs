@@ -58,12 +58,12 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     };
     let wants_tasks = filters.values("type").any(|kind| kind == TASK);
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
-    // A reader that is too slow would miss some: its stream ends, and it can ask again.
+    // A reader that is too slow would miss events, so its stream ends and it can reconnect.
     let coming = BroadcastStream::new(receiver)
         .take_while(|event| future::ready(event.is_ok()))
         .filter_map(|event| future::ready(event.ok()));
     let wait = until.map(|until| until - call.api.host.now());
-    // The end is one of what is to come: what has been is told whole, also when the end is past.
+    // The deadline applies only to new events. Past events are always sent, even if it has already passed.
     let events = stream::iter(past).chain(end_at(coming, wait));
     let events = events.filter(move |e| {
         future::ready(
@@ -76,14 +76,14 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(body::stream("application/json", lines))
 }
 
-/// 410: what was asked for is not kept any more.
+/// 410: the requested events are no longer retained.
 fn gone(gone: Gone) -> ApiError {
     let text = match gone.kept_after {
         Some(index) => format!(
-            "events are kept from index {} on: list the objects, then ask with sinceIndex={index} or later",
+            "events are kept from index {} on: list the objects, then retry with sinceIndex={index} or later",
             index.saturating_add(1)
         ),
-        None => "this host keeps no events by index: it is no manager, or is just becoming one; ask another manager, or without sinceIndex".to_owned(),
+        None => "this host keeps no events by index: it is not a manager, or is just becoming one; use another manager, or omit sinceIndex".to_owned(),
     };
     ApiError::new(StatusCode::GONE, text)
 }
@@ -94,7 +94,7 @@ fn line(event: &Arc<Event>) -> io::Result<Bytes> {
     Ok(line.into())
 }
 
-/// Ends the stream when so many nanoseconds have passed; at once when they have passed already.
+/// Ends the stream after `nanos` nanoseconds, or immediately if that is not positive.
 fn end_at<T>(items: impl Stream<Item = T>, nanos: Option<i64>) -> impl Stream<Item = T> {
     let wait = nanos.map(|n| Duration::from_nanos(u64::try_from(n).unwrap_or(0)));
     let end = async move {
@@ -110,7 +110,7 @@ fn end_at<T>(items: impl Stream<Item = T>, nanos: Option<i64>) -> impl Stream<It
 fn is_image(name: &str, wanted: &str) -> bool {
     let bare = name.split('@').next().unwrap_or(name);
     let untagged = match bare.rsplit_once(':') {
-        // A port stands before a slash.
+        // A colon before a slash starts a port, not a tag.
         Some((before, tag)) if !tag.contains('/') => before,
         _ => bare,
     };
@@ -120,7 +120,7 @@ fn is_image(name: &str, wanted: &str) -> bool {
 fn passes(filters: &Filters, event: &Event) -> bool {
     let attributes = &event.actor.attributes;
     let name = attributes.get("name").map_or("", String::as_str);
-    // Names match by their beginnings, as ids do.
+    // Names match by prefix, as IDs do.
     let of_kind = |kind: &str| {
         filters.any(kind, |wanted| {
             event.kind == kind && (event.actor.id.starts_with(wanted) || name.starts_with(wanted))

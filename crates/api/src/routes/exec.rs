@@ -52,7 +52,7 @@ pub(crate) async fn start(mut call: Call, id: &str) -> Result<Response<Body>, Ap
     }
     let hijack = hijack?;
     let relay = match engine.start_exec(id, false, size).await {
-        // Clients show what is in the stream, and then ask for the exit code.
+        // Clients print the stream's content and then request the exit code.
         Err(StreamError::Started(text) | StreamError::NotExecuted(text)) => Relay::saying(&text),
         other => other?,
     };

@@ -39,7 +39,7 @@ fn platform(call: &Call) -> Result<Option<WantedPlatform>, ApiError> {
         .map_err(|e| ApiError::bad_request(e.to_string()))
 }
 
-/// The image of a name, if it is for the platform that the request asks for.
+/// Finds an image by name, and checks that it matches the requested platform.
 fn find(call: &Call, name: &str) -> Result<Arc<ImageRecord>, ApiError> {
     let image = call
         .api
@@ -63,7 +63,7 @@ fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// The containers that were made of an image.
+/// The containers that were created from an image.
 fn users(api: &Api, id: &images::ImageId) -> Vec<images::ContainerUse> {
     let engine = api.engine.as_ref();
     engine.map(|engine| engine.users_of(id)).unwrap_or_default()
@@ -158,7 +158,7 @@ pub(crate) async fn tag(call: Call, name: &str) -> Result<Response<Body>, ApiErr
             .map_err(|e| image_error(e.kind(), e.to_string()))
     })
     .await?;
-    tell(&call.api, "tag", id.as_str(), &shown);
+    publish_image_event(&call.api, "tag", id.as_str(), &shown);
     Ok(body::empty(StatusCode::CREATED))
 }
 
@@ -168,13 +168,13 @@ async fn blocking<T: Send + 'static>(
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| {
         Err(ApiError::internal(format!(
-            "the operation ended badly: {error}"
+            "the operation ended unexpectedly: {error}"
         )))
     })
 }
 
-/// Publishes an event about an image, with its labels while it is there.
-pub(crate) fn tell(api: &Api, action: &str, id: &str, name: &str) {
+/// Publishes an event about an image, with its labels if it still exists.
+pub(crate) fn publish_image_event(api: &Api, action: &str, id: &str, name: &str) {
     let labels = api
         .images
         .inspect(id)

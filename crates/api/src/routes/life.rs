@@ -1,4 +1,4 @@
-//! A container's life from its start to its removal. Clients read the statuses and texts, so they are Docker's.
+//! A container's lifecycle from start to removal. Clients match the statuses and texts, so they are Docker's.
 
 use crate::ApiError;
 use crate::body::{self, Body};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 type Answer = Result<Response<Body>, ApiError>;
 
-/// Bytes that a start may come with: old clients send `null` or `{}`.
+/// The size limit of a start request's body, in bytes. Old clients send `null` or `{}`.
 const MAX_START_BODY: u64 = 7;
 
 fn done() -> Answer {
@@ -44,7 +44,7 @@ pub(crate) async fn start(call: Call, name: &str) -> Answer {
     done()
 }
 
-/// Its addresses, ports and slot may be another task's by the time it would run again.
+/// Refuses to start a task's container. Its addresses, ports and slot may belong to another task by now.
 fn refuse_task(view: &ContainerView) -> Result<(), ApiError> {
     if !view.record.config.managed {
         return Ok(());
@@ -59,7 +59,7 @@ fn refuse_task(view: &ContainerView) -> Result<(), ApiError> {
 pub(crate) async fn stop(call: Call, name: &str) -> Answer {
     let (options, engine) = (stop_options(&call.query)?, call.engine()?);
     let view = engine.inspect(name)?;
-    // Also one that does not run yet: its start may be under way.
+    // Also stop a container that is not running yet, because its start may be in progress.
     let stopped = engine.stop_with(&view.record.id, options).await;
     stopped.map_err(|error| about(&format!("cannot stop container: {name}"), error))?;
     match view.state.is_up() {
@@ -98,7 +98,7 @@ pub(crate) async fn unpause(call: Call, name: &str) -> Answer {
     done()
 }
 
-/// The headers leave at once: they tell the client that it may start the container now and miss no end.
+/// The headers are sent immediately. They signal that the client can start the container without missing its exit.
 pub(crate) fn wait(call: &Call, name: &str) -> Answer {
     let condition = match call.query.get("condition") {
         "" | "not-running" => WaitCondition::NotRunning,
@@ -151,7 +151,7 @@ pub(crate) async fn rename(call: Call, name: &str) -> Answer {
     Err(ApiError::new(status, error.to_string()))
 }
 
-/// Ours, for updates without a gap.
+/// A Starling extension, for updates without downtime.
 pub(crate) async fn take_over(call: Call, name: &str) -> Answer {
     call.engine()?.take_over(name).await?;
     done()
@@ -160,16 +160,28 @@ pub(crate) async fn take_over(call: Call, name: &str) -> Answer {
 pub(crate) async fn prune(call: Call) -> Answer {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     let until = crate::query::until(&filters)?;
-    let goes = |record: &ContainerRecord| {
+    let should_remove = |record: &ContainerRecord| {
         let labels = &record.process.labels;
         until.is_none_or(|time| i128::from(record.created_at) <= i128::from(time))
             && filters.labels("label", labels)
             && !(filters.contains("label!") && filters.labels("label!", labels))
     };
-    let (ids, bytes): (Vec<_>, Vec<_>) = call.engine()?.prune(goes).await.into_iter().unzip();
+    let (ids, bytes): (Vec<_>, Vec<_>) = call
+        .engine()?
+        .prune(should_remove)
+        .await
+        .into_iter()
+        .unzip();
     let space_reclaimed = bytes.into_iter().fold(0, u64::saturating_add);
-    let told = [("reclaimed".into(), space_reclaimed.to_string())].into();
-    let pruned = event("container", "prune", "", told, "local", call.api.host.now());
+    let attributes = [("reclaimed".into(), space_reclaimed.to_string())].into();
+    let pruned = event(
+        "container",
+        "prune",
+        "",
+        attributes,
+        "local",
+        call.api.host.now(),
+    );
     call.api.events.publish(pruned);
     Ok(body::json(&ContainerPruneResponse {
         containers_deleted: (!ids.is_empty()).then_some(ids),
@@ -191,7 +203,7 @@ fn stop_options(query: &Query) -> Result<StopOptions, ApiError> {
         Err(_) if text.is_empty() => None,
         Err(_) => {
             return Err(ApiError::bad_request(format!(
-                "invalid value '{text}' of t: send seconds, or -1 to wait for ever"
+                "invalid value '{text}' of t: send seconds, or -1 to wait forever"
             )));
         }
     };
@@ -212,7 +224,7 @@ impl From<StartError> for ApiError {
             StartError::Paused | StartError::Removing | StartError::AlreadyRan(_) => {
                 StatusCode::CONFLICT
             }
-            // Its program is not there, or cannot be executed.
+            // The command does not exist or cannot be executed.
             StartError::Failed {
                 exit_code: 126 | 127,
                 ..

@@ -1,4 +1,4 @@
-//! `/auth`: what `docker login` asks.
+//! `/auth`: the route behind `docker login`.
 
 use crate::ApiError;
 use crate::body::{Body, json, read_json};
@@ -9,12 +9,12 @@ use http::Response;
 use images::Auth;
 use serde_json::{Map, Value};
 
-/// Shows credentials to their registry. Nothing is kept here: the client does that.
+/// Checks credentials against their registry. The daemon does not store them; the client does.
 pub(crate) async fn login(call: Call) -> Result<Response<Body>, ApiError> {
     let sent: Map<String, Value> = read_json(&call.headers, call.body).await?;
     let bad = || {
         ApiError::bad_request(
-            "send username and password, or identitytoken, and serveraddress, all as texts",
+            "send username and password, or identitytoken, and serveraddress, all as strings",
         )
     };
     let address = sent

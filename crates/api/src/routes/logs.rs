@@ -31,7 +31,7 @@ pub(crate) async fn of_task(call: Call, id: &str) -> Result<Response<Body>, ApiE
     stream(call, selector, found.task.spec.container.tty).await
 }
 
-/// What a terminal wrote has no frames, as in Docker: there is but one stream.
+/// A terminal's output has no frames, as in Docker, because it is a single stream.
 async fn stream(
     call: Call,
     selector: LogSelector,
@@ -60,7 +60,7 @@ pub(super) fn content_type(call: &Call, is_terminal: bool) -> &'static str {
     }
 }
 
-/// A line with what was asked to stand before it.
+/// A log line with the requested prefixes.
 fn line(message: &LogMessage, details: bool, timestamps: bool) -> Bytes {
     let mut line = Vec::with_capacity(message.data.len() + 64);
     if timestamps {
@@ -108,12 +108,12 @@ pub(super) fn options(call: &Call) -> Result<LogOptions, ApiError> {
     })
 }
 
-/// As [`point`], where 0 stands for nothing, too.
+/// Like [`point`], but 0 also means unset.
 fn seconds(text: &str) -> Result<Option<Timestamp>, ApiError> {
     Ok(point(text)?.filter(|at| at.0 != 0))
 }
 
-/// Unix seconds with an optional fraction, as Docker's client sends points in time; an empty text is none.
+/// Parses Unix seconds with an optional fraction, as Docker's client sends them. Empty text is `None`.
 pub(super) fn point(text: &str) -> Result<Option<Timestamp>, ApiError> {
     let bad = || {
         ApiError::bad_request(format!(
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_beginning_of_time_is_a_point_but_no_bound_of_logs() {
+    fn time_zero_is_valid_but_does_not_bound_logs() {
         assert_eq!(point("").expect("an empty text"), None);
         assert_eq!(point("0").expect("zero"), Some(Timestamp(0)));
         assert_eq!(seconds("0").expect("zero"), None);

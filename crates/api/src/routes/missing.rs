@@ -1,4 +1,4 @@
-//! Requests that no handler takes: what they are about does not exist, or what they ask for is not built.
+//! Requests that no handler accepts: the object does not exist, or the operation is not implemented.
 
 use super::networks;
 use crate::ApiError;
@@ -6,7 +6,7 @@ use crate::body::Body;
 use crate::router::Call;
 use http::{Method, Response};
 
-/// Areas of Docker's API that exist there: here, what is not routed in them is not built rather than unknown.
+/// The top-level paths of Docker's API. An unrouted request below one is unimplemented rather than unknown.
 const DOCKER_AREAS: [&str; 24] = [
     "auth",
     "build",
@@ -34,7 +34,8 @@ const DOCKER_AREAS: [&str; 24] = [
     "_ping",
 ];
 
-/// Says 404 of what is not there, so that a typing error is not taken for a missing part of Starling, and 501 of the rest.
+/// Returns 404 for a nonexistent object or path, so that a typo is not mistaken for a missing feature, and 501
+/// otherwise.
 pub(crate) async fn refuse(
     call: Call,
     method: &Method,

@@ -15,7 +15,7 @@ pub(crate) async fn connect(call: Call, network: &str) -> Result<Response<Body>,
     Ok(body::empty(StatusCode::OK))
 }
 
-/// Nothing needs force: no endpoint outlives its container.
+/// `Force` is never needed, because no endpoint outlives its container.
 pub(crate) async fn disconnect(call: Call, network: &str) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
     let asked: DisconnectRequest = read_json(&call.headers, call.body).await?;

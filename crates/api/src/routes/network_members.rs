@@ -1,4 +1,4 @@
-//! Who is on a network, for `GET /networks/{id}`: hosts, this host's containers and, when asked for, services.
+//! The members of a network, for `GET /networks/{id}`: hosts, this host's containers and, on request, services.
 
 use crate::convert::local_network::show_member;
 use crate::{Api, ApiError};
@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Docker's word for the address at which packets of an overlay reach the host of a task.
+/// Docker's key for the address at which overlay traffic reaches a task's host.
 const HOST_ADDRESS: &str = "Host IP";
 
-/// Writes them into an overlay network, as of now.
+/// Fills in the current members of an overlay network.
 pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Result<(), ApiError> {
     let found = match api.swarm.query(Query::Tasks(TaskSelector::All)).await {
         Err(ControlError::NotManager(_)) => {
@@ -27,7 +27,7 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
     let tasks = found.tasks.into_iter().map(|found| found.task);
     let tasks: Vec<Arc<Task>> = tasks
         .filter(|task| task.status.state == TaskState::Running)
-        .filter(|task| place(&task.attachments, network).is_some())
+        .filter(|task| attachment_on(&task.attachments, network).is_some())
         .collect();
     let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
     let nodes: BTreeMap<_, _> = nodes.iter().map(|n| (&n.node.id, &*n.node)).collect();
@@ -48,8 +48,8 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
         .filter(|task| task.node.as_ref().is_some_and(|node| node.as_str() == here));
     let containers = own.filter_map(|task| {
         let container = task.status.container.as_ref()?;
-        let place = place(&task.attachments, network)?;
-        Some((container.id.clone(), endpoint(task, place)))
+        let attachment = attachment_on(&task.attachments, network)?;
+        Some((container.id.clone(), endpoint(task, attachment)))
     });
     network.containers = containers.collect();
     if verbose {
@@ -62,7 +62,7 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
                 Some(ServiceTask {
                     name: task.name(),
                     endpoint_id: task.id.to_string(),
-                    endpoint_ip: first(place(&task.attachments, network)?),
+                    endpoint_ip: first(attachment_on(&task.attachments, network)?),
                     info: host.map(|host| StringMap::from([(HOST_ADDRESS.to_owned(), host)])),
                 })
             });
@@ -76,7 +76,7 @@ pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Res
     Ok(())
 }
 
-/// On a worker: its tasks, as their containers' records have them.
+/// On a worker, adds the local tasks from their containers' records.
 fn add_own_tasks(api: &Api, network: &mut Network) {
     for ContainerView { record, state } in api.engine.iter().flat_map(engine::Engine::list) {
         let NetworkMode::Joined { networks, .. } = &record.config.network else {
@@ -93,7 +93,7 @@ fn add_own_tasks(api: &Api, network: &mut Network) {
     }
 }
 
-/// Adds the running containers of this host that no manager has put there.
+/// Adds this host's running standalone containers.
 pub(super) fn add_containers(api: &Api, network: &mut Network) {
     let Some(engine) = &api.engine else {
         return;
@@ -110,7 +110,7 @@ pub(super) fn add_containers(api: &Api, network: &mut Network) {
             _ => engine
                 .networks()
                 .place(&record.id)
-                .and_then(|place| Some(show_member(name, place.on(&network.id)?))),
+                .and_then(|sandbox| Some(show_member(name, sandbox.on(&network.id)?))),
         };
         network
             .containers
@@ -118,19 +118,22 @@ pub(super) fn add_containers(api: &Api, network: &mut Network) {
     }
 }
 
-fn place<'a>(places: &'a [Attachment], network: &Network) -> Option<&'a Attachment> {
-    let mut places = places.iter();
-    places.find(|place| place.network.as_str() == network.id)
+fn attachment_on<'a>(attachments: &'a [Attachment], network: &Network) -> Option<&'a Attachment> {
+    let mut attachments = attachments.iter();
+    attachments.find(|attachment| attachment.network.as_str() == network.id)
 }
 
-/// Without the length of the subnet.
-fn first(place: &Attachment) -> String {
-    let address = place.addresses.first();
+/// The first address, without its prefix length.
+fn first(attachment: &Attachment) -> String {
+    let address = attachment.addresses.first();
     address.map_or_else(String::new, |address| address.addr().to_string())
 }
 
-fn endpoint(task: &Task, place: &Attachment) -> EndpointResource {
-    let addresses = place.addresses.iter().map(|a| (a.addr(), a.prefix_len()));
+fn endpoint(task: &Task, attachment: &Attachment) -> EndpointResource {
+    let addresses = attachment
+        .addresses
+        .iter()
+        .map(|a| (a.addr(), a.prefix_len()));
     member(
         task.name(),
         task.id.to_string(),
@@ -138,7 +141,7 @@ fn endpoint(task: &Task, place: &Attachment) -> EndpointResource {
     )
 }
 
-/// `addresses` come with the lengths of their subnets.
+/// `addresses` include their prefix lengths.
 fn member(name: String, endpoint_id: String, addresses: &[(IpAddr, u8)]) -> EndpointResource {
     let of_family = |v4: bool| {
         let address = addresses
@@ -162,7 +165,7 @@ fn info(service: &Service, network: &Network, tasks: Vec<ServiceTask>) -> Servic
     let published = service.endpoint.ports.iter().filter(|_| network.ingress);
     let published = published.map(|p| format!("Target: {}, Publish: {}", p.target, p.published));
     ServiceInfo {
-        vip: place(&service.endpoint.addresses, network).map_or_else(String::new, first),
+        vip: attachment_on(&service.endpoint.addresses, network).map_or_else(String::new, first),
         ports: Some(published.collect()),
         tasks: Some(tasks),
         ..ServiceInfo::default()

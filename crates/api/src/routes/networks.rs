@@ -1,4 +1,4 @@
-//! `/networks`: those of this host, and those of the cluster.
+//! `/networks`: local networks and cluster networks.
 
 use crate::body::{self, Body, json, json_with, read_json};
 use crate::convert::local_network;
@@ -21,7 +21,7 @@ const PREDEFINED: [&str; 4] = [BRIDGE_NETWORK, HOST_NETWORK, "none", "default"];
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 
-/// Those of this host.
+/// The local networks.
 fn local(api: &Api) -> Vec<Network> {
     let networks = match &api.engine {
         Some(engine) => engine.networks().list(),
@@ -49,7 +49,7 @@ fn in_scope(mut network: Network, scope: &str) -> Option<Network> {
     (scope.is_empty() || scope == network.scope).then_some(network)
 }
 
-/// What running containers that are no tasks have on networks.
+/// The network sandboxes of running standalone containers.
 fn places(api: &Api) -> Vec<Arc<Place>> {
     api.engine
         .iter()
@@ -57,15 +57,15 @@ fn places(api: &Api) -> Vec<Arc<Place>> {
         .collect()
 }
 
-/// Work that goes on when its client goes away.
-async fn carried_through<T: Send + 'static>(
+/// Runs `work` to completion even if the client disconnects.
+async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, NetworkError>> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::spawn(work).await;
     Ok(done.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 
-/// Those of the cluster that this host carries.
+/// The cluster networks that are set up on this host.
 fn carried(api: &Api) -> Vec<Arc<model::Network>> {
     api.engine
         .iter()
@@ -73,7 +73,7 @@ fn carried(api: &Api) -> Vec<Arc<model::Network>> {
         .collect()
 }
 
-/// All that this host knows of: only managers know all of the cluster's.
+/// All networks that this host knows. Only managers know all cluster networks.
 async fn all(api: &Api) -> Result<Vec<Network>, ApiError> {
     let mut networks = local(api);
     match api.swarm.query(Query::Networks(Selector::All)).await {
@@ -107,7 +107,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         .all(|t| matches!(t, "builtin" | "custom"))
     {
         return Err(ApiError::bad_request(
-            "invalid filter: 'type' is 'builtin' or 'custom'",
+            "invalid filter: 'type' must be 'builtin' or 'custom'",
         ));
     }
     let mut listed = Vec::new();
@@ -130,7 +130,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
 
 /// Networks that services or running containers are on, by id.
 async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
-    // A worker carries only what is in use.
+    // A worker has only the cluster networks that are in use.
     let mut on_worker = Vec::new();
     let services = match api.swarm.query(Query::Services(Selector::All)).await {
         Ok(found) => found.services,
@@ -142,14 +142,14 @@ async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     };
     let addresses = services.iter().flat_map(|s| &s.endpoint.addresses);
     let addresses = addresses.map(|a| a.network.to_string());
-    let wishes = services.iter().flat_map(|s| s.spec.task.joined_networks());
+    let requested = services.iter().flat_map(|s| s.spec.task.joined_networks());
     let places = places(api);
     let own = places
         .iter()
         .flat_map(|place| place.endpoints())
         .map(|e| e.network_id.clone());
     Ok(addresses
-        .chain(wishes.map(str::to_owned))
+        .chain(requested.map(str::to_owned))
         .chain(own)
         .chain(on_worker.iter().map(|network| network.id.to_string()))
         .collect())
@@ -165,7 +165,7 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(json(&network))
 }
 
-/// The network of this id, name or beginning of an id, in a scope unless that is empty.
+/// Finds a network by ID, name or ID prefix, within `scope` unless that is empty.
 pub(super) async fn find(api: &Api, text: &str, scope: &str) -> Result<Network, ApiError> {
     let mut own = local(api)
         .into_iter()
@@ -203,7 +203,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         let text = format!("operation is not permitted on predefined {name} network ");
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
-    // Managers look at the cluster's names themselves; and a cluster without a leader keeps no host from its own networks.
+    // Managers check cluster names themselves. A leaderless cluster must not prevent creating local networks.
     let others = match asked.driver.as_str() {
         OVERLAY => local(&call.api),
         _ => all(&call.api).await.unwrap_or_default(),
@@ -216,7 +216,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
     let dry_run = call.query.boolean("dryRun")?;
     if dry_run && asked.driver != OVERLAY {
-        return Err(ApiError::not_built("dryRun for a network of one host"));
+        return Err(ApiError::not_built("dryRun for a local network"));
     }
     let id = if asked.driver == OVERLAY {
         let write = Write::CreateNetwork(Arc::new(convert::network_spec(asked)?));
@@ -227,13 +227,13 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             Written::Network(id) => id.to_string(),
             _ => {
                 return Err(ApiError::internal(
-                    "the network was created but its id was not told",
+                    "the network was created but the leader returned no ID",
                 ));
             }
         }
     } else {
         let (network, engine) = (local_network::read(asked)?, engine?);
-        carried_through(async move { engine.networks().create(network).await })
+        run_to_completion(async move { engine.networks().create(network).await })
             .await?
             .id
             .clone()
@@ -251,7 +251,7 @@ async fn delete(call: &Call, network: &Network) -> Result<(), ApiError> {
     let id = network.id.clone();
     if is_local(network) {
         let engine = call.engine()?;
-        return carried_through(async move { engine.networks().remove(&id).await }).await;
+        return run_to_completion(async move { engine.networks().remove(&id).await }).await;
     }
     call.api
         .swarm
@@ -273,7 +273,7 @@ pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-/// Removes what nobody uses; what somebody began to use meanwhile stays.
+/// Removes unused networks. A network that comes into use in the meantime stays.
 pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&PRUNE_FILTERS)?;
     let until = crate::query::until(&filters)?;

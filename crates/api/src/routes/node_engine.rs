@@ -1,8 +1,8 @@
-//! `/nodes/{id}/engine/...`: a manager passes a request on to the API of a node, which decides what it allows.
+//! `/nodes/{id}/engine/...`: a manager forwards a request to the API of a node, which decides whether to allow it.
 
 use super::nodes;
 use crate::body::{self, Body, RequestBody};
-use crate::hijack::{LINGER, PROBE_PAUSE, send};
+use crate::hijack::{LINGER, PROBE_INTERVAL, send};
 use crate::{Api, ApiError, query, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
@@ -16,10 +16,10 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
 
-/// Bytes of output that are passed on at a time: what a tunnel brings in one message.
+/// The bytes of output forwarded at a time: the size of one tunnel message.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Whom a request is for, and what it asks there.
+/// The node that a request is for, and the URI to request there.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     node: String,
@@ -27,7 +27,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// None for a request that is for this host.
+    /// Returns `None` if the request is for this host.
     pub(crate) fn of(uri: &Uri) -> Option<Target> {
         let (_, path) = version::split(uri.path()).ok()?;
         let (node, rest) = path.strip_prefix("/nodes/")?.split_once('/')?;
@@ -88,25 +88,25 @@ pub(crate) async fn pass_on(
     Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
 }
 
-/// A client that followed one would ask this manager, with all its rights, whatever the node likes.
+/// A client that followed a redirect would send a request of the node's choice to this manager, with full rights.
 fn refuse_redirect(node: &str, status: StatusCode) -> Result<(), ApiError> {
     if !status.is_redirection() {
         return Ok(());
     }
     let text = format!(
-        "node {node} answers with {status}, which Starling never does here: look at what runs on it"
+        "node {node} responded with {status}, which Starling never does here: check what is running on that node"
     );
     Err(ApiError::new(StatusCode::BAD_GATEWAY, text))
 }
 
-/// Joins two hijacked connections until the node has no more to say. The end of the client's input is passed on.
+/// Joins two hijacked connections until the node's output ends. EOF on the client's input is forwarded.
 async fn splice(client: OnUpgrade, node: OnUpgrade) {
     let Ok((client, node)) = tokio::try_join!(client, node) else {
         return;
     };
     let (mut from_client, to_client) = split(TokioIo::new(client));
     let (from_node, mut to_node) = split(TokioIo::new(node));
-    // Whatever fails, that side is gone, and the other one hears the end.
+    // On any error, that side is gone and the other side receives EOF.
     let input = async {
         let _ = copy(&mut from_client, &mut to_node).await;
         let _ = to_node.shutdown().await;
@@ -119,7 +119,7 @@ async fn splice(client: OnUpgrade, node: OnUpgrade) {
     let _ = timeout(LINGER, copy(&mut from_client, &mut sink())).await;
 }
 
-/// Ends with the output, or with the client, also while there is none.
+/// Forwards output until it ends or the client disconnects, which is also detected while there is no output.
 async fn pass_output(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -127,7 +127,7 @@ async fn pass_output(
     let mut bytes = Vec::with_capacity(CHUNK_BYTES);
     loop {
         bytes.clear();
-        match timeout(PROBE_PAUSE, from.read_buf(&mut bytes)).await {
+        match timeout(PROBE_INTERVAL, from.read_buf(&mut bytes)).await {
             Ok(Ok(1..)) => send(&mut to, &bytes).await?,
             Ok(_) => return to.shutdown().await,
             Err(_) => to.write(&[]).await.map(drop)?,
@@ -140,14 +140,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_sends_no_client_elsewhere() {
+    fn a_node_cannot_redirect_a_client() {
         let passes = |code| refuse_redirect("w1", StatusCode::from_u16(code).unwrap()).is_ok();
         assert_eq!([301, 302, 303, 307, 308].map(passes), [false; 5]);
         assert_eq!([101, 200, 201, 404, 500].map(passes), [true; 5]);
     }
 
     #[test]
-    fn version_and_query_go_along() {
+    fn version_and_query_are_forwarded() {
         let of =
             |uri: &str| Target::of(&uri.parse().unwrap()).map(|t| format!("{} {}", t.node, t.uri));
         assert_eq!(

@@ -30,7 +30,7 @@ pub(super) async fn find(api: &Api, reference: &str) -> Result<FoundNode, ApiErr
         .ok_or_else(|| ApiError::not_found(format!("node {reference} not found")))
 }
 
-/// Refuses another value of a filter, in the words of Docker's daemon.
+/// Rejects a filter value that is not in `known`, with Docker's wording.
 fn one_of(filters: &Filters, key: &str, known: [&str; 2]) -> Result<(), ApiError> {
     match filters.values(key).find(|value| !known.contains(value)) {
         Some(value) => Err(ApiError::bad_request(format!(
@@ -52,13 +52,13 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         .nodes
         .iter()
         .filter(|f| {
-            let said = f.node.description.as_ref();
-            let hostname = said.map_or("", |d| &d.hostname);
+            let description = f.node.description.as_ref();
+            let hostname = description.map_or("", |d| &d.hostname);
             filter::object(
                 &filters,
                 f.node.id.as_str(),
                 hostname,
-                said.map_or(&none, |d| &d.engine_labels),
+                description.map_or(&none, |d| &d.engine_labels),
             ) && filters.labels("node.label", &f.node.spec.labels)
                 && filters.any("role", |role| role == f.node.spec.role.name())
                 && filters.any("membership", |m| m == "accepted")

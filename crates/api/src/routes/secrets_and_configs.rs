@@ -88,9 +88,12 @@ pub(crate) async fn create(
             StatusCode::CREATED,
             &IdResponse { id: id.to_string() },
         )),
-        Written::Done | Written::Service(_) | Written::Network(_) => Err(ApiError::internal(
-            format!("the {} was created but its id was not told", kind.name()),
-        )),
+        Written::Done | Written::Service(_) | Written::Network(_) => {
+            Err(ApiError::internal(format!(
+                "the {} was created but the leader returned no ID",
+                kind.name()
+            )))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What Docker's services do not have: restart, rebalance, history.
+//! Starling's extensions to services: restart, rebalance and history.
 
 use super::services::{find, planned};
 use super::tasks;
@@ -13,7 +13,7 @@ use model::{Service, ServiceId, TaskId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Tries of a restart when others change the service at the same moment.
+/// How often a restart is tried when the service is changed concurrently.
 const RESTART_TRIES: u32 = 5;
 
 pub(crate) async fn history(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
@@ -21,7 +21,7 @@ pub(crate) async fn history(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(json(&convert::history(&service)))
 }
 
-/// All tasks (as `service update --force` does), or some of them.
+/// Restarts all tasks (like `service update --force`), or the named ones.
 pub(crate) async fn restart(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let request: Option<RestartRequest> = read_json_if_any(&call.headers, call.body).await?;
     let request = request.unwrap_or_default();
@@ -75,7 +75,7 @@ async fn tasks_of(
         let task = tasks::find(api, reference).await?.task;
         if task.service != service.id {
             return Err(ApiError::bad_request(format!(
-                "task {reference} is of service {}, not of {}",
+                "task {reference} belongs to service {}, not to {}",
                 task.service_name, service.spec.name
             )));
         }
@@ -86,7 +86,7 @@ async fn tasks_of(
     Ok(ids)
 }
 
-/// Answers the moves that there will be, or would be.
+/// Responds with the moves that will happen, or that would happen in a dry run.
 pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
     let request: Option<RebalanceRequest> = read_json_if_any(&call.headers, call.body).await?;
     let mut ids = Vec::new();
@@ -113,8 +113,8 @@ pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&RebalanceResponse { moves }))
 }
 
-/// Tasks of services that nobody has told to leave. The cluster may have changed since the moves were planned, and whoever waits
-/// for one that does not happen would wait for ever.
+/// The tasks that are not marked to move. The cluster may have changed since the moves were planned, and a client that
+/// waits for a move that does not happen would wait forever.
 async fn staying(api: &Api, services: Vec<ServiceId>) -> Result<BTreeSet<String>, ApiError> {
     let selector = match services.is_empty() {
         true => TaskSelector::All,

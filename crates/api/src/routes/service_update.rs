@@ -1,4 +1,4 @@
-//! `POST /services/{id}/update`: a new spec, or an old one again.
+//! `POST /services/{id}/update`: applies a new spec, or rolls back to an old one.
 
 use super::services::{find, planned, validate};
 use crate::body::{Body, json, malformed, read_json_if_any};
@@ -12,10 +12,10 @@ use model::{Service, ServiceSpec};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What an update asks for beside its body.
-struct Asked {
+/// The parameters of an update, apart from its body.
+struct UpdateParams {
     version: u64,
-    /// None for a new spec; the number of a revision, or 0 for the previous one.
+    /// The revision to roll back to, where 0 means the previous one. `None` for a new spec.
     back_to: Option<u64>,
     auth_of_previous: bool,
     auth: auth::Sent,
@@ -23,7 +23,7 @@ struct Asked {
     api_version: crate::version::Version,
 }
 
-fn asked(call: &Call) -> Result<Asked, ApiError> {
+fn params(call: &Call) -> Result<UpdateParams, ApiError> {
     let version = call.query.version("service")?;
     let revision = call.query.number("revision")?;
     let back_to = match (call.query.get("rollback"), revision) {
@@ -35,7 +35,7 @@ fn asked(call: &Call) -> Result<Asked, ApiError> {
         }
         ("previous", Some(0)) => {
             return Err(ApiError::bad_request(
-                "invalid revision 0: they count from 1, see the service's history",
+                "invalid revision 0: revisions start at 1, see the service's history",
             ));
         }
         ("previous", revision) => Some(revision.unwrap_or(0)),
@@ -54,7 +54,7 @@ fn asked(call: &Call) -> Result<Asked, ApiError> {
             )));
         }
     };
-    Ok(Asked {
+    Ok(UpdateParams {
         version,
         back_to,
         auth_of_previous,
@@ -65,36 +65,36 @@ fn asked(call: &Call) -> Result<Asked, ApiError> {
 }
 
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
-    let asked = asked(&call)?;
+    let params = params(&call)?;
     let service = find(&call.api, id).await?;
     let Call {
         api, headers, body, ..
     } = call;
     let sent: Option<Value> = read_json_if_any(&headers, body).await?;
-    let (write, new, warning) = match asked.back_to {
+    let (write, new, warning) = match params.back_to {
         Some(revision) => {
-            // Docker wants a spec here, too, and does not look at it.
+            // Docker requires a spec here too, but ignores it.
             if let Some(sent) = sent {
                 api_types::from_value::<json_service::ServiceSpec>(sent).map_err(malformed)?;
             }
-            let (write, spec) = rollback(&service, revision, asked.version)?;
+            let (write, spec) = rollback(&service, revision, params.version)?;
             let is_plain = revision == 0;
             let warning = is_plain.then(|| convert::rollback_warning(&service));
             (write, spec, warning.flatten())
         }
         None => {
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
-            let (spec, warning) = new_spec(&service, sent, &asked)?;
+            let (spec, warning) = new_spec(&service, sent, &params)?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
                 id: service.id.clone(),
-                version: asked.version,
+                version: params.version,
                 spec: spec.clone(),
             };
             (write, spec, warning)
         }
     };
-    if asked.dry_run {
+    if params.dry_run {
         let printed = |spec: &ServiceSpec| convert::service_spec_out(spec, false);
         let diff = convert::differences(Some(&printed(&service.spec)), &printed(&new));
         let mut plan = convert::plan(&planned(&api, write).await?, diff);
@@ -121,15 +121,15 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     }))
 }
 
-/// What the service will be: what the client sent, and what it cannot know of the current spec. With a warning, when it
-/// is not quite what was sent.
+/// The new spec: what the client sent, plus the current fields that it cannot know. Also returns a warning if a sent
+/// value was changed.
 fn new_spec(
     service: &Service,
     sent: Value,
-    asked: &Asked,
+    params: &UpdateParams,
 ) -> Result<(ServiceSpec, Option<String>), ApiError> {
     let current = convert::service_spec_out(&service.spec, false);
-    let merged = convert::keep_unknown(sent, &current, asked.api_version);
+    let merged = convert::keep_unknown(sent, &current, params.api_version);
     let sent: json_service::ServiceSpec = api_types::from_value(merged).map_err(malformed)?;
     let additions = sent.starling.clone();
     let warning = convert::line_end_warning(&sent);
@@ -137,15 +137,18 @@ fn new_spec(
     convert::settle_additions(&mut spec, additions, Some(&service.spec))?;
     let container = &mut Arc::make_mut(&mut spec.task).container;
     convert::keep_order(container, &service.spec.task.container);
-    spec.registry_auth = registry_auth(service, asked)?;
+    spec.registry_auth = registry_auth(service, params)?;
     validate(&spec)?;
     Ok((spec, warning))
 }
 
-fn registry_auth(service: &Service, asked: &Asked) -> Result<Option<RegistryAuth>, ApiError> {
-    match &asked.auth {
+fn registry_auth(
+    service: &Service,
+    params: &UpdateParams,
+) -> Result<Option<RegistryAuth>, ApiError> {
+    match &params.auth {
         auth::Sent::Auth(auth) => Ok(auth.clone()),
-        auth::Sent::Nothing if asked.auth_of_previous => {
+        auth::Sent::Nothing if params.auth_of_previous => {
             let previous = service
                 .previous_spec
                 .as_ref()
@@ -161,7 +164,7 @@ fn no_previous(service: &Service) -> ApiError {
     model::control::ControlError::FailedPrecondition(text).into()
 }
 
-/// The write, and the spec that it leads to.
+/// The write for a rollback, and the resulting spec.
 fn rollback(
     service: &Service,
     revision: u64,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 
-/// The service that a user's word means.
+/// Finds a service by a user-supplied name or ID.
 pub(super) async fn find(api: &Api, reference: &str) -> Result<Arc<Service>, ApiError> {
     let query = Query::Services(Selector::Reference(reference.into()));
     let mut found = api.swarm.query(query).await?;
@@ -65,8 +65,8 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&answer))
 }
 
-/// Counts as swarmkit's `ListServiceStatuses` makes them: tasks that run on nodes that are not down; tasks that are asked for, which for
-/// services with one task per node are those there are; tasks of a job's present run that came to its end.
+/// Counts tasks like swarmkit's `ListServiceStatuses`. Running: tasks that run on nodes that are not down. Desired: the
+/// requested number, or the existing tasks of a global service. Completed: finished tasks of a job's current run.
 async fn count(
     call: &Call,
     services: &[Arc<Service>],
@@ -98,7 +98,7 @@ async fn count(
     let wanted = tasks.tasks.iter().filter(|found| found.task.is_wanted());
     let wanted: BTreeSet<_> = wanted.map(|found| &found.task.id).collect();
     for found in &tasks.tasks {
-        // A task that is prepared while its predecessor runs is no further replica.
+        // A task that is prepared while its predecessor runs is not an additional replica.
         let predecessor = found.task.predecessor.as_ref();
         if predecessor.is_some_and(|id| wanted.contains(id)) {
             continue;
@@ -123,7 +123,7 @@ fn count_task(service: &Service, task: &Task, is_down: bool, count: &mut Service
         count.running += 1;
     }
     let is_complete = service.spec.mode.is_job() && task.status.state == TaskState::Complete;
-    // Clients add both for the total of a job with one task per node.
+    // Clients add the desired and completed counts to get the total of a global job.
     if service.spec.mode.is_global() && task.is_wanted() && !is_complete {
         count.desired += 1;
     }
@@ -168,18 +168,18 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             Ok(json_with(StatusCode::CREATED, &answer))
         }
         Written::Done | Written::SecretOrConfig(_) | Written::Network(_) => Err(
-            ApiError::internal("the service was created but its id was not told"),
+            ApiError::internal("the service was created but the leader returned no ID"),
         ),
     }
 }
 
-/// What a manager would refuse, refused here with the same text.
+/// Refuses a spec that a manager would refuse, with the same text.
 pub(super) fn validate(spec: &ServiceSpec) -> Result<(), ApiError> {
     model::validate::service(spec)
         .map_err(|error| ControlError::InvalidArgument(error.to_string()).into())
 }
 
-/// Answers a dry run.
+/// Responds to a dry run.
 pub(super) async fn plan(
     api: &Api,
     write: Write,
@@ -189,12 +189,12 @@ pub(super) async fn plan(
     Ok(json(&convert::plan(&plan, diff)))
 }
 
-/// What a write would lead to.
+/// The predicted effects of a write.
 pub(super) async fn planned(api: &Api, write: Write) -> Result<Plan, ApiError> {
     let found = api.swarm.query(Query::Plan(Box::new(write))).await?;
     found
         .plan
-        .ok_or_else(|| ApiError::internal("the managers gave no plan: try again"))
+        .ok_or_else(|| ApiError::internal("the managers returned no plan: try again"))
 }
 
 pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiError> {

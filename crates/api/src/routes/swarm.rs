@@ -50,25 +50,25 @@ fn token(api: &Api, cluster: &Cluster, token: &LabelledToken) -> Token {
     }
 }
 
-/// The key that a locked manager asks for: none, since managers are not locked here. Docker answers so without autolock.
+/// Returns an empty unlock key, because managers are never locked here. Docker does the same without autolock.
 pub(crate) async fn unlock_key(call: Call) -> Result<Response<Body>, ApiError> {
     cluster(&call.api).await?;
     Ok(json(&UnlockKey::default()))
 }
 
-/// There is no lock to open.
+/// Always fails, because the swarm is never locked.
 pub(crate) async fn unlock(call: Call) -> Result<Response<Body>, ApiError> {
     cluster(&call.api).await?;
     let _: UnlockKey = read_json(&call.headers, call.body).await?;
     Err(ApiError::new(StatusCode::CONFLICT, "swarm is not locked"))
 }
 
-/// A join token whose nodes get labels.
+/// Creates a join token that applies labels to the nodes that use it.
 pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: Token = read_json(&call.headers, call.body).await?;
     if !asked.token.is_empty() {
         return Err(ApiError::bad_request(
-            "Token must not be given: the manager makes it",
+            "Token must not be given: the manager generates it",
         ));
     }
     model::validate::token(&asked.name, &asked.labels).map_err(wrong)?;
@@ -81,7 +81,10 @@ pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError>
     let cluster = cluster(&call.api).await?;
     let made = cluster.tokens.iter().find(|t| t.name == asked.name);
     let made = made.ok_or_else(|| {
-        ApiError::not_found(format!("join token {} was removed at once", asked.name))
+        ApiError::not_found(format!(
+            "join token {} was removed immediately after its creation",
+            asked.name
+        ))
     })?;
     let answer = Token {
         name: asked.name,
@@ -118,8 +121,8 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     };
     let spec = convert::cluster_spec(request.spec.clone(), &defaults)?;
     model::validate::cluster(&spec).map_err(wrong)?;
-    // A cluster that is taken over has its settings; what is asked for here replaces single ones.
-    let wishes = request.force_new_cluster.then_some(request.spec);
+    // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
+    let requested = request.force_new_cluster.then_some(request.spec);
     let init = Init {
         force_new_cluster: request.force_new_cluster,
         availability: availability(&request.availability)?,
@@ -129,20 +132,20 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
         data_path_addr: request.data_path_addr,
     };
     let node = call.api.swarm.init(init).await?;
-    if let Some(wishes) = wishes {
-        adjust(&call.api, wishes).await?;
+    if let Some(requested) = requested {
+        adjust(&call.api, requested).await?;
     }
     Ok(json(&node.as_str()))
 }
 
-/// Changes what `wishes` says of the cluster, and nothing else.
-async fn adjust(api: &Api, mut wishes: Spec) -> Result<(), ApiError> {
+/// Changes the cluster settings that `requested` sets, and nothing else.
+async fn adjust(api: &Api, mut requested: Spec) -> Result<(), ApiError> {
     let current = cluster(api).await?;
-    if wishes.labels.is_empty() {
-        wishes.labels.clone_from(&current.spec.labels);
+    if requested.labels.is_empty() {
+        requested.labels.clone_from(&current.spec.labels);
     }
-    let log_driver = wishes.task_defaults.log_driver.is_some();
-    let mut spec = convert::cluster_spec(wishes, &current.spec)?;
+    let log_driver = requested.task_defaults.log_driver.is_some();
+    let mut spec = convert::cluster_spec(requested, &current.spec)?;
     if !log_driver {
         spec.log_driver.clone_from(&current.spec.log_driver);
     }

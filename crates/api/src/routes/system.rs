@@ -10,7 +10,7 @@ use http::{HeaderValue, Response, header};
 use model::control::{Query, Selector};
 use std::time::Duration;
 
-/// What the header `Swarm` of a ping says: the state, with the role when active.
+/// The value of a ping's `Swarm` header: the state, with the role if it is active.
 fn swarm_header(call: &Call) -> &'static str {
     let local = call.api.swarm.local();
     match local.state {
@@ -34,7 +34,7 @@ pub(crate) fn ping(call: &Call, head: bool) -> Response<Body> {
     );
     headers.insert("Swarm", HeaderValue::from_static(swarm_header(call)));
     if call.api.builds.is_some() {
-        // Old command lines then send only what has changed, and can pass secrets.
+        // With this header, old CLIs send only changed files and can pass secrets.
         headers.insert("Builder-Version", HeaderValue::from_static("2"));
     }
     response
@@ -76,8 +76,8 @@ pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&info))
 }
 
-/// What this host knows by itself, and on a manager what the cluster says. A cluster without a leader must not
-/// make `/info` fail.
+/// This host's local swarm state, plus the cluster's on a manager. A cluster without a leader must not make `/info`
+/// fail.
 async fn swarm_info(call: &Call) -> swarm::Info {
     let local = call.api.swarm.local();
     let mut info = swarm::Info {
@@ -142,11 +142,11 @@ async fn swarm_info(call: &Call) -> swarm::Info {
     info
 }
 
-/// Time for the cluster to say what it is: `/info` is asked to find out what is wrong, so it must not wait for
-/// what may never come.
+/// The timeout of cluster queries. `/info` is used to diagnose problems, so it must not wait for a response that may
+/// never come.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 
-/// Docker's words for a cluster that does not answer.
+/// Docker's message for a cluster that does not respond.
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 
 const TWO_MANAGERS: &str = "WARNING: Running Swarm in a two-manager configuration. This configuration provides\n         no fault tolerance, and poses a high risk to lose control over the cluster.\n         Add a third manager to survive the loss of one.";

@@ -21,14 +21,14 @@ const FILTERS: [&str; 8] = [
     "service",
 ];
 
-/// States that a filter may name beside those that tasks have: one of Docker's allocator, and one that is only wished for.
+/// States that a filter may name although no task is in them: one of Docker's allocator, and one that is only desired.
 const OTHER_STATES: [&str; 2] = ["allocated", "remove"];
 
 fn is_state(name: &str) -> bool {
     OTHER_STATES.contains(&name) || TaskState::ALL.iter().any(|state| state.name() == name)
 }
 
-/// The task that a user's word means.
+/// Finds a task by a user-supplied reference.
 pub(super) async fn find(api: &Api, reference: &str) -> Result<FoundTask, ApiError> {
     let query = Query::Tasks(TaskSelector::Reference(reference.into()));
     let mut found = api.swarm.query(query).await?;
@@ -117,22 +117,22 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(json(&task))
 }
 
-/// Tasks know their networks by id; clients want to see more of them.
+/// Fills in the details of the tasks' networks. Tasks store only the IDs, but clients expect more.
 async fn name_networks(api: &Api, tasks: &mut [Task]) -> Result<(), ApiError> {
-    let is_unnamed = |place: &NetworkAttachment| place.network.spec.name.is_empty();
-    let mut places = tasks.iter().flat_map(|task| &task.networks_attachments);
-    if !places.any(is_unnamed) {
+    let is_unnamed = |attachment: &NetworkAttachment| attachment.network.spec.name.is_empty();
+    let mut attachments = tasks.iter().flat_map(|task| &task.networks_attachments);
+    if !attachments.any(is_unnamed) {
         return Ok(());
     }
     let found = api.swarm.query(Query::Networks(Selector::All)).await?;
     let known = found.networks.iter().map(|n| convert::swarm_network(n));
     let known: BTreeMap<String, SwarmNetwork> = known.map(|n| (n.id.clone(), n)).collect();
-    let places = tasks
+    let attachments = tasks
         .iter_mut()
         .flat_map(|task| &mut task.networks_attachments);
-    for place in places.filter(|place| is_unnamed(place)) {
-        if let Some(known) = known.get(&place.network.id) {
-            place.network.clone_from(known);
+    for attachment in attachments.filter(|attachment| is_unnamed(attachment)) {
+        if let Some(known) = known.get(&attachment.network.id) {
+            attachment.network.clone_from(known);
         }
     }
     Ok(())

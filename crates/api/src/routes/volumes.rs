@@ -1,4 +1,4 @@
-//! `/volumes`: those of this host.
+//! `/volumes`: this host's volumes.
 
 use crate::ApiError;
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
@@ -46,7 +46,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     if call.query.flag("claims") && call.api.swarm.local().control_available {
         match super::claims::list(&call.api).await {
             Ok(mut claims) => {
-                // Of another host's volume only the name is known here.
+                // For a volume on another host, only the name is known here.
                 let by_name_only = !["dangling", "driver", "label"]
                     .iter()
                     .any(|f| filters.contains(f));
@@ -95,10 +95,10 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-/// Docker's label of volumes without a name of their own.
+/// Docker's label for anonymous volumes.
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
-/// Volumes that no container has: anonymous ones, with `all` also those with a name.
+/// Removes unused anonymous volumes and, with `all`, unused named volumes too.
 pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&PRUNE_FILTERS)?;
     let all = filters.boolean("all").map_err(bad)?.unwrap_or(false);
@@ -110,8 +110,15 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         (all || is_anonymous) && has_labels(&filters, volume)
     };
     let pruned = call.api.volumes.prune(Box::new(wanted)).await?;
-    let told = [("reclaimed".into(), pruned.space_reclaimed.to_string())].into();
-    let event = crate::events::event("volume", "prune", "", told, "local", call.api.host.now());
+    let attributes = [("reclaimed".into(), pruned.space_reclaimed.to_string())].into();
+    let event = crate::events::event(
+        "volume",
+        "prune",
+        "",
+        attributes,
+        "local",
+        call.api.host.now(),
+    );
     call.api.events.publish(event);
     Ok(json(&pruned))
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 
-/// A server of the API in a directory of its own; it ends with the value.
+/// An API server in its own directory. It stops when dropped.
 pub(crate) struct Server {
     directory: tempfile::TempDir,
     stop: CancellationToken,
@@ -22,7 +22,7 @@ impl Drop for Server {
     }
 }
 
-/// An answer.
+/// An HTTP response.
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) content_type: String,
@@ -82,7 +82,7 @@ impl Server {
         self.send("DELETE", path, &[], None).await
     }
 
-    /// A replicated service of this name.
+    /// Creates a replicated service with this name.
     pub(crate) async fn create(&self, name: &str) {
         let spec = crate::spec(name, serde_json::json!({}));
         self.post("/services/create", spec).await.expect(201);

@@ -1,4 +1,4 @@
-//! Docker's own command line against the API. Where it is not installed, there is nothing to find out.
+//! Runs Docker's CLI against the API. The tests do nothing if it is not installed.
 
 use crate::{Server, spec, start};
 use model::service::FailureAction;
@@ -6,7 +6,7 @@ use model::{DesiredState, Mode, TaskState};
 use serde_json::json;
 use std::process::{Command, Output};
 
-/// Runs `docker` with these arguments in a thread, so that the server goes on.
+/// Runs `docker` with these arguments in a thread, so that the server keeps running.
 async fn docker(server: &Server, args: &[&str]) -> Option<Output> {
     let mut command = Command::new("docker");
     command
@@ -37,7 +37,7 @@ async fn fails(server: &Server, args: &[&str]) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// A server, when there is a client for it.
+/// Starts a server if Docker's CLI is installed.
 async fn with_docker() -> Option<(Server, crate::Fake)> {
     let (server, fake) = start();
     let Some(output) = docker(&server, &["version"]).await else {
@@ -70,7 +70,7 @@ async fn services_of_every_kind() {
         let image = ["busybox:1", "sleep", "9"];
         [&head[..], rest, &image[..]].concat()
     };
-    // This client sorts mounts with each update: here they are not in its order.
+    // This client sorts mounts on every update. These are deliberately in a different order.
     let all = [
         "--secret",
         "source=pw,target=x,mode=0400",
@@ -168,7 +168,7 @@ async fn services_of_every_kind() {
         "-w",
         "/w",
     ];
-    // Parameters of the network namespace are the host's own here.
+    // Here the network namespace's sysctls would be the host's own.
     let refused = fails(&server, &create("web", &all)).await;
     assert!(
         refused.contains("not allowed in host network namespace"),
@@ -196,7 +196,7 @@ async fn services_of_every_kind() {
     assert_eq!(container.healthcheck.as_ref().map(|h| h.retries), Some(4));
     assert_eq!(before.task.generic_reservations().len(), 1);
 
-    // A round trip that changes nothing changes nothing.
+    // A round trip without edits leaves the spec unchanged.
     for version in ["1.40", "1.43", "1.50"] {
         let args = ["service", "update", "-d", "--label-add", "l=1", "web"];
         let mut command = Command::new("docker");
@@ -413,13 +413,13 @@ async fn lists_and_inspections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn typing_errors_are_told_from_what_is_not_built() {
+async fn typos_are_distinguished_from_unimplemented_features() {
     let Some((server, _)) = with_docker().await else {
         return;
     };
     let refused = async |args: &[&str], text: &str| {
-        let said = fails(&server, args).await;
-        assert!(said.contains(text), "{args:?}: {said}");
+        let reported = fails(&server, args).await;
+        assert!(reported.contains(text), "{args:?}: {reported}");
     };
     refused(&["inspect", "TYPO"], "No such object: TYPO").await;
     refused(&["network", "rm", "TYPO"], "network TYPO not found").await;
@@ -452,5 +452,8 @@ async fn names_are_filtered_by_regular_expressions() {
     ];
     assert_eq!(succeeds(&server, &networks).await, "host\n");
     let wrong = fails(&server, &["network", "ls", "-f", "name=*c"]).await;
-    assert!(wrong.contains("it is no regular expression"), "{wrong}");
+    assert!(
+        wrong.contains("it is not a valid regular expression"),
+        "{wrong}"
+    );
 }

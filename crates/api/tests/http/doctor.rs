@@ -1,4 +1,4 @@
-//! What is wrong between hosts.
+//! `/swarm/doctor`: problems between hosts.
 
 use crate::start;
 use model::doctor::{Diagnosis, Finding};

@@ -1,4 +1,4 @@
-//! `/events`: what is kept, by time and by index, with Docker's attributes.
+//! `/events`: retained events by time and by index, with Docker's attributes.
 
 use crate::fake::NOW;
 use crate::{Fake, start_with_events};
@@ -14,8 +14,8 @@ fn lines(text: &str) -> Vec<Value> {
         .collect()
 }
 
-/// A service that is scaled, updated and removed, and a task of it.
-async fn happen(server: &crate::Server, fake: &Fake, hub: &api::events::EventHub) {
+/// Produces the events of a service that is scaled, updated and removed, and of one of its tasks.
+async fn produce_events(server: &crate::Server, fake: &Fake, hub: &api::events::EventHub) {
     server.create("web").await;
     let old = fake.service("web");
     let mut new = (*old).clone();
@@ -59,19 +59,19 @@ async fn happen(server: &crate::Server, fake: &Fake, hub: &api::events::EventHub
 #[tokio::test]
 async fn attributes_are_dockers() {
     let (server, fake, hub) = start_with_events();
-    happen(&server, &fake, &hub).await;
+    produce_events(&server, &fake, &hub).await;
     let until = NOW / 1_000_000_000;
     let all = server
         .get(&format!("/events?since={until}&until={}", until + 1))
         .await;
-    // Its end is past the present by a second: what is kept comes first.
+    // `until` is one second in the future, so the retained events come first.
     let all = lines(&all.expect(200).text());
-    let told: Vec<_> = all
+    let received: Vec<_> = all
         .iter()
         .map(|e| format!("{} {}", e["Type"], e["Action"]).replace('"', ""))
         .collect();
     assert_eq!(
-        told,
+        received,
         [
             "service create",
             "service update",
@@ -100,7 +100,7 @@ async fn attributes_are_dockers() {
 }
 
 #[tokio::test]
-async fn what_is_to_come_is_told_when_it_comes() {
+async fn new_events_are_streamed_as_they_occur() {
     let (server, fake, hub) = start_with_events();
     server.create("web").await;
     fake.run_task("t1", "web");
@@ -112,15 +112,15 @@ async fn what_is_to_come_is_told_when_it_comes() {
         hub.publish(of_service(None, Some(&service), 2, NOW).expect("an event"));
     };
     let (answer, ()) = tokio::join!(read, publish);
-    let told = lines(&answer.expect(200).text());
-    assert_eq!(told.len(), 1);
-    assert_eq!(told[0]["Starling"]["Index"], 2);
+    let received = lines(&answer.expect(200).text());
+    assert_eq!(received.len(), 1);
+    assert_eq!(received[0]["Starling"]["Index"], 2);
 }
 
 #[tokio::test]
-async fn readers_go_on_by_index() {
+async fn readers_resume_by_index() {
     let (server, fake, hub) = start_with_events();
-    happen(&server, &fake, &hub).await;
+    produce_events(&server, &fake, &hub).await;
     let until = NOW / 1_000_000_000;
     let read = async |query: &str| {
         server

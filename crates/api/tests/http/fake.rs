@@ -1,5 +1,5 @@
-//! Backends in memory: they keep what they are given, check versions and names as the store does, and write down what they were
-//! asked for.
+//! In-memory backends. They store objects, check versions and names as the real store does, and record the requests
+//! that they receive.
 
 use api::backend::{
     Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedVolume,
@@ -32,10 +32,10 @@ use model::{
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The present of all backends, Unix nanoseconds.
+/// The current time of all backends, in Unix nanoseconds.
 pub(crate) const NOW: i64 = 1_700_000_000_000_000_000;
 
-/// All that there is.
+/// The complete state of the backends.
 #[derive(Default)]
 pub(crate) struct Kept {
     pub(crate) index: u64,
@@ -47,16 +47,16 @@ pub(crate) struct Kept {
     pub(crate) networks: Vec<Arc<Network>>,
     pub(crate) writes: Vec<Write>,
     pub(crate) volumes: BTreeMap<String, Volume>,
-    /// None for a leader of a version that makes none.
+    /// `None` simulates a leader that is too old to produce a diagnosis.
     pub(crate) diagnosis: Option<Diagnosis>,
-    /// Writes that fail first, as if somebody else had been faster.
+    /// The number of writes that fail first, as if a concurrent write had won.
     pub(crate) conflicts: u32,
 }
 
 #[derive(Clone)]
 pub(crate) struct Fake(Arc<Mutex<Kept>>);
 
-/// The API over backends in memory, and what is in them.
+/// The API on in-memory backends, and a handle to their state.
 pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     let fake = Fake(Arc::new(Mutex::new(begin())));
     let images = images::Images::open(directory, images::Config::default()).expect("images");
@@ -142,7 +142,7 @@ impl Fake {
         self.0.lock().expect("no test panics with it")
     }
 
-    /// The last write, which there must be.
+    /// The last write. Panics if there is none.
     pub(crate) fn last_write(&self) -> Write {
         self.state().writes.last().cloned().expect("a write")
     }
@@ -153,8 +153,7 @@ impl Fake {
         found.cloned().expect("the service")
     }
 
-    /// A task of a service in a state.
-    /// A running task in the first slot of a service.
+    /// Adds a running task in the first slot of a service.
     pub(crate) fn run_task(&self, id: &str, service: &str) {
         let running = (TaskState::Running, DesiredState::Running);
         self.add_task(id, service, 1, "n1", running.0, running.1);
@@ -421,7 +420,7 @@ impl Kept {
     }
 }
 
-/// Always the same plan: one of each.
+/// A fixed plan with one entry of each kind.
 fn plan() -> Plan {
     let task = |slot: SlotKey| PlannedTask {
         service: ServiceId::from("service1"),

@@ -18,7 +18,7 @@ mod updates;
 use client::Server;
 use fake::Fake;
 
-/// A server and what is behind it.
+/// Starts a server and returns it with its backends.
 fn start() -> (Server, Fake) {
     let (server, fake, _) = start_with_events();
     (server, fake)

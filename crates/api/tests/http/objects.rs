@@ -151,7 +151,7 @@ async fn nodes() {
     assert_eq!(spec.role, model::Role::Manager);
     assert_eq!(spec.drain.map(|d| d.parallelism), Some(2));
     assert_eq!(spec.labels.keys().collect::<Vec<_>>(), ["x"]);
-    // What is not mentioned at all stays.
+    // Omitted fields keep their values.
     update(json!({"Role": "worker", "Availability": "pause"}))
         .await
         .expect(200);
@@ -160,7 +160,7 @@ async fn nodes() {
     };
     assert_eq!(spec.labels.keys().collect::<Vec<_>>(), ["rack"]);
 
-    // How a drain goes is forgotten when the drain ends, and not before.
+    // The drain configuration is cleared when the drain ends, and not before.
     let gentle = model::node::DrainConfig {
         parallelism: 1,
         order: model::service::UpdateOrder::StartFirst,
@@ -229,7 +229,7 @@ async fn the_cluster_and_its_tokens() {
     let path = "/swarm/update?version=3&rotateWorkerToken=true&rotateManagerToken=false&rotateManagerUnlockKey=false";
     server.post(path, spec.clone()).await.expect(200);
     let Write::UpdateCluster {
-        spec: wished,
+        spec: requested,
         version: 3,
         rotate_worker_token: true,
         rotate_manager_token: false,
@@ -238,18 +238,18 @@ async fn the_cluster_and_its_tokens() {
         panic!("{:?}", fake.last_write());
     };
     assert_eq!(
-        (wished.task_history_limit, wished.keep_old_snapshots),
+        (requested.task_history_limit, requested.keep_old_snapshots),
         (3, 2)
     );
     assert_eq!(
         (
-            wished.election_tick,
-            wished.heartbeat_tick,
-            wished.snapshot_interval
+            requested.election_tick,
+            requested.heartbeat_tick,
+            requested.snapshot_interval
         ),
         (20, 2, 10_000)
     );
-    assert_eq!(wished.log_driver.expect("a driver").name, "json-file");
+    assert_eq!(requested.log_driver.expect("a driver").name, "json-file");
     let writes = fake.state().writes.len();
     for (field, value, status, text) in [
         (
@@ -419,7 +419,7 @@ async fn volumes() {
 }
 
 #[tokio::test]
-async fn this_host_tells_its_generic_resources() {
+async fn this_host_reports_its_generic_resources() {
     let (server, _fake) = start();
     let info = server.get("/info").await.expect(200).json();
     let gpus = json!([{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 2}}]);

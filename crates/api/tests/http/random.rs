@@ -68,7 +68,7 @@ const ROUTES: [&str; 14] = [
 ];
 
 #[test]
-fn no_body_makes_it_fall_over() {
+fn no_request_body_causes_a_crash() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

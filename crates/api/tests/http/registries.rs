@@ -1,4 +1,4 @@
-//! What needs a registry, against small ones on loopback.
+//! Routes that need a registry, tested against small mock registries on loopback.
 
 use crate::mock::{Mock, Reply};
 use crate::start;
@@ -18,7 +18,7 @@ fn closed() -> Mock {
 }
 
 #[tokio::test]
-async fn a_pull_that_fails_at_once_answers_with_its_status() {
+async fn a_pull_that_fails_immediately_returns_its_status() {
     let (server, _) = start();
     let mock = Mock::start(|head| {
         let code = match head.path.as_str() {
@@ -40,18 +40,18 @@ async fn a_pull_that_fails_at_once_answers_with_its_status() {
         ),
     ] {
         let answer = server.send("POST", &path, &[], None).await.expect(status);
-        let said = answer.message();
-        assert!(said.contains(text), "{path}: {said}");
+        let reported = answer.message();
+        assert!(reported.contains(text), "{path}: {reported}");
     }
     let denied = format!("/distribution/{}/denied:1/json", mock.address);
     server.get(&denied).await.expect(403);
     let load = server.send("POST", "/images/load", &[], Some("PK\u{3}\u{4}".to_owned()));
-    let said = load.await.expect(400).message();
-    assert!(said.contains("it is a zip archive"), "{said}");
+    let reported = load.await.expect(400).message();
+    assert!(reported.contains("it is a zip archive"), "{reported}");
 }
 
 #[tokio::test]
-async fn a_login_asks_the_registry() {
+async fn a_login_is_checked_by_the_registry() {
     let (server, _) = start();
     let mock = Mock::start(|head| match head.header("authorization") {
         BASIC => Reply::new(200, "{}"),
@@ -72,15 +72,18 @@ async fn a_login_asks_the_registry() {
     }
     let silent = Mock::silent().address;
     let nobody = json!({"username": "u", "password": "p", "serveraddress": silent});
-    let said = server.post("/auth", nobody).await.expect(500).message();
-    assert!(said.contains(&format!("https://{silent}/v2/")), "{said}");
-    // A registry that wants to know who asks says so of its content, too.
+    let reported = server.post("/auth", nobody).await.expect(500).message();
+    assert!(
+        reported.contains(&format!("https://{silent}/v2/")),
+        "{reported}"
+    );
+    // A registry that requires authentication also requires it for its content.
     let closed = closed();
     let path = format!("/distribution/{}/app:1/json", closed.address);
-    let said = server.get(&path).await.expect(401).message();
+    let reported = server.get(&path).await.expect(401).message();
     let want = format!("; log in first: starling login {}", closed.address);
     assert!(
-        said.contains("may require 'docker login'") && said.ends_with(&want),
-        "{said}"
+        reported.contains("may require 'docker login'") && reported.ends_with(&want),
+        "{reported}"
     );
 }

@@ -1,4 +1,4 @@
-//! Requests as clients send them that know HTTP less well than we do.
+//! Requests from clients that follow HTTP only loosely.
 
 use crate::start;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ async fn filters_may_have_their_quotes() {
 }
 
 #[tokio::test]
-async fn a_body_that_nobody_wants_is_read() {
+async fn an_unused_body_is_drained() {
     let (server, _) = start();
     server.create("web").await;
     // More than a socket buffers: a server that does not read it would break the pipe.
@@ -55,7 +55,7 @@ async fn a_body_that_nobody_wants_is_read() {
 }
 
 #[tokio::test]
-async fn refusals_in_the_words_of_dockers_daemon() {
+async fn errors_use_dockers_wording() {
     let (server, _) = start();
     let refused = async |path: &str, status: u16, text: &str| {
         let answer = server.get(path).await.expect(status).message();
@@ -123,7 +123,7 @@ async fn refusals_in_the_words_of_dockers_daemon() {
 }
 
 #[tokio::test]
-async fn there_is_no_lock() {
+async fn the_swarm_is_never_locked() {
     let (server, _) = start();
     let key = server.get("/swarm/unlockkey").await.expect(200).json();
     assert_eq!(key, json!({"UnlockKey": ""}));

@@ -87,7 +87,7 @@ async fn creation_checks_everything_and_writes_nothing_bad() {
 }
 
 #[tokio::test]
-async fn credentials_are_kept_and_never_given_back() {
+async fn credentials_are_stored_and_never_returned() {
     let (server, fake) = start();
     let auth = "eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InB3MTIzIn0=";
     let body = spec("web", json!({})).to_string();
@@ -112,7 +112,7 @@ async fn credentials_are_kept_and_never_given_back() {
 
     let version = |fake: &crate::Fake| fake.service("web").meta.version;
     let update = |query: &str| format!("/services/web/update?version={}&{query}", version(&fake));
-    // Without the header, the present ones stay.
+    // Without the header, the current credentials stay.
     server
         .send(
             "POST",
@@ -123,7 +123,7 @@ async fn credentials_are_kept_and_never_given_back() {
         .await
         .expect(200);
     assert_eq!(kept(&fake.service("web").spec).as_deref(), Some(auth));
-    // Docker's CLI has none: `{}`.
+    // Docker's CLI sends `{}` if it has no credentials.
     post(&update(""), "e30=", &body).await.expect(200);
     assert_eq!(kept(&fake.service("web").spec), None);
     server
@@ -311,7 +311,7 @@ async fn dry_runs_write_nothing_and_show_the_plan() {
         .post(&format!("/services/web/update?version={version}"), changed)
         .await
         .expect(200);
-    // A rollback can be looked at beforehand, too.
+    // A rollback can be previewed too.
     let version = fake.service("web").meta.version;
     let path =
         format!("/services/web/update?version={version}&rollback=previous&revision=1&dryRun=1");
@@ -336,7 +336,7 @@ async fn dry_runs_write_nothing_and_show_the_plan() {
 }
 
 #[tokio::test]
-async fn switches_are_go_s() {
+async fn booleans_are_parsed_as_in_go() {
     let (server, fake) = start();
     server.create("web").await;
     for path in [
@@ -350,7 +350,7 @@ async fn switches_are_go_s() {
             answer.message()
         );
     }
-    // A dry run that is not understood must not become a real one.
+    // An invalid `dryRun` value must not cause a real write.
     server
         .post("/services/create?dryRun=maybe", spec("db", json!({})))
         .await
@@ -378,7 +378,7 @@ async fn restart_of_all_and_of_some() {
         .await
         .expect(200);
     assert_eq!(fake.service("web").spec.task.force_update, 1);
-    // Somebody else may be faster: it is tried again with what there is then.
+    // If a concurrent write wins, the restart is retried on the new state.
     fake.state().conflicts = 2;
     server
         .post("/services/web/restart", json!({"Tasks": []}))
@@ -394,7 +394,7 @@ async fn restart_of_all_and_of_some() {
         .post("/services/web/restart", json!({"Tasks": ["t2"]}))
         .await
         .expect(400);
-    assert_eq!(other.message(), "task t2 is of service db, not of web");
+    assert_eq!(other.message(), "task t2 belongs to service db, not to web");
     server
         .post("/services/web/restart", json!({"Tasks": ["t9"]}))
         .await
@@ -406,7 +406,7 @@ async fn restart_of_all_and_of_some() {
 }
 
 #[tokio::test]
-async fn rebalance_tells_the_moves() {
+async fn rebalance_reports_the_moves() {
     let (server, fake) = start();
     server.create("web").await;
     server
@@ -430,7 +430,7 @@ async fn rebalance_tells_the_moves() {
         moves
     );
     assert!(matches!(fake.last_write(), Write::Rebalance(ids) if ids.len() == 1));
-    // It was planned to leave, and then it was not told to.
+    // The task's move was planned, but the task was then not marked to move.
     fake.run_task("t1", "web");
     let answer = server.post("/services/rebalance", json!({})).await;
     assert_eq!(answer.expect(200).json(), json!({"Moves": []}));

@@ -1,4 +1,4 @@
-//! Updates of services: versions, what stays, rollback, revisions.
+//! Service updates: versions, preserved fields, rollback and revisions.
 
 use crate::{Fake, spec, start};
 use model::control::Write;
@@ -57,7 +57,7 @@ async fn a_client_that_knows_less_loses_nothing() {
     rich["Starling"] = json!({"ProgressDeadline": 60_000_000_000_u64, "Privileged": true});
     server.post("/services/create", rich).await.expect(201);
     let before = fake.service("web").spec.clone();
-    // A version without capabilities, a client without types for the rest: only the label is new.
+    // The API version predates capabilities and the client lacks the other fields, so only the label changes.
     let poor = json!({
         "Name": "web",
         "Labels": {"new": "1"},
@@ -70,10 +70,10 @@ async fn a_client_that_knows_less_loses_nothing() {
     assert_eq!(after.task, before.task);
     assert_eq!(after.progress_deadline, before.progress_deadline);
     assert_eq!(after.labels.get("new").map(String::as_str), Some("1"));
-    // A version with capabilities: leaving them out takes them away.
+    // In an API version that has capabilities, omitting them removes them.
     server.post(&path(&fake, ""), poor).await.expect(200);
     assert!(fake.service("web").spec.task.container.cap_add.is_empty());
-    // `null` clears what is ours.
+    // `null` clears a Starling extension.
     let clear = json!({"Starling": {"ProgressDeadline": null}});
     let mut body = server.get("/services/web").await.expect(200).json()["Spec"].clone();
     body["Starling"] = clear["Starling"].clone();
@@ -84,7 +84,7 @@ async fn a_client_that_knows_less_loses_nothing() {
 }
 
 #[tokio::test]
-async fn going_back() {
+async fn rollbacks() {
     let (server, fake) = start();
     server
         .post("/services/create", spec("web", json!({})))
@@ -106,7 +106,7 @@ async fn going_back() {
         server.post(&path(&fake, ""), body).await.expect(200);
     }
     let image = || fake.service("web").spec.task.container.image.clone();
-    // Docker's client sends the present spec, which is not looked at.
+    // Docker's client sends the current spec, which is ignored.
     let present = server.get("/services/web").await.expect(200).json()["Spec"].clone();
     server
         .post(&path(&fake, "&rollback=previous"), present)
@@ -169,9 +169,9 @@ async fn going_back() {
 
     let history = server.get("/services/web/history").await.expect(200).json();
     let history = history.as_array().expect("a list");
-    let told: Vec<&Value> = history.iter().map(|r| &r["Cause"]).collect();
+    let causes: Vec<&Value> = history.iter().map(|r| &r["Cause"]).collect();
     assert_eq!(
-        told,
+        causes,
         ["create", "update", "update", "rollback", "rollback to 1"]
     );
     assert_eq!(

@@ -11,7 +11,7 @@ use engine::{ContainerView, Engine, Phase, State};
 use http::Response;
 use std::ops::RangeInclusive;
 
-/// Parents of an image that are looked at: more than any build makes, and an end where a loaded archive names a circle.
+/// How many ancestors of an image are checked: more than any build creates, and a bound on cycles in loaded archives.
 const MAX_ANCESTORS: usize = 1000;
 
 const FILTERS: [&str; 16] = [
@@ -33,7 +33,7 @@ const FILTERS: [&str; 16] = [
     "annotation",
 ];
 
-/// Filters that a slip would make empty for ever.
+/// Filters with fixed values. They are validated, because a typo would always produce an empty list.
 const KNOWN_VALUES: [(&str, &[&str]); 3] = [
     ("is-task", &["true", "false", "1", "0"]),
     ("health", &["none", "starting", "healthy", "unhealthy"]),
@@ -85,7 +85,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let mut found: Vec<_> = found.take(limit.unwrap_or(usize::MAX)).collect();
     if call.query.flag("size") {
         for line in &mut found {
-            // One that is removed meanwhile has no size.
+            // A container that was removed in the meantime has no size.
             if let Ok(size) = engine.container_size(&line.id).await {
                 (line.size_rw, line.size_root_fs) = (signed(size.writable), signed(size.total));
             }
@@ -94,7 +94,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&found))
 }
 
-/// A container of which nothing is known but that it is there; Docker's word for one that it cannot handle.
+/// The entry for a container known only to exist. `dead` is Docker's state for a container that it cannot handle.
 fn dead(id: &str) -> Summary {
     Summary {
         id: id.into(),
@@ -105,13 +105,13 @@ fn dead(id: &str) -> Summary {
     }
 }
 
-/// The filters, checked and looked up.
+/// The validated and resolved filters.
 struct Wanted {
     engine: Engine,
     filters: Filters,
     names: Expressions,
     exit_codes: Vec<i32>,
-    /// When the containers of these filters were made.
+    /// The creation times of the containers that these filters name.
     before: Vec<u64>,
     since: Vec<u64>,
     exposed: Vec<Ports>,
@@ -146,7 +146,7 @@ impl Wanted {
         })
     }
 
-    /// By what is known without making its line.
+    /// Applies the filters that do not need the container's list entry.
     fn admits(&self, view: &ContainerView) -> bool {
         let (filters, record, state) = (&self.filters, &view.record, &view.state);
         let is_task = record
@@ -167,7 +167,7 @@ impl Wanted {
             && filters.any("ancestor", |it| self.descends(&record.image_id, it))
     }
 
-    /// Whether an image is the other one, or was made of it on this host.
+    /// Whether `image` is `ancestor`, or was built from it on this host.
     fn descends(&self, image: &str, ancestor: &str) -> bool {
         let find = |name: &str| self.engine.images().inspect(name).ok();
         let line = std::iter::successors(find(image), |it| find(it.parent.as_ref()?.as_str()));
@@ -177,7 +177,7 @@ impl Wanted {
 
     fn matches(&self, line: &Summary) -> bool {
         let filters = &self.filters;
-        // Docker's names begin with a slash, which expressions may have or leave out.
+        // Docker's names start with a slash, which expressions may include or omit.
         let mut names = line
             .names
             .iter()
@@ -197,7 +197,7 @@ impl Wanted {
             })
     }
 
-    /// Either filter of ports is enough, as in Docker.
+    /// A match of either port filter is enough, as in Docker.
     fn has_port(&self, ports: &[Port]) -> bool {
         let is_wanted = |port: &Port| {
             self.exposed

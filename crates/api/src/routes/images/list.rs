@@ -19,7 +19,7 @@ pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let images = &call.api.images;
     let filters = call.query.filters(&FILTERS)?;
     let dangling = dangling(&filters)?;
-    // Clients before API 1.41 have a parameter of its own for the name.
+    // Clients before API 1.41 send the name in a separate parameter.
     let name = Some(call.query.get("filter"))
         .filter(|name| !name.is_empty() && call.version < Version(1, 41));
     let patterns = filters.values("reference").chain(name);

@@ -1,4 +1,4 @@
-//! The stream of lines that pull, push, load and import answer with.
+//! The progress stream that pull, push, load and import respond with.
 
 use super::signed;
 use crate::ApiError;
@@ -11,7 +11,7 @@ use http::Response;
 use images::{Progress, ProgressMessage};
 use tokio_util::task::AbortOnDropHandle;
 
-/// What becomes of the work when its client goes away.
+/// What happens to the work when its client disconnects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Abandoned {
     GoesOn,
@@ -24,11 +24,11 @@ pub(crate) fn progress_line(message: &out::ProgressMessage) -> Bytes {
     line.into()
 }
 
-/// What a long operation says at its end.
+/// The final messages of a long operation, or its error.
 type Outcome = Result<Vec<out::ProgressMessage>, ApiError>;
 
-/// A line for each step of `work`, then its last lines or its error. What fails before its first step answers with the error's
-/// status, as in Docker: many clients look at nothing else.
+/// Streams a line for each step of `work`, then its final lines or its error. Work that fails before its first step
+/// responds with the error's HTTP status, as in Docker, because many clients check nothing else.
 pub(super) async fn progress_stream<F, W>(
     abandoned: Abandoned,
     work: F,
@@ -38,7 +38,7 @@ where
     W: Future<Output = Outcome> + Send + 'static,
 {
     let (progress, mut receiver) = Progress::channel();
-    // A task of its own: the work does not wait for a slow client, and its drop ends the messages.
+    // A separate task is not blocked by a slow client. Dropping `progress` ends the messages.
     let task = tokio::spawn(work(progress));
     let task = match abandoned {
         Abandoned::GoesOn => Either::Left(task),
@@ -67,14 +67,14 @@ where
 fn ended(task: Result<Outcome, tokio::task::JoinError>) -> Outcome {
     task.unwrap_or_else(|error| {
         Err(ApiError::internal(format!(
-            "the operation ended badly: {error}"
+            "the operation ended unexpectedly: {error}"
         )))
     })
 }
 
 pub(crate) fn step(message: ProgressMessage) -> out::ProgressMessage {
     let mut line = out::ProgressMessage::status(message.id.unwrap_or_default(), message.status);
-    // On a terminal Docker's client writes over a line that has a detail and no ID.
+    // On a terminal, Docker's client overwrites a line that has a detail and no ID.
     line.progress_detail = (!line.id.is_empty()).then(|| out::ProgressDetail {
         current: message.current.map_or(0, signed),
         total: message.total.map_or(0, signed),

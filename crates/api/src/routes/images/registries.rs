@@ -1,4 +1,4 @@
-//! What registries have: `/distribution` and `/images/search`.
+//! Registry queries: `/distribution` and `/images/search`.
 
 use super::signed;
 use crate::body::{Body, json, read_json};
@@ -12,9 +12,9 @@ use http::{Response, StatusCode};
 use images::{Access, Digest, ListEntry, Platform, Reference, RegistryError};
 
 const SEARCH_FILTERS: [&str; 3] = ["is-automated", "is-official", "stars"];
-/// Results of a search that names no limit, as in Docker.
+/// The default number of search results, as in Docker.
 const USUAL_RESULTS: u64 = 25;
-/// The most results of a search, as in Docker.
+/// The maximum number of search results, as in Docker.
 const MAX_RESULTS: u64 = 100;
 
 pub(crate) async fn distribution(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
@@ -27,7 +27,7 @@ pub(crate) async fn distribution(call: Call, name: &str) -> Result<Response<Body
     }))
 }
 
-/// Ours: Docker's command line asks registries itself, ours knows only the daemon.
+/// A Starling extension. Docker's CLI queries registries itself, but Starling's only talks to the daemon.
 pub(crate) async fn manifest(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let access = access(&call)?;
     let found = call.api.images.remote_manifest(name, &access).await;
@@ -42,7 +42,7 @@ pub(crate) async fn manifest(call: Call, name: &str) -> Result<Response<Body>, A
     }))
 }
 
-/// Ours, for `manifest push`.
+/// A Starling extension, for `manifest push`.
 pub(crate) async fn push_list(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let access = access(&call)?;
     let sent: Vec<out::RemoteManifest> = read_json(&call.headers, call.body).await?;
@@ -115,11 +115,11 @@ pub(crate) async fn search(call: Call) -> Result<Response<Body>, ApiError> {
     let mut found = found.map_err(|error| match error {
         RegistryError::Unauthorized { .. } | RegistryError::Denied { .. } => ApiError::new(
             StatusCode::UNAUTHORIZED,
-            format!("{error}; log in as somebody who may list the registry"),
+            format!("{error}; log in as a user who may list the registry"),
         ),
         error => ApiError::internal(error.to_string()),
     })?;
-    // No registry tells of automated builds any more.
+    // No registry reports automated builds any more.
     found.retain(|one| {
         one.star_count >= stars
             && official.is_none_or(|is| is == one.is_official)

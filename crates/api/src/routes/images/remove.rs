@@ -27,7 +27,7 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
         let image = api.images.inspect(&name);
         let steps = api.images.remove(&name, force, &|id| users(&api, id));
         let steps = steps.map_err(|e| image_error(e.kind(), e.to_string()))?;
-        // A damaged image was in no list, and needs no event. Its name may be how another one's id begins.
+        // A damaged image was never listed and needs no event. Its name may be a prefix of another image's ID.
         let deleted = steps.iter().find_map(|step| match step {
             Removed::Deleted(id) => Some(id.as_str()),
             Removed::Untagged(_) => None,
@@ -62,7 +62,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let (only_dangling, until) = (dangling(&filters)?.unwrap_or(true), until(&filters)?);
     let api = call.api;
     let work = move || {
-        let goes = |image: &ImageRecord| {
+        let should_remove = |image: &ImageRecord| {
             let labels = &image.config.labels;
             (image.tags.is_empty() || !only_dangling)
                 && until.is_none_or(|time| image.created_unix_nanos() < time)
@@ -72,7 +72,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         };
         let pruned = api
             .images
-            .prune(&goes)
+            .prune(&should_remove)
             .map_err(|e| ApiError::internal(e.to_string()))?;
         let deleted = report(&api, pruned.images);
         let reclaimed = StringMap::from([("reclaimed".into(), pruned.bytes.to_string())]);
@@ -92,7 +92,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&blocking(work).await?))
 }
 
-/// Publishes the events, and gives the lines of the answer.
+/// Publishes the events and returns the response entries.
 fn report(api: &Api, removals: Vec<Removal>) -> Vec<DeleteResponse> {
     for event in removals
         .iter()

@@ -1,7 +1,7 @@
-//! Images that come and go: pull, push, import, load and save.
+//! Image transfers: pull, push, import, load and save.
 
 use super::progress::{Abandoned, progress_stream};
-use super::{platform, tell};
+use super::{platform, publish_image_event};
 use crate::body::{self, Body, incoming};
 use crate::error::image_error;
 use crate::router::Call;
@@ -24,12 +24,12 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
 }
 
-/// A name with the parameter `tag`, which may be a digest.
+/// Combines a name with the `tag` parameter, which may be a digest.
 fn with_tag(call: &Call, name: &str) -> String {
     match call.query.get("tag") {
         "" => name.to_owned(),
         digest if digest.contains(':') => format!("{name}@{digest}"),
-        // It stands in place of the name's own.
+        // The parameter replaces the name's own tag.
         tag => match name
             .rsplit_once(':')
             .filter(|(_, own)| !own.contains('/') && !name.contains('@'))
@@ -49,7 +49,7 @@ async fn pull(call: Call, image: String) -> Result<Response<Body>, ApiError> {
     let api = call.api;
     let work = move |progress| async move {
         let (images, platform) = (&api.images, platform.as_deref());
-        // Who names neither a tag nor a digest wants them all: clients add `latest` themselves.
+        // A name without a tag or digest means all tags; clients add `latest` themselves.
         let pulled = if parsed.is_name_only() {
             let all = images.pull_all_tags(&reference, auth, platform, progress);
             all.await.map(drop)
@@ -58,11 +58,11 @@ async fn pull(call: Call, image: String) -> Result<Response<Body>, ApiError> {
             one.await.map(drop)
         };
         pulled.map_err(|e| match e.kind() {
-            // Docker does not say, either, whether it is not there or not for everybody.
+            // Like Docker, do not distinguish a missing image from a private one.
             ErrorKind::Forbidden => ApiError::not_found(e.to_string()),
             kind => image_error(kind, e.to_string()),
         })?;
-        tell(&api, "pull", &parsed.familiar(), &parsed.familiar_name());
+        publish_image_event(&api, "pull", &parsed.familiar(), &parsed.familiar_name());
         Ok(Vec::new())
     };
     progress_stream(Abandoned::GoesOn, work).await
@@ -71,13 +71,13 @@ async fn pull(call: Call, image: String) -> Result<Response<Body>, ApiError> {
 pub(crate) async fn push(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let reference = Reference::parse_normalized(&with_tag(&call, name))
         .map_err(|e| ApiError::bad_request(e.to_string()))?;
-    // Docker wants the header for a push and ignores what it cannot read, so clients without credentials send anything.
+    // Docker requires the header for a push but ignores invalid content, so clients without credentials send anything.
     let auth = auth::credentials(&call.headers).unwrap_or_default();
     let (platform, api) = (platform(&call)?, call.api);
     let work = move |progress| async move {
         let pushed = api.images.push(&reference, auth, platform, progress).await;
         let pushed = pushed.map_err(|e| image_error(e.kind(), e.to_string()))?;
-        tell(
+        publish_image_event(
             &api,
             "push",
             &reference.familiar(),
@@ -90,7 +90,7 @@ pub(crate) async fn push(call: Call, name: &str) -> Result<Response<Body>, ApiEr
         });
         Ok(lines.collect())
     };
-    // Who interrupts a push does not want the image to be published.
+    // A user who interrupts a push does not want the image to be published.
     progress_stream(Abandoned::Ends, work).await
 }
 
@@ -115,7 +115,7 @@ async fn import(call: Call) -> Result<Response<Body>, ApiError> {
                 .await
         };
         let id = imported.map_err(|e| image_error(e.kind(), e.to_string()))?;
-        tell(
+        publish_image_event(
             &api,
             "import",
             id.as_str(),
@@ -143,7 +143,7 @@ pub(crate) async fn load(call: Call) -> Result<Response<Body>, ApiError> {
                 .name
                 .as_ref()
                 .map_or_else(|| image.id.to_string(), Reference::familiar);
-            tell(&api, "load", image.id.as_str(), &name);
+            publish_image_event(&api, "load", image.id.as_str(), &name);
             lines.push(out::ProgressMessage::text(format!("{}\n", image.message())));
         }
         Ok(lines)
@@ -169,7 +169,7 @@ pub(crate) async fn save(call: Call, names: Vec<String>) -> Result<Response<Body
         }
     }
     for image in saved.images() {
-        tell(&call.api, "save", image.id.as_str(), image.id.as_str());
+        publish_image_event(&call.api, "save", image.id.as_str(), image.id.as_str());
     }
     Ok(body::stream("application/x-tar", saved))
 }
