@@ -6,7 +6,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")
-        // Secrets and the contents of files are never printed: `src/proto.rs` has these.
+        // Secrets and file contents must never be printed, so `src/proto.rs` implements `Debug` for these.
         .skip_debug([
             ".buildkit.BytesMessage",
             ".buildkit.CredentialsResponse",

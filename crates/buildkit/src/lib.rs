@@ -1,4 +1,4 @@
-//! The protocol of Docker's build clients: its messages, and directories sent by it.
+//! The protocol of Docker's build clients: messages and directory transfers.
 #![forbid(unsafe_code)]
 
 pub mod grpc;

@@ -1,4 +1,4 @@
-//! The names of methods, with what they take and answer, and of headers.
+//! The names of methods, with their request and response types, and the names of headers.
 
 /// `SolveRequest`; `SolveResponse`.
 pub const SOLVE: &str = "/moby.buildkit.v1.Control/Solve";
@@ -12,7 +12,7 @@ pub const INFO: &str = "/moby.buildkit.v1.Control/Info";
 pub const DISK_USAGE: &str = "/moby.buildkit.v1.Control/DiskUsage";
 /// `PruneRequest`; many `UsageRecord`.
 pub const PRUNE: &str = "/moby.buildkit.v1.Control/Prune";
-/// `BytesMessage`s both ways, which carry what the connection of `POST /session` does.
+/// `BytesMessage`s both ways, which carry the same data as the connection of `POST /session`.
 pub const SESSION: &str = "/moby.buildkit.v1.Control/Session";
 /// `Empty`; `PongResponse`.
 pub const BRIDGE_PING: &str = "/moby.buildkit.v1.frontend.LLBBridge/Ping";
@@ -22,7 +22,7 @@ pub const BRIDGE_SOLVE: &str = "/moby.buildkit.v1.frontend.LLBBridge/Solve";
 pub const BRIDGE_EVALUATE: &str = "/moby.buildkit.v1.frontend.LLBBridge/Evaluate";
 /// `ReturnRequest`; `Empty`.
 pub const BRIDGE_RETURN: &str = "/moby.buildkit.v1.frontend.LLBBridge/Return";
-/// `StatFileRequest`; never more than an error.
+/// `StatFileRequest`; always an error.
 pub const BRIDGE_STAT_FILE: &str = "/moby.buildkit.v1.frontend.LLBBridge/StatFile";
 /// `Empty`; `PolicyResponse`.
 pub const CHECK_POLICY: &str =
@@ -43,21 +43,21 @@ pub const CHECK_AGENT: &str = "/moby.sshforward.v1.SSH/CheckAgent";
 pub const FORWARD_AGENT: &str = "/moby.sshforward.v1.SSH/ForwardAgent";
 /// Nothing; many `BytesMessage`.
 pub const UPLOAD: &str = "/moby.upload.v1.Upload/Pull";
-/// Metadata of the bridge: which build.
+/// Metadata of the bridge: the build's ID.
 pub const BUILD_ID: &str = "buildkit-controlapi-buildid";
-/// Metadata of [`FILE_SEND`]: which output.
+/// Metadata of [`FILE_SEND`]: the output's index.
 pub const EXPORTER_ID: &str = "buildkit-attachable-exporter-id";
-/// Metadata of [`FORWARD_AGENT`]: which agent.
+/// Metadata of [`FORWARD_AGENT`]: the agent's ID.
 pub const SSH_ID: &str = "buildkit.ssh.id";
 /// Metadata of [`UPLOAD`]: `/` and what follows [`UPLOAD_URL`].
 pub const URL_PATH: &str = "urlpath";
-/// How the address of a context begins that the session has.
+/// The URL prefix of a context that the session provides.
 pub const UPLOAD_URL: &str = "http://buildkit-session/";
-/// Header of `POST /session`: what builds call it.
+/// Header of `POST /session`: the ID by which builds refer to the session.
 pub const SESSION_ID: &str = "x-docker-expose-session-uuid";
-/// Header of `POST /session`: the same for builds of the same directory.
+/// Header of `POST /session`: a key that is identical for builds of the same directory.
 pub const SESSION_KEY: &str = "x-docker-expose-session-sharedkey";
 /// Header of `POST /session`, once for each method that is offered.
 pub const SESSION_METHOD: &str = "x-docker-expose-session-grpc-method";
-/// The type of an error's detail that has the Dockerfile and its lines.
+/// The type of the error detail that contains the Dockerfile and the affected lines.
 pub const SOURCE_DETAIL: &str = "github.com/moby/buildkit/errdefs.Source+json";

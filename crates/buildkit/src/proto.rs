@@ -1,4 +1,4 @@
-//! The messages, made from `proto/`.
+//! The messages, generated from `proto/`.
 #![allow(missing_docs)]
 
 use std::fmt;
@@ -28,7 +28,7 @@ impl From<SystemTime> for Timestamp {
 }
 
 impl From<RpcStatus> for tonic::Status {
-    /// The details go along, where Go's clients look for them.
+    /// Attaches the details where Go clients expect them.
     fn from(status: RpcStatus) -> tonic::Status {
         let details = prost::Message::encode_to_vec(&status);
         tonic::Status::with_details(status.code.into(), status.message, details.into())

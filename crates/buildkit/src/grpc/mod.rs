@@ -1,5 +1,5 @@
-//! gRPC on one connection that has left HTTP/1. A call is two streams without a type: one method of the protocol carries
-//! different messages at different times, which generated services cannot say.
+//! gRPC on a single connection that was upgraded from HTTP/1. A call is a pair of untyped streams, because one method
+//! of the protocol carries different message types at different times, which generated services cannot express.
 
 mod stream;
 
@@ -20,15 +20,15 @@ use tonic::Status;
 use stream::Outgoing;
 pub use stream::{Batch, Input, Output};
 
-/// Bytes of one call that may be under way: enough to fill a fast link.
+/// The bytes in flight per call: enough to fill a fast link.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// Bytes of all calls: many windows, so that calls which are not read hold up no other.
+/// The bytes in flight per connection: many stream windows, so that unread calls do not block others.
 const CONNECTION_WINDOW: u32 = 256 << 20;
-/// Bytes in one frame; the default of 16 KiB costs a system call for each.
+/// The frame size in bytes. The default of 16 KiB would cost a system call per frame.
 const MAX_FRAME: u32 = 256 << 10;
-/// Bytes of headers: they carry a whole .dockerignore, and trailers a whole Dockerfile.
+/// The size limit of headers in bytes. Headers carry a whole .dockerignore, and trailers a whole Dockerfile.
 const MAX_HEADERS: u32 = 8 << 20;
-/// Calls at once: each build of a large project keeps three open.
+/// The limit of concurrent calls. Each build of a large project keeps three open.
 const MAX_CALLS: u32 = 2048;
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
@@ -36,15 +36,15 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// A call that has come in.
+/// An incoming call.
 pub struct Call {
     /// As in [`crate::names`].
     pub method: String,
-    /// Its headers.
+    /// The call's headers.
     pub metadata: HeaderMap,
-    /// What the caller sends.
+    /// The stream from the caller.
     pub input: Input,
-    /// What he is answered.
+    /// The stream to the caller.
     pub output: Output,
 }
 
@@ -55,10 +55,10 @@ impl Call {
     }
 }
 
-/// Answers a call, in a task of its own. The future is dropped when the caller gives up or the connection ends.
+/// Handles a call in its own task. The future is dropped when the caller cancels or the connection closes.
 pub type Handler = Arc<dyn Fn(Call) -> BoxFuture<'static, Result<(), Status>> + Send + Sync>;
 
-/// Answers calls until the connection ends.
+/// Serves calls until the connection closes.
 pub fn serve(io: Box<dyn Io>, handler: Handler) -> BoxFuture<'static, ()> {
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let (head, body) = request.into_parts();
@@ -84,7 +84,7 @@ pub fn serve(io: Box<dyn Io>, handler: Handler) -> BoxFuture<'static, ()> {
         .max_header_list_size(MAX_HEADERS)
         .max_concurrent_streams(MAX_CALLS)
         .serve_connection(TokioIo::new(io), service);
-    // Clients leave without a word; the calls that this breaks tell of it.
+    // Clients disconnect without notice. The calls that this breaks report the error.
     Box::pin(async move { drop(connection.await) })
 }
 
@@ -92,7 +92,7 @@ pub fn serve(io: Box<dyn Io>, handler: Handler) -> BoxFuture<'static, ()> {
 #[derive(Clone)]
 pub struct Channel(client::SendRequest<Outgoing>);
 
-/// Begins HTTP/2. Calls go on while the future is polled; it ends with the connection.
+/// Performs the HTTP/2 handshake. Calls make progress while the future is polled; it ends with the connection.
 pub async fn connect(io: Box<dyn Io>) -> Result<(Channel, BoxFuture<'static, ()>), Status> {
     let handshake = client::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -108,7 +108,7 @@ pub async fn connect(io: Box<dyn Io>) -> Result<(Channel, BoxFuture<'static, ()>
 }
 
 impl Channel {
-    /// Begins a call. It is cancelled when the output is dropped before [`Output::finish`], or the input after that.
+    /// Starts a call. It is cancelled if the output is dropped before [`Output::finish`], or the input after that.
     pub fn open(&self, method: &'static str, metadata: HeaderMap) -> (Output, Input) {
         let (output, outgoing) = stream::outgoing();
         let mut request = Request::new(outgoing);
@@ -124,16 +124,16 @@ impl Channel {
         (output, Input::of_response(Box::pin(response)))
     }
 
-    /// A call with one request and many answers.
+    /// Makes a call with one request and a stream of responses.
     pub async fn ask(&self, method: &'static str, request: &impl Message) -> Input {
         let (output, input) = self.open(method, HeaderMap::new());
-        // The input says why it could not be sent.
+        // If sending fails, the input reports the reason.
         let _ = output.send(request).await;
         output.finish().await;
         input
     }
 
-    /// A call with one request and one answer.
+    /// Makes a call with one request and one response.
     pub async fn unary<A: Message + Default>(
         &self,
         method: &'static str,

@@ -16,34 +16,34 @@ use tonic::{Code, Status};
 
 use crate::proto::BytesMessage;
 
-/// Bytes of one message, as in BuildKit.
+/// The size limit of a message in bytes, as in BuildKit.
 const MAX_MESSAGE: usize = 16 << 20;
-/// Bytes before each message: whether it is compressed, and its length.
+/// The size of the prefix before each message: a compression flag and the length.
 const PREFIX: usize = 5;
-/// Batches that wait for the connection; a few keep it busy.
+/// The number of batches queued for the connection. A few keep it busy.
 const QUEUE: usize = 8;
-/// Bytes that are worth a write of their own.
+/// The batch size, in bytes, that justifies a separate write.
 const BATCH: usize = 128 << 10;
 
 pub(super) fn broken() -> Status {
     Status::unavailable("the connection between client and daemon was closed")
 }
 
-/// Messages that are sent in one piece.
+/// Messages that are sent in one write.
 #[derive(Default)]
 pub struct Batch(Vec<u8>);
 
 impl Batch {
-    /// Adds one.
+    /// Adds a message.
     pub fn push(&mut self, message: &impl Message) {
         self.0.push(0);
         self.0
             .extend_from_slice(&(message.encoded_len() as u32).to_be_bytes());
-        // A vector always has room.
+        // Encoding into a vector cannot fail.
         let _ = message.encode(&mut self.0);
     }
 
-    /// Whether it is time to send it.
+    /// Whether the batch is large enough to send.
     pub fn is_full(&self) -> bool {
         self.0.len() >= BATCH
     }
@@ -58,9 +58,9 @@ impl Batch {
 pub struct Output(mpsc::Sender<Option<Frame<Bytes>>>);
 
 pub(super) struct Outgoing {
-    /// `None` is the end in good order.
+    /// `None` marks a clean end.
     frames: mpsc::Receiver<Option<Frame<Bytes>>>,
-    /// What answers the call, and ends with it.
+    /// The task that handles the call. It is aborted when the call ends.
     pub(super) task: Option<AbortOnDropHandle<()>>,
 }
 
@@ -79,7 +79,7 @@ impl Body for Outgoing {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         Poll::Ready(match ready!(self.frames.poll_recv(context)) {
             Some(frame) => frame.map(Ok),
-            // Half a file must not look like a whole one.
+            // A truncated file must not look complete.
             None => Some(Err(broken())),
         })
     }
@@ -101,7 +101,7 @@ impl Output {
         }
     }
 
-    /// The same, on a thread that may block.
+    /// Like `flush`, for a thread that may block.
     pub fn blocking_flush(&self, batch: &mut Batch) -> Result<(), Status> {
         match batch.take() {
             None => Ok(()),
@@ -109,7 +109,7 @@ impl Output {
         }
     }
 
-    /// Sends all that can be read, as `BytesMessage`s.
+    /// Sends everything that `reader` yields, as `BytesMessage`s.
     pub async fn copy_from(
         &self,
         reader: &mut (dyn AsyncRead + Send + Unpin),
@@ -126,7 +126,7 @@ impl Output {
         }
     }
 
-    /// Says that the caller has sent all. A handler just returns.
+    /// Signals that the caller has finished sending. A handler simply returns instead.
     pub async fn finish(&self) {
         let _ = self.0.send(None).await;
     }
@@ -171,7 +171,7 @@ impl Input {
         }
     }
 
-    /// The next message; none at a good end. Nothing is lost when the future is dropped.
+    /// The next message, or `None` at a clean end. This method is cancel safe.
     pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
         loop {
             if let Some(message) = self.arrived()? {
@@ -183,20 +183,20 @@ impl Input {
         }
     }
 
-    /// The next message, if it is here already.
+    /// The next message, if it has already arrived.
     fn arrived<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
         let message = self.cut()?.map(M::decode).transpose();
         message.map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
-    /// The one message that there is.
+    /// Receives the call's only message.
     pub async fn only<M: Message + Default>(&mut self) -> Result<M, Status> {
         let message = self.next().await?;
         self.end().await?;
-        message.ok_or_else(|| Status::invalid_argument("a call without its message"))
+        message.ok_or_else(|| Status::invalid_argument("the call ended without a message"))
     }
 
-    /// Waits for the end, and says how the call went.
+    /// Waits for the end of the call and returns its status.
     pub async fn end(&mut self) -> Result<(), Status> {
         while self.cut()?.is_some() || self.fill().await? {}
         Ok(())
@@ -219,7 +219,9 @@ impl Input {
         };
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
         if compressed != 0 {
-            return Err(Status::unimplemented("compressed messages are not read"));
+            return Err(Status::unimplemented(
+                "compressed messages are not supported",
+            ));
         }
         if length > MAX_MESSAGE {
             let text = format!("a message of {length} bytes is larger than {MAX_MESSAGE}");
@@ -232,7 +234,7 @@ impl Input {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// False at a good end.
+    /// Reads more data. Returns false at a clean end.
     async fn fill(&mut self) -> Result<bool, Status> {
         let is_request = matches!(self.state, State::Request(_));
         self.state = match &mut self.state {
@@ -264,7 +266,7 @@ impl Input {
 }
 
 fn status_in(headers: &HeaderMap) -> Option<Status> {
-    // tonic panics at details that are no base64.
+    // tonic panics on details that are not valid base64.
     let metadata = tonic::metadata::MetadataMap::from_headers(headers.clone());
     match metadata.get_bin("grpc-status-details-bin") {
         Some(details) if details.to_bytes().is_err() => {

@@ -1,5 +1,5 @@
-//! Directories over a call. The sender lists what is selected, directories before what is in them and names in the order of
-//! their bytes; the receiver asks for the files that he lacks by their places in that list.
+//! Directory transfers over a call. The sender lists the selected entries, each directory before its contents and names
+//! in byte order. The receiver requests the files that it lacks by their indexes in that list.
 
 mod follow;
 mod receive;
@@ -30,14 +30,14 @@ fn packet(kind: PacketKind, id: u32, data: Bytes) -> Packet {
     }
 }
 
-/// The next packet of a transfer that is not over.
+/// Receives the next packet of an unfinished transfer.
 async fn expect(input: &mut Input) -> Result<Packet, Status> {
     match input.next::<Packet>().await? {
         Some(packet) if packet.kind() == PacketKind::Err => {
             Err(Status::unknown(String::from_utf8_lossy(&packet.data)))
         }
         Some(packet) => Ok(packet),
-        None => Err(Status::aborted("the transfer of files was broken off")),
+        None => Err(Status::aborted("the file transfer was interrupted")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The side that wants the files.
+//! The receiving side of a transfer.
 
 use std::collections::HashSet;
 
@@ -11,10 +11,10 @@ use super::{Kind, expect, packet};
 use crate::grpc::{Batch, Input, Output};
 use crate::proto::{PacketKind, Stat};
 
-/// Bytes of memory for a list: some two million files.
+/// The memory limit of a file list in bytes: about two million files.
 const MAX_LIST: usize = 512 << 20;
 
-/// One transfer, for the one who has made the call: `list`, `request`, `next` until all is there, `finish`.
+/// The caller's side of one transfer. Call `list`, `request`, `next` until all files have arrived, then `finish`.
 pub struct Receiver {
     output: Output,
     input: Input,
@@ -23,7 +23,7 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// On the halves of a call.
+    /// Creates a receiver on the two halves of a call.
     pub fn new(output: Output, input: Input) -> Receiver {
         Receiver {
             output,
@@ -33,7 +33,7 @@ impl Receiver {
         }
     }
 
-    /// All that is selected. Each path is clean, comes once, and lies in a directory that came before it.
+    /// Receives the list of selected entries. Each path is clean and unique, and its directory precedes it.
     pub async fn list(&mut self) -> Result<Vec<Stat>, Status> {
         let (mut list, mut size) = (Vec::new(), 0);
         while let Some(stat) = expect(&mut self.input).await?.stat {
@@ -46,7 +46,7 @@ impl Receiver {
             if !may_follow(list.last(), &stat.path) {
                 let path = String::from_utf8_lossy(&stat.path);
                 return Err(Status::invalid_argument(format!(
-                    "{path:?} is out of place in the list of files"
+                    "{path:?} is invalid or out of order in the file list"
                 )));
             }
             list.push(stat);
@@ -54,7 +54,8 @@ impl Receiver {
         Ok(list)
     }
 
-    /// Asks for the files at these places of the list. It does not wait: Go's sender reads only while it is read.
+    /// Requests the files at these list indexes. Does not wait, because Go's sender reads only while its output is
+    /// read.
     pub fn request(&mut self, files: Vec<u32>) {
         let mut batch = Batch::default();
         for id in files.into_iter().filter(|id| self.awaited.insert(*id)) {
@@ -65,7 +66,7 @@ impl Receiver {
         self.asking.push(AbortOnDropHandle::new(task));
     }
 
-    /// A piece of any of these files; an empty one ends its file. None when all have ended.
+    /// The next chunk of any requested file. An empty chunk ends its file. Returns `None` when all files have ended.
     pub async fn next(&mut self) -> Result<Option<(u32, Bytes)>, Status> {
         if self.awaited.is_empty() {
             return Ok(None);
@@ -73,7 +74,7 @@ impl Receiver {
         let packet = expect(&mut self.input).await?;
         if packet.kind() != PacketKind::Data || !self.awaited.contains(&packet.id) {
             return Err(Status::invalid_argument(
-                "a file came that was not asked for",
+                "received a file that was not requested",
             ));
         }
         if packet.data.is_empty() {
@@ -82,7 +83,7 @@ impl Receiver {
         Ok(Some((packet.id, packet.data)))
     }
 
-    /// Says that nothing more is needed.
+    /// Signals that no more files are needed.
     pub async fn finish(&mut self) -> Result<(), Status> {
         self.output
             .send(&packet(PacketKind::Fin, 0, Bytes::new()))

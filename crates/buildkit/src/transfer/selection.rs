@@ -1,31 +1,32 @@
-//! Which files are asked for, in the metadata of a call.
+//! The selection of files to transfer, encoded in the metadata of a call.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Each key, with the one that says that its values are escaped as in a URL's query.
+/// A metadata key, and the companion key that marks its values as escaped like a URL query.
 type Key = (&'static str, &'static str);
 const NAME: Key = ("dir-name", "dir-name-encoded");
 const INCLUDE: Key = ("include-patterns", "include-patterns-encoded");
 const EXCLUDE: Key = ("exclude-patterns", "exclude-patterns-encoded");
 const FOLLOW: Key = ("followpaths", "followpaths-encoded");
-/// Values of one key. Hyper takes 24,576 headers and panics at more.
+/// The limit of values per key. Hyper accepts 24,576 headers and panics beyond that.
 const MAX_VALUES: usize = 8000;
 
-/// A part of a directory; without `include` and `follow`, all that is not excluded.
+/// A subset of a directory. Without `include` and `follow`, it is everything that is not excluded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// What the client calls the directory.
+    /// The client's name for the directory.
     pub name: String,
-    /// Patterns of what is wanted.
+    /// Patterns to include.
     pub include: Vec<String>,
-    /// Patterns of what is not.
+    /// Patterns to exclude.
     pub exclude: Vec<String>,
-    /// Paths that are wanted, with wildcards, and with what links among them lead to.
+    /// Paths to include, which may have wildcards, together with the targets of any symlinks in them.
     pub follow: Vec<String>,
 }
 
 impl Selection {
-    /// For the call. One with too many patterns asks for a directory whose name says so, and fails.
+    /// Encodes the selection. With too many patterns, it requests a directory named after the problem, so the call
+    /// fails.
     pub fn metadata(&self) -> HeaderMap {
         let lists = [
             (NAME, std::slice::from_ref(&self.name)),
@@ -43,7 +44,7 @@ impl Selection {
         }
         let mut metadata = HeaderMap::new();
         for ((key, mark), values) in lists {
-            // Old clients do not know the mark, and all read UTF-8: it is used only for what no header can hold.
+            // Old clients do not know the mark, and all accept UTF-8, so escape only values that a header cannot hold.
             let is_plain = |text: &String| text.trim() == text && !text.contains(char::is_control);
             let plain = values.iter().all(is_plain);
             if !plain {
@@ -59,7 +60,7 @@ impl Selection {
         metadata
     }
 
-    /// What a call asks for.
+    /// Decodes the selection of a call.
     pub fn of(metadata: &HeaderMap) -> Selection {
         let values = |(key, mark): Key| -> Vec<String> {
             let text = |value: &HeaderValue| match metadata.contains_key(mark) {

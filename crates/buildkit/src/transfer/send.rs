@@ -1,4 +1,4 @@
-//! The side that has the files.
+//! The sending side of a transfer.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,14 +16,14 @@ use super::{Kind, Selection, expect, packet, unreadable};
 use crate::grpc::{Batch, Input, Output};
 use crate::proto::{Packet, PacketKind, Stat};
 
-/// Bytes of a file in one packet.
+/// The number of file bytes in one packet.
 const PIECE: usize = 128 << 10;
 
-/// What is sent.
+/// The files to send.
 pub enum Source {
-    /// No link is followed out of it.
+    /// A directory. Symlinks that lead out of it are not followed.
     Directory(OwnedFd),
-    /// A few files side by side, which are selected by their very names.
+    /// A flat set of in-memory files, which are selected by exact name.
     Files(BTreeMap<String, Bytes>),
 }
 
@@ -33,14 +33,14 @@ impl From<OwnedFd> for Source {
     }
 }
 
-/// Lists, and sends what is asked for, until the receiver has enough.
+/// Sends the file list and then the requested files, until the receiver finishes.
 pub async fn send(
     source: impl Into<Source>,
     selection: Selection,
     output: &Output,
     input: &mut Input,
 ) -> Result<(), Status> {
-    // Without a bound: Go's receiver asks while it reads the list, and stops reading when it cannot ask.
+    // Unbounded, because Go's receiver sends requests while it reads the list, and stops reading if they block.
     let (ask, asked) = mpsc::channel();
     let source = source.into();
     let sender = Sender {
@@ -65,7 +65,7 @@ pub async fn send(
 struct Sender {
     output: Output,
     batch: Batch,
-    /// For each entry of the list, its path while it may be asked for.
+    /// For each list entry, its path as long as it may still be requested.
     files: Vec<Option<Bytes>>,
 }
 
@@ -91,7 +91,7 @@ impl Sender {
     }
 
     fn list(&mut self, source: &Source, selection: &Selection) -> Result<(), Status> {
-        let mut tell = |stat: Stat| {
+        let mut emit = |stat: Stat| {
             let has_data = matches!(stat.kind(), Kind::File | Kind::HardLink);
             self.files.push(has_data.then(|| stat.path.clone()));
             self.push(&Packet {
@@ -100,9 +100,9 @@ impl Sender {
             })
         };
         match source {
-            Source::Directory(root) => walk(root, selection, &mut tell)?,
+            Source::Directory(root) => walk(root, selection, &mut emit)?,
             Source::Files(files) => {
-                // Always new, so that no receiver takes them for what he has kept.
+                // Always the current time, so that no receiver mistakes the files for its cached copies.
                 let mod_time = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as i64;
                 let named = [&selection.follow[..], &selection.include[..]].concat();
                 for (name, data) in files {
@@ -111,7 +111,7 @@ impl Sender {
                             .iter()
                             .any(|one| one == name || one.replace('\\', "") == *name)
                     {
-                        tell(Stat {
+                        emit(Stat {
                             path: name.clone().into(),
                             mode: 0o644,
                             size: data.len() as i64,
@@ -130,7 +130,7 @@ impl Sender {
         let path = path.ok_or_else(|| Status::invalid_argument(format!("invalid file id {id}")))?;
         let mut reader: Box<dyn Read> = match source {
             Source::Directory(root) => {
-                // It may have become a named pipe.
+                // The file may have been replaced by a named pipe.
                 let file = rooted::open_real(root, &path, OFlags::NONBLOCK | OFlags::NOCTTY);
                 Box::new(File::from(file.map_err(|error| unreadable(&path, error))?))
             }

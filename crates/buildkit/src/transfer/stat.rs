@@ -1,4 +1,4 @@
-//! Go's modes of files.
+//! Go's file modes.
 
 use rustix::fs::FileType;
 
@@ -12,12 +12,12 @@ const CHARACTERS: u32 = 1 << 21;
 /// Set-user-id, set-group-id and sticky: Go's bit and the kernel's.
 const SPECIAL: [(u32, u32); 3] = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
 
-/// What an entry is.
+/// The type of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// The only kind that has data.
+    /// A regular file, the only kind that has data.
     File,
-    /// Another name of the earlier entry `linkname`.
+    /// A hard link to the earlier entry `linkname`.
     HardLink,
     /// A directory.
     Directory,
@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 impl Stat {
-    /// What it is.
+    /// The type of the entry.
     pub fn kind(&self) -> Kind {
         match self.mode {
             mode if mode & DIRECTORY != 0 => Kind::Directory,

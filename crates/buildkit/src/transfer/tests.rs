@@ -9,7 +9,7 @@ use crate::grpc::{self, Call};
 use crate::names::FILE_SYNC;
 use crate::proto::Stat;
 
-/// Each file holds its path.
+/// Creates a tree in which each file contains its own path.
 fn tree(entries: &str) -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
     for entry in entries.split(' ') {
@@ -109,7 +109,7 @@ async fn sends_files_and_nothing_behind_a_link() {
 }
 
 #[test]
-fn a_list_leads_nowhere_else() {
+fn a_list_cannot_escape_the_root() {
     let link = Stat {
         path: "a/l".into(),
         mode: Stat::mode_of(0o120777),

@@ -22,10 +22,10 @@ struct Level {
     fd: OwnedFd,
     path: Bytes,
     names: std::vec::IntoIter<Vec<u8>>,
-    /// All in it is wanted.
+    /// Whether everything in the directory is selected.
     whole: bool,
-    /// Its entry, if that is listed only for the sake of something in it.
-    untold: Option<Stat>,
+    /// The directory's own entry, held back until something inside it is listed.
+    deferred: Option<Stat>,
 }
 
 impl Level {
@@ -36,12 +36,12 @@ impl Level {
             fd,
             path,
             whole,
-            untold: None,
+            deferred: None,
         })
     }
 }
 
-/// In the order of their bytes.
+/// The names in a directory, in byte order.
 pub(super) fn names(directory: &OwnedFd) -> Result<Vec<Vec<u8>>, Errno> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
@@ -57,7 +57,7 @@ pub(super) fn names(directory: &OwnedFd) -> Result<Vec<Vec<u8>>, Errno> {
 pub(super) fn walk(
     root: &OwnedFd,
     selection: &Selection,
-    tell: &mut dyn FnMut(Stat) -> Result<(), Status>,
+    emit: &mut dyn FnMut(Stat) -> Result<(), Status>,
 ) -> Result<(), Status> {
     let include = Patterns::new(&selection.include).map_err(Status::invalid_argument)?;
     let exclude = Patterns::new(&selection.exclude).map_err(Status::invalid_argument)?;
@@ -78,7 +78,7 @@ pub(super) fn walk(
         let path = Bytes::from(rooted::join(&level.path, &name));
         let text = String::from_utf8_lossy(&path);
         let whole = level.whole || followed.whole.contains(&path[..]);
-        let wanted = whole || followed.ways.contains(&path[..]) || include.matches(&text);
+        let wanted = whole || followed.traversed.contains(&path[..]) || include.matches(&text);
         if !wanted && !include.may_match_below(&text) {
             continue;
         }
@@ -88,28 +88,28 @@ pub(super) fn walk(
         }
         let (mut stat, inode) = match describe(&level.fd, &name, path.clone()) {
             Ok(Some(found)) => found,
-            // An editor's file may be gone by now.
+            // An editor's temporary file may have been removed by now.
             Ok(None) | Err(Errno::NOENT) => continue,
             Err(Errno::ACCESS) if excluded => continue,
             Err(error) => return Err(unreadable(&path, error)),
         };
         let is_directory = stat.kind() == Kind::Directory;
-        let untold = if wanted && !excluded {
+        let deferred = if wanted && !excluded {
             if let Some(inode) = inode {
                 let first = first_names.entry(inode).or_insert_with(|| path.clone());
                 if *first != path {
                     (stat.linkname, stat.size) = (first.clone(), 0);
                 }
             }
-            let above = levels.iter_mut().filter_map(|level| level.untold.take());
-            above.chain([stat]).try_for_each(&mut *tell)?;
+            let above = levels.iter_mut().filter_map(|level| level.deferred.take());
+            above.chain([stat]).try_for_each(&mut *emit)?;
             None
         } else {
             Some(stat)
         };
         if is_directory {
             match Level::open(root, path.clone(), whole) {
-                Ok(level) => levels.push(Level { untold, ..level }),
+                Ok(level) => levels.push(Level { deferred, ..level }),
                 Err(Errno::NOENT) => {}
                 Err(Errno::ACCESS) if excluded => {}
                 Err(error) => return Err(unreadable(&path, error)),
@@ -119,11 +119,11 @@ pub(super) fn walk(
     Ok(())
 }
 
-/// A device, and a number on it.
+/// A device number and an inode number.
 type Inode = (u64, u64);
 
-/// An entry, with its inode if it is a file of several names. None for a socket, which no layer can hold. Owners mean nothing
-/// on the other side, and are left at 0.
+/// Describes an entry, with its inode if it is a file with several hard links. Returns `None` for a socket, which a
+/// layer cannot hold. Owners are meaningless to the receiver and are left at 0.
 fn describe(
     directory: &OwnedFd,
     name: &[u8],
@@ -153,7 +153,7 @@ fn describe(
         }
         FileType::RegularFile => {
             stat.size = found.st_size;
-            // Unlike the time of modification, nobody can set these.
+            // Unlike the modification time, these values cannot be set by a user.
             let mut stamp = DefaultHasher::new();
             (found.st_ino, found.st_ctime, found.st_ctime_nsec).hash(&mut stamp);
             stat.stamp = stamp.finish();
@@ -164,7 +164,7 @@ fn describe(
     Ok(Some((stat, inode)))
 }
 
-/// Those that mean something on another host: not its labels and access lists.
+/// The extended attributes that are meaningful on another host, which excludes security labels and ACLs.
 fn attributes(directory: &OwnedFd, name: &[u8]) -> BTreeMap<String, Bytes> {
     let path = rooted::proc_path(directory, name);
     let Ok(length @ 1..) = fs::llistxattr_query(&path) else {
