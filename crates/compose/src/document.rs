@@ -1,4 +1,4 @@
-//! A project as one file again.
+//! Writes a project back as a single file.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,12 +8,12 @@ use crate::schema::{Always, Field, Plain, write_entries, write_key};
 use crate::yaml::{self, Node, Value};
 use crate::{Error, Project, Service};
 
-/// A Compose file. Loading it gives the project that it was made of.
+/// A Compose file. Loading it yields the project that it was created from.
 #[derive(Clone, Debug)]
 pub struct Document(pub(crate) Node);
 
 impl Document {
-    /// Of a tree in which a dollar sign begins no variable.
+    /// Creates a document from a tree whose dollar signs are all literal.
     pub(crate) fn literal(mut root: Node) -> Self {
         let Ok(()) = root.walk::<Infallible>(&[], &mut |path, node| {
             match (path, &mut node.value) {
@@ -29,22 +29,22 @@ impl Document {
         Self(root)
     }
 
-    /// Of any data.
+    /// Creates a document from arbitrary JSON.
     pub fn from_json(data: &serde_json::Value) -> Self {
         Self(data.write().into())
     }
 
-    /// As YAML.
+    /// The document as YAML.
     pub fn to_yaml(&self) -> String {
         yaml::print(&self.0.value)
     }
 
-    /// As JSON.
+    /// The document as JSON.
     pub fn to_json(&self) -> serde_json::Value {
         self.0.value.to_json()
     }
 
-    /// The variables that it names.
+    /// The variables that the document references.
     pub fn variables(mut self) -> Result<BTreeMap<String, Variable>, Error> {
         let mut all = BTreeMap::<String, Variable>::new();
         self.0.walk(&[], &mut |path, node| {
@@ -68,7 +68,7 @@ impl Document {
 }
 
 impl Project {
-    /// All of it but the disabled services.
+    /// The project as a document, without the disabled services.
     pub fn document(&self) -> Document {
         let mut entries = Vec::new();
         write_key(&mut entries, "name", &self.name, Plain);
@@ -84,7 +84,7 @@ impl Project {
 }
 
 impl Service {
-    /// The keys that it has, in their long forms.
+    /// The keys that the service sets, in their long forms.
     pub fn to_json(&self) -> serde_json::Value {
         self.write().to_json()
     }

@@ -1,19 +1,19 @@
-//! `.env`, `env_file` and `label_file`. Messages show no line of them, which may be a secret.
+//! `.env`, `env_file` and `label_file`. Messages never quote a line of these files, because it may be a secret.
 
 use crate::interpolate::{LookUp, expand};
-use crate::yaml::Place;
+use crate::yaml::SourceLocation;
 use crate::{Error, Texts, Warning};
 
-/// Reads files of variables, each over those before.
+/// Reads variable files. Later files override earlier ones.
 pub(crate) struct Reader<'a> {
-    /// Is asked before the files themselves.
+    /// A lookup that takes precedence over the files.
     pub(crate) outer: LookUp<'a>,
     pub(crate) warnings: &'a mut Vec<Warning>,
     pub(crate) values: Texts,
 }
 
 impl Reader<'_> {
-    /// In a raw file, all behind `=` is the value.
+    /// Reads one file. In a raw file, everything after `=` is the value.
     pub(crate) fn read(&mut self, file: &str, text: &str, is_raw: bool) -> Result<(), Error> {
         let text = text
             .trim_start_matches('\u{feff}')
@@ -25,7 +25,7 @@ impl Reader<'_> {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let place = Place {
+            let location = SourceLocation {
                 file: file.into(),
                 line: number,
             };
@@ -40,8 +40,9 @@ impl Reader<'_> {
                     .chars()
                     .all(|c| c.is_alphanumeric() || "_.-[]/".contains(c))
             {
-                return Err(place
-                    .error("this is not NAME=value: a name has letters, digits and _ . - only"));
+                return Err(location.error(
+                    "this is not NAME=value: a name may contain only letters, digits and _ . -",
+                ));
             }
             let value = match parts {
                 None => (self.outer)(name),
@@ -50,8 +51,9 @@ impl Reader<'_> {
                     let look_up =
                         |name: &str| (self.outer)(name).or_else(|| self.values.get(name).cloned());
                     let value = unquote(value.trim_start(), lines.by_ref().map(|it| it.1));
-                    let value = value.and_then(|it| expand(&it, &look_up, &place, self.warnings));
-                    Some(value.map_err(|why| place.error(why))?)
+                    let value =
+                        value.and_then(|it| expand(&it, &look_up, &location, self.warnings));
+                    Some(value.map_err(|why| location.error(why))?)
                 }
             };
             self.values
@@ -61,7 +63,7 @@ impl Reader<'_> {
     }
 }
 
-/// The value that begins with `first`, with `$$` for each dollar sign that begins no variable.
+/// Unquotes the value that starts with `first`. Literal dollar signs are escaped as `$$`.
 fn unquote<'a>(first: &'a str, mut more: impl Iterator<Item = &'a str>) -> Result<String, String> {
     let mut chars = first.chars();
     let Some(quote @ ('"' | '\'')) = chars.next() else {
@@ -103,7 +105,7 @@ fn unquote<'a>(first: &'a str, mut more: impl Iterator<Item = &'a str>) -> Resul
     match chars.as_str().trim_start().chars().next() {
         None | Some('#') => Ok(value),
         Some(_) => Err(
-            "there is more behind the closing quote: put all of the value in one pair of quotes"
+            "unexpected text after the closing quote: put the whole value in one pair of quotes"
                 .to_owned(),
         ),
     }

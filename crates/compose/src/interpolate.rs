@@ -1,28 +1,28 @@
-//! Variables in texts: `$V`, `${V}`, and `${V:-default}` with its kin.
+//! Variable interpolation: `$V`, `${V}`, `${V:-default}` and related forms.
 
 use crate::Warning;
-use crate::yaml::Place;
+use crate::yaml::SourceLocation;
 
-/// Defaults within defaults; reading them is recursive.
-const DEEPEST: usize = 32;
-/// Bytes that variables may add to one value: each line of a `.env` can double the one before. No config may be larger.
-const MOST_ADDED: usize = 1 << 20;
+/// The nesting limit of defaults, which are parsed recursively.
+const MAX_DEPTH: usize = 32;
+/// The bytes that variables may add to one value, since each `.env` line can double the last. No config may be larger.
+const MAX_ADDED: usize = 1 << 20;
 
-/// What a file says of a variable.
+/// How a file uses a variable.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Variable {
     /// Its name.
     pub name: String,
-    /// What stands for it when it is not set.
+    /// The value substituted when the variable is not set.
     pub default_value: String,
-    /// What stands for it when it is set.
+    /// The value substituted when the variable is set.
     pub presence_value: String,
     /// Whether it must be set.
     pub required: bool,
 }
 
-/// Gives the value of a variable.
+/// Looks up the value of a variable.
 pub(crate) type LookUp<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 #[derive(Default)]
@@ -34,10 +34,12 @@ struct Use<'a> {
     argument: &'a str,
 }
 
-/// Takes the text up to the next variable, and that.
+/// Consumes and returns the text up to the next variable, and that variable.
 fn next<'a>(rest: &mut &'a str, depth: usize) -> Result<(&'a str, Option<Use<'a>>), String> {
-    if depth > DEEPEST {
-        return Err(format!("variables are nested deeper than {DEEPEST} levels"));
+    if depth > MAX_DEPTH {
+        return Err(format!(
+            "variables are nested deeper than {MAX_DEPTH} levels"
+        ));
     }
     let all = std::mem::take(rest);
     let Some((before, after)) = all.split_once('$') else {
@@ -97,17 +99,17 @@ fn name(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().enumerate().take_while(is_letter).count())
 }
 
-/// `text` with its variables replaced. Of each that is not set there is one warning.
+/// Replaces the variables in `text`. Warns once about each variable that is not set.
 pub(crate) fn expand(
     text: &str,
     look_up: LookUp,
-    place: &Place,
+    location: &SourceLocation,
     warnings: &mut Vec<Warning>,
 ) -> Result<String, String> {
     expand_at(text, 0, look_up, &mut |name| {
         let message = format!("The {name:?} variable is not set. Defaulting to a blank string.");
         if !warnings.iter().any(|it| it.message == message) {
-            warnings.push(place.warning(message));
+            warnings.push(location.warning(message));
         }
     })
 }
@@ -149,17 +151,17 @@ fn expand_at(
             (Some(_), None) => {}
             (None, None) => unset(name),
         }
-        if out.len() > text.len() + MOST_ADDED {
+        if out.len() > text.len() + MAX_ADDED {
             return Err(format!(
                 "variables make the value longer than {} MiB",
-                MOST_ADDED >> 20
+                MAX_ADDED >> 20
             ));
         }
     }
     Ok(out)
 }
 
-/// The variables that a text names.
+/// The variables that a text references.
 pub(crate) fn variables(text: &str) -> Result<Vec<Variable>, String> {
     let (mut open, mut all) = (vec![(text, 0)], Vec::new());
     while let Some((mut rest, depth)) = open.pop() {

@@ -1,6 +1,6 @@
 //! Compose files: loaded, merged, checked, and planned as containers or services.
 //!
-//! [`load`] makes one [`Project`] of a project's files, for `starling compose` and `starling stack` alike.
+//! [`load`] turns a project's files into one [`Project`], for both `starling compose` and `starling stack`.
 #![forbid(unsafe_code)]
 
 pub mod containers;

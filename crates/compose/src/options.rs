@@ -1,4 +1,4 @@
-//! What the loader is given.
+//! The inputs of the loader.
 
 use crate::Texts;
 
@@ -7,24 +7,24 @@ pub trait Files {
     /// The bytes at an absolute path, or of standard input for `-`. `None` if there is no such file.
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String>;
 
-    /// The same as text. Who knows more encodings than UTF-8 reads them here.
+    /// Like `read`, as text. Implementations that support encodings other than UTF-8 decode them here.
     fn text(&self, path: &str) -> Result<Option<String>, String> {
         let text = self.read(path)?.map(String::from_utf8).transpose();
         text.map_err(|_| "it is not UTF-8".to_owned())
     }
 }
 
-/// Texts by their absolute paths.
+/// In-memory files by absolute path.
 impl Files for Texts {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         Ok(self.get(path).cloned().map(String::into_bytes))
     }
 }
 
-/// What the command line and its surroundings say. The variables `COMPOSE_*` stand in for what is not given.
+/// The settings from the command line and the environment. `COMPOSE_*` variables supply those that are not given.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Absolute.
+    /// The absolute working directory.
     pub working_directory: String,
     /// The client's variables.
     pub environment: Texts,
@@ -40,14 +40,14 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// The services that the command names: they must exist, and their profiles are enabled.
     pub services: Vec<String>,
-    /// The project is a stack, whose name may have capitals. Without `name`, it and its parts get no names.
+    /// Whether the project is a stack, whose name may have capitals. Without `name`, it and its objects stay unnamed.
     pub is_stack: bool,
-    /// The command is about containers that are there: an `env_file` or a `label_file` that is gone is only a warning.
+    /// Whether the command only acts on existing containers. A missing `env_file` or `label_file` is then a warning.
     pub makes_nothing: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).
     pub no_interpolation: bool,
-    /// Leaves relative paths so.
+    /// Leaves relative paths unresolved.
     pub no_path_resolution: bool,
-    /// Does not check that the parts fit together.
+    /// Skips the consistency checks.
     pub no_consistency: bool,
 }

@@ -1,6 +1,6 @@
-//! Paths as texts. No link is followed.
+//! Lexical path operations. Symlinks are never followed.
 
-/// `path` as seen from the absolute `directory`, without `.` and `..`.
+/// Resolves `path` against the absolute `directory`, removing `.` and `..`.
 pub(crate) fn join(directory: &str, path: &str) -> String {
     let start = if path.starts_with('/') { "" } else { directory };
     let mut parts = Vec::new();
@@ -19,7 +19,7 @@ pub(crate) fn parent(path: &str) -> String {
     join(path, "..")
 }
 
-/// Whether it names something that is not on the client's disk.
+/// Whether `path` names something other than a path on the client's disk.
 pub(crate) fn is_address(path: &str) -> bool {
     path.contains("://")
         || ["git@", "github.com/", "service:"]

@@ -5,27 +5,27 @@ use std::fmt;
 /// Why a project cannot be loaded or converted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No file was named, and none was found. Commands that need only a project's name can go on.
+    /// No file was named, and none was found. Commands that need only a project's name can continue.
     #[error(
         "no configuration file provided: there is no compose.yaml or docker-compose.yml in {0} or above it"
     )]
     NoFile(String),
-    /// In words, which begin with file and line where those are known.
+    /// A message, which starts with the file and line if they are known.
     #[error("{0}")]
     Invalid(String),
 }
 
 impl Error {
-    /// In words.
+    /// Creates an error with this message.
     pub fn new(message: impl Into<String>) -> Self {
         Self::Invalid(message.into())
     }
 }
 
-/// Something that does not happen as the file says, or that is hardly meant.
+/// A setting that does not take effect as written, or that is probably a mistake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// A key (`services.web.gpus`) or a place (`/app/compose.yaml:7`).
+    /// A key (`services.web.gpus`) or a location (`/app/compose.yaml:7`).
     pub about: String,
     /// What happens, and what to do.
     pub message: String,
@@ -37,14 +37,14 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What a converter has to say of the keys below one path.
+/// Collects a converter's warnings and errors for the keys below one path.
 pub struct Remarks<'a> {
     path: String,
     warnings: &'a mut Vec<Warning>,
 }
 
 impl<'a> Remarks<'a> {
-    /// For the keys below `path`, such as `services.web`.
+    /// Creates a collector for the keys below `path`, such as `services.web`.
     pub fn new(path: impl Into<String>, warnings: &'a mut Vec<Warning>) -> Self {
         Self {
             path: path.into(),
@@ -52,7 +52,7 @@ impl<'a> Remarks<'a> {
         }
     }
 
-    /// Warns of a key, once.
+    /// Warns about a key, once.
     pub fn warn(&mut self, key: &str, message: impl Into<String>) {
         let warning = Warning {
             about: format!("{}.{key}", self.path),
@@ -83,13 +83,13 @@ impl<'a> Remarks<'a> {
         }
     }
 
-    /// What is wrong with a key.
+    /// Creates an error about a key.
     pub fn error(&self, key: &str, why: impl fmt::Display) -> Error {
         Error::new(format!("{}.{key}: {why}", self.path))
     }
 }
 
-/// `; did you mean "x"?` if one of `known` is a slip of the hand away, or nothing.
+/// `; did you mean "x"?` if `given` looks like a typo of one of `known`, or else an empty string.
 pub(crate) fn suggestion<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let lower = given.to_lowercase();
     let distances = known

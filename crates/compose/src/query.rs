@@ -1,4 +1,4 @@
-//! What commands ask of a project.
+//! Queries that commands run on a project.
 
 use std::collections::BTreeSet;
 
@@ -44,14 +44,14 @@ impl Project {
         }
     }
 
-    /// Whether others need a service to complete. Disabled ones count, so that no profile makes it another kind of service.
+    /// Whether any service waits for this one to complete. Disabled services count, so that profiles do not affect it.
     pub fn is_awaited(&self, name: &str) -> bool {
         let all = self.services.values().chain(self.disabled.values());
         let mut needs = all.filter_map(|other| other.depends_on.get(name));
         needs.any(|it| it.condition == Condition::Completed)
     }
 
-    /// Disables all services but these and, if asked, what they depend on. Without names, none is disabled.
+    /// Disables all services except these and, optionally, their dependencies. Does nothing if `names` is empty.
     pub fn select(&mut self, names: &[String], with_dependencies: bool) -> Result<(), Error> {
         if names.is_empty() {
             return Ok(());
@@ -100,7 +100,7 @@ impl Project {
         });
     }
 
-    /// The bytes of a secret or a config that is not external. `key` is such as `secrets.token`.
+    /// The bytes of a secret or a config that is not external. `key` has the form `secrets.token`.
     pub fn content_of(
         &self,
         key: &str,

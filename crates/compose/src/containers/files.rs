@@ -1,4 +1,4 @@
-//! Secrets and configs. A file is mounted as it is, unless it is to have another owner or mode; all else is copied in.
+//! Secrets and configs. A file is bind-mounted unless it needs another owner or mode; everything else is copied in.
 
 use api_types::container::HostConfig;
 use api_types::mount::Mount;
@@ -6,15 +6,15 @@ use api_types::mount::Mount;
 use super::ONLY_STACKS;
 use crate::{Error, FileUse, Files, Project, Remarks, SecretOrConfig, Service};
 
-/// As in a swarm.
+/// The same default as in a swarm.
 const DEFAULT_MODE: u32 = 0o444;
 
 /// A file for a container. It has no `Debug`, so that no message shows it.
 #[derive(Clone)]
 pub struct File {
-    /// As `secrets.token`.
+    /// The key in the project, such as `secrets.token`.
     pub key: String,
-    /// Absolute.
+    /// The absolute path in the container.
     pub target: String,
     /// Its owner.
     pub uid: u32,
@@ -87,7 +87,7 @@ pub(super) fn apply(
             let id = |text: &str| match text {
                 "" => Ok(0),
                 _ => text.parse().map_err(|_| {
-                    remarks.error(&key, format!("uid and gid are numbers, not {text:?}"))
+                    remarks.error(&key, format!("uid and gid must be numbers, not {text:?}"))
                 }),
             };
             files.push(File {
@@ -128,7 +128,7 @@ fn check(
     Ok(())
 }
 
-/// Why a copy at this path would fail, vanish, or land on the host.
+/// The reason why a file copied to this path would fail, be hidden, or end up on the host.
 fn obstacle(host: &HostConfig, target: &str) -> Option<String> {
     let mounts = host
         .mounts
@@ -138,7 +138,7 @@ fn obstacle(host: &HostConfig, target: &str) -> Option<String> {
     let above = above.filter(|(path, _)| target.starts_with(&below(path, "")));
     match above.max_by_key(|(path, _)| path.len()) {
         Some((_, true)) => None,
-        Some((path, false)) => Some(format!("it lies in the mount {path}")),
+        Some((path, false)) => Some(format!("it is inside the mount {path}")),
         None => host
             .readonly_rootfs
             .then(|| "the service is read_only".to_owned()),

@@ -1,7 +1,7 @@
-//! In which keys a container differs from its service.
+//! Finds the keys in which a container differs from its service.
 //!
-//! Labels end up in logs and metrics, and a hash of a password can be guessed. So the values among which people put passwords
-//! are in no hash: they are compared with the container itself.
+//! Labels end up in logs and metrics, and a hashed password can be guessed. Values that often contain passwords are
+//! therefore never hashed; they are compared with the container itself.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 use super::{Existing, Template, labels};
 use crate::{Project, Service, Texts};
 
-/// Keys that the client obeys: no container differs by them.
-const OF_THE_CLIENT: [&str; 12] = [
+/// Keys that only the client acts on. Changing them does not change a container.
+const CLIENT_KEYS: [&str; 12] = [
     "attach",
     "build",
     "depends_on",
@@ -27,10 +27,10 @@ const OF_THE_CLIENT: [&str; 12] = [
     "pull_refresh_after",
     "scale",
 ];
-/// Hexadecimal digits for each key: no change goes unseen by chance, and the label stays short.
+/// The hexadecimal digits per key: enough that no change is missed by chance, while the label stays short.
 const DIGITS: usize = 12;
 
-/// The label `config-hash` of a service's containers. Values of variables, commands and secrets have no part in it.
+/// The `config-hash` label of a service's containers. It excludes the values of variables, commands and secrets.
 pub fn hash(project: &Project, name: &str) -> String {
     let label = project
         .services
@@ -84,7 +84,7 @@ pub(super) fn label(project: &Project, service: &Service) -> String {
 
     let json = service.to_json();
     let mut fields = json.as_object().cloned().unwrap_or_default();
-    fields.retain(|key, _| !OF_THE_CLIENT.contains(&key.as_str()) && !key.starts_with("x-"));
+    fields.retain(|key, _| !CLIENT_KEYS.contains(&key.as_str()) && !key.starts_with("x-"));
     for key in ["resources", "restart_policy"] {
         if let Some(value) = json
             .pointer(&format!("/deploy/{key}"))
@@ -103,7 +103,7 @@ fn fields(labels: &Texts) -> BTreeSet<(&str, &str)> {
     all.filter_map(|field| field.split_once(':')).collect()
 }
 
-/// The keys, never their values.
+/// The keys that differ. Their values are never returned.
 pub(super) fn changes(template: &Template, existing: &Existing) -> BTreeSet<String> {
     let (wanted, has) = (&template.request.config, &existing.config);
     let (new, old) = (fields(&wanted.labels), fields(&has.labels));
@@ -125,7 +125,7 @@ pub(super) fn changes(template: &Template, existing: &Existing) -> BTreeSet<Stri
             .as_ref()
             .map(|it| StrSlice(it.test.clone()))
     };
-    // What is not given is the image's.
+    // An unset value comes from the image.
     let differ = |wanted: &Option<StrSlice>, has: &Option<StrSlice>| {
         wanted
             .iter()

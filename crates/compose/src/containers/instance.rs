@@ -1,4 +1,4 @@
-//! The request for one container: a replica, a one-off, or one that runs before the start.
+//! The request for one container: a replica, a one-off container, or a `pre_start` container.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use api_types::network::EndpointSettings;
 use super::{Template, given, labels, list, variables};
 use crate::{Error, InitContainer, Project, Service, Texts};
 
-/// The daemon names an anonymous volume with so many hexadecimal digits.
+/// The number of hexadecimal digits in the name that the daemon gives an anonymous volume.
 const ANONYMOUS_DIGITS: usize = 64;
 
 /// A container of a service.
@@ -22,21 +22,21 @@ pub struct Peer {
     pub name: String,
 }
 
-/// By service, lowest number first.
+/// Containers by service, lowest number first.
 pub type Peers = BTreeMap<String, Vec<Peer>>;
 
-/// What a replica is called.
+/// The name of a replica's container.
 pub fn container_name(project: &Project, template: &Template, number: u64) -> String {
     given(template.service.container_name.clone())
         .unwrap_or_else(|| format!("{}-{}-{number}", project.name, template.name))
 }
 
-/// Whether its request names containers of other services, which must be there first.
+/// Whether a service's request names containers of other services, which must exist first.
 pub fn needs_peers(service: &Service) -> bool {
     !service.links.is_empty() || shared(service).next().is_some()
 }
 
-/// The services whose namespaces or volumes it shares.
+/// The services whose namespaces or volumes `service` shares.
 pub(super) fn shared(service: &Service) -> impl Iterator<Item = &str> {
     let volumes = service
         .volumes_from
@@ -45,7 +45,7 @@ pub(super) fn shared(service: &Service) -> impl Iterator<Item = &str> {
     namespaces(service).chain(volumes.filter_map(|it| it.split(':').next()))
 }
 
-/// The services whose namespaces it shares.
+/// The services whose namespaces `service` shares.
 pub fn namespaces(service: &Service) -> impl Iterator<Item = &str> {
     let modes = [
         &service.network_mode,
@@ -59,7 +59,7 @@ pub fn namespaces(service: &Service) -> impl Iterator<Item = &str> {
 }
 
 impl Template {
-    /// One of the service's containers.
+    /// The request for one of the service's replicas.
     pub fn replica(&self, number: u64, peers: &Peers) -> Result<CreateRequest, Error> {
         let own = [
             (labels::ONE_OFF, "False"),
@@ -68,7 +68,7 @@ impl Template {
         self.instance(own, true, peers)
     }
 
-    /// A container of `run`. Only with `aliases` it gets the service's clients.
+    /// The request for a `run` container. It receives the service's traffic only with `aliases`.
     pub fn one_off(
         &self,
         slug: &str,
@@ -154,14 +154,15 @@ fn first<'a>(service: &str, other: &str, peers: &'a Peers) -> Result<&'a str, Er
     let peer = peers.get(other).and_then(|all| all.first());
     let missing = || {
         Error::new(format!(
-            "service {service} shares with {other}, which has no container: bring that up first"
+            "service {service} shares with {other}, which has no container: start that service first"
         ))
     };
     peer.map(|peer| peer.id.as_str()).ok_or_else(missing)
 }
 
 impl InitContainer {
-    /// It has the volumes of `container`, and is on the service's networks without its names and addresses.
+    /// The request for this container. It shares the volumes of `container`, and joins the service's networks without
+    /// the service's aliases and addresses.
     pub fn request(
         &self,
         project: &Project,
@@ -221,7 +222,7 @@ impl InitContainer {
     }
 }
 
-/// Gives a new container the anonymous volumes of its predecessor, where the file or its image asks for one.
+/// Gives a new container the anonymous volumes of its predecessor, wherever the file or the image declares one.
 pub fn inherit_volumes(request: &mut CreateRequest, image: Option<&Image>, old: &[MountPoint]) {
     let is_anonymous = |name: &str| {
         name.len() == ANONYMOUS_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit())

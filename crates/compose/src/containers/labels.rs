@@ -1,4 +1,4 @@
-//! The labels by which all tools of Compose find what is a project's.
+//! The labels by which all Compose tools find the objects of a project.
 
 use crate::{Condition, Dependency, Project, Service, Texts};
 
@@ -6,43 +6,43 @@ use crate::{Condition, Dependency, Project, Service, Texts};
 pub const PROJECT: &str = "com.docker.compose.project";
 /// The service's name.
 pub const SERVICE: &str = "com.docker.compose.service";
-/// Which of the service's containers it is, from 1.
+/// The container's replica number, starting at 1.
 pub const NUMBER: &str = "com.docker.compose.container-number";
-/// `True` for what `run` makes, else `False`.
+/// `True` for containers that `run` creates, otherwise `False`.
 pub const ONE_OFF: &str = "com.docker.compose.oneoff";
 /// The kind of hook that a container runs.
 pub const HOOK: &str = "com.docker.compose.hook";
 /// The project's directory.
 pub const DIRECTORY: &str = "com.docker.compose.project.working_dir";
-/// The project's files, with commas between them.
+/// The project's files, separated by commas.
 pub const FILES: &str = "com.docker.compose.project.config_files";
 /// The id of the image.
 pub const IMAGE: &str = "com.docker.compose.image";
-/// Who was replaced.
+/// The container that this one replaced.
 pub const REPLACE: &str = "com.docker.compose.replace";
 /// The random part of a one-off container's name.
 pub const SLUG: &str = "com.docker.compose.slug";
-/// Anonymous volumes that a container has from its predecessor, with commas between them. The daemon takes them for named ones.
+/// The anonymous volumes inherited from a predecessor, separated by commas. The daemon treats them as named volumes.
 pub const INHERITED: &str = "starling.compose.inherited";
-/// Docker's Compose sees no container without it. Networks and volumes get none: it would make them anew for a hash that is
-/// not its own.
+/// Docker Compose ignores containers without this label. Networks and volumes do not get it, because Docker Compose
+/// would recreate them if the hash is not its own.
 pub(super) const HASH: &str = "com.docker.compose.config-hash";
 pub(super) const NETWORK: &str = "com.docker.compose.network";
 pub(super) const VOLUME: &str = "com.docker.compose.volume";
-/// A short hash of each key of the service. The number is that of its format.
+/// A short hash of each key of the service. The number in the name is the format version.
 pub(super) const FIELDS: &str = "starling.compose.fields.1";
-/// The ids of those whose namespaces or volumes it shares.
+/// The IDs of the containers whose namespaces or volumes this one shares.
 pub(super) const SHARES: &str = "starling.compose.shares";
 const VERSION: &str = "com.docker.compose.version";
 const ENV_FILES: &str = "com.docker.compose.project.environment_file";
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
 
-/// The value of a label, empty if it is not there.
+/// The value of a label, or an empty string if it is missing.
 pub fn get<'a>(labels: &'a Texts, name: &str) -> &'a str {
     labels.get(name).map_or("", String::as_str)
 }
 
-/// The user's labels, and over them the project's and `more`.
+/// The user's labels, overridden by the project's labels and `more`.
 pub fn with(project: &Project, own: &Texts, more: &[(&str, &str)]) -> Texts {
     let always = [
         (PROJECT, project.name.as_str()),
@@ -76,7 +76,7 @@ pub(super) fn of_service(project: &Project, name: &str, service: &Service) -> Te
     )
 }
 
-/// What the labels of its containers tell of a project whose file is not at hand: its services and their order.
+/// Reconstructs a project's services and their order from container labels, for when its file is unavailable.
 pub fn project<'a>(name: &str, containers: impl IntoIterator<Item = &'a Texts>) -> Project {
     let mut project = Project {
         name: name.to_owned(),
@@ -101,7 +101,7 @@ pub fn project<'a>(name: &str, containers: impl IntoIterator<Item = &'a Texts>) 
             service.depends_on.insert(other.to_owned(), how);
         }
     }
-    // Containers of different times may name one another.
+    // Containers created at different times may form a dependency cycle.
     let ordered: Vec<String> = project.in_order().into_iter().map(str::to_owned).collect();
     for service in project.services.values_mut() {
         service

@@ -1,4 +1,4 @@
-//! Limits, devices, restarts: what `deploy` and the older keys say together.
+//! Limits, devices and restart policies, combined from `deploy` and the older keys.
 
 use api_types::container::{self as api, DeviceMapping, HostConfig, ThrottleDevice};
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(super) const NO_DRIVERS: &str =
-    "devices that a driver chooses are not built; name their paths under devices";
+    "devices that a driver chooses are not supported; list their paths under devices";
 
 pub(super) fn apply(
     service: &Service,

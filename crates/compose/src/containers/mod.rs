@@ -1,4 +1,4 @@
-//! A project on one host: its services as requests for containers, and what `up` has to do to get there.
+//! A project on one host: its services as container requests, and the steps that `up` takes to apply them.
 
 mod files;
 mod fingerprint;
@@ -21,8 +21,8 @@ pub use plan::{Action, Existing, Found, Plan, Step, Wishes, is_one_shot, plan};
 pub use shared::NetworkStep;
 pub use template::{Template, Templates, entrypoint, templates, variables};
 
-const NOT_BUILT: &str = "the engine does not have this; leave it out";
-const ONLY_STACKS: &str = "it counts only in a stack";
+const NOT_BUILT: &str = "the engine does not support this; remove it";
+const ONLY_STACKS: &str = "it applies only to stacks";
 
 /// Go's nil for an empty list.
 fn list<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {

@@ -46,7 +46,7 @@ pub(super) fn apply(
         remarks.ignore(
             &key("bind.selinux"),
             &bind.selinux,
-            "the engine relabels nothing",
+            "the engine does not relabel files",
         );
         let mut made = api::Mount {
             kind,
@@ -87,7 +87,7 @@ pub(super) fn apply(
                 })
             }
             other => {
-                let why = format!("{other} is not built; use bind, volume, tmpfs or image");
+                let why = format!("{other} is not supported; use bind, volume, tmpfs or image");
                 return Err(remarks.error(&key("type"), why));
             }
         }

@@ -25,14 +25,17 @@ pub(super) fn apply(
     for entry in &service.expose {
         let (ports, protocol) = entry.split_once('/').unwrap_or((entry, "tcp"));
         let ports = range(ports).ok_or_else(|| {
-            remarks.error("expose", format!("{entry:?} is no PORT[-PORT][/PROTOCOL]"))
+            remarks.error(
+                "expose",
+                format!("{entry:?} is not a valid PORT[-PORT][/PROTOCOL]"),
+            )
         })?;
         config
             .exposed_ports
             .extend(ports.map(|port| (format!("{port}/{protocol}"), Nothing {})));
     }
     for port in service.ports.iter().cloned() {
-        // Name and protocol of the application are for readers; on one host both modes are the same.
+        // The name and the application protocol are only documentation. On one host, both modes are the same.
         let Port {
             name: _,
             mode: _,
@@ -104,7 +107,7 @@ fn endpoint(attachment: Attachment) -> EndpointSettings {
     }
 }
 
-/// As the daemon knows it.
+/// The daemon's name for a network.
 pub(super) fn name(project: &Project, key: &str) -> String {
     project
         .networks
@@ -118,7 +121,7 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
     Some(first.parse().ok()?..=last.parse().ok()?).filter(|range| !range.is_empty())
 }
 
-/// The port of the host, unless the daemon may choose.
+/// The host port, unless the daemon may choose it.
 pub(super) fn fixed(port: &Port) -> Option<u16> {
     port.published.parse().ok().and_then(given)
 }

@@ -1,4 +1,4 @@
-//! What `up` has to do, from the project and from what is there. Nothing else is remembered, so that each `up` heals the last.
+//! Plans `up` from the project and the daemon's objects. No other state is kept, so each `up` repairs an earlier one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,29 +15,29 @@ use crate::{Error, Project, Texts, Warning};
 /// A container of the project.
 #[derive(Clone, Debug, Default)]
 pub struct Existing {
-    /// What lists say.
+    /// The container's list entry.
     pub summary: Summary,
-    /// What `inspect` says; this and what follows is needed only for plans.
+    /// The configuration from `inspect`. This field and the following ones are needed only for planning.
     pub config: Config,
-    /// Those of its log driver.
+    /// The options of the container's log driver.
     pub log_options: Texts,
-    /// By the daemon's clock.
+    /// The creation time, by the daemon's clock.
     pub created_at: Timestamp,
-    /// Of its last run.
+    /// The start time of the last run.
     pub started_at: Timestamp,
-    /// Likewise.
+    /// The exit code of the last run.
     pub exit_code: i64,
-    /// The keys of the [`File`](super::File)s that it lacks, or has with other content.
+    /// The keys of the [`File`](super::File)s that are missing from the container or have different content.
     pub other_files: Vec<String>,
 }
 
 impl Existing {
-    /// The value of a label, or nothing.
+    /// The value of a label, or an empty string.
     pub fn label(&self, name: &str) -> &str {
         labels::get(&self.summary.labels, name)
     }
 
-    /// Its own name, not what links call it.
+    /// The container's own name, not a link alias.
     pub fn name(&self) -> &str {
         let mut names = self
             .summary
@@ -57,17 +57,17 @@ impl Existing {
         }
     }
 
-    /// Whose it is.
+    /// The name of the container's service.
     pub fn service(&self) -> &str {
         self.label(labels::SERVICE)
     }
 
-    /// Which replica it is.
+    /// The replica number.
     pub fn number(&self) -> u64 {
         self.label(labels::NUMBER).parse().unwrap_or(0)
     }
 
-    /// Neither a one-off nor a hook.
+    /// Whether the container is neither a one-off nor a hook.
     pub fn is_replica(&self) -> bool {
         self.label(labels::ONE_OFF) == "False"
     }
@@ -77,7 +77,7 @@ impl Existing {
         self.label(labels::SHARES).split_terminator(',')
     }
 
-    /// There is something to stop.
+    /// Whether the container is running, paused or restarting.
     pub fn is_up(&self) -> bool {
         matches!(
             self.summary.state.as_str(),
@@ -85,13 +85,13 @@ impl Existing {
         )
     }
 
-    /// The file does not know its service.
+    /// Whether the container's service is missing from the project.
     pub fn is_orphan(&self, project: &Project) -> bool {
         !project.services.contains_key(self.service())
             && !project.disabled.contains_key(self.service())
     }
 
-    /// Whether it has the network of this name.
+    /// Whether the container is on the named network.
     pub fn is_on(&self, network: &str) -> bool {
         self.summary
             .network_settings
@@ -100,27 +100,27 @@ impl Existing {
     }
 }
 
-/// What the daemon has.
+/// The objects that exist on the daemon.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// All of the project.
+    /// All containers of the project.
     pub containers: Vec<Existing>,
-    /// By the names that the project has for them.
+    /// Networks, by the names that the project uses for them.
     pub networks: BTreeMap<String, Network>,
-    /// Likewise.
+    /// Volumes, by the names that the project uses for them.
     pub volumes: BTreeMap<String, Volume>,
-    /// Likewise.
+    /// Images, by the names that the project uses for them.
     pub images: BTreeMap<String, Image>,
-    /// It is in a swarm, and no manager.
+    /// Whether the daemon is a swarm worker.
     pub is_worker: bool,
 }
 
-/// What the command line says.
+/// The command-line options of `up`.
 #[derive(Clone, Debug, Default)]
 pub struct Wishes {
-    /// The services that it names.
+    /// The services named on the command line.
     pub named: Vec<String>,
-    /// Those that are recreated in any case.
+    /// The services that are recreated unconditionally.
     pub forced: BTreeSet<String>,
     /// `--no-recreate`.
     pub no_recreate: bool,
@@ -128,68 +128,68 @@ pub struct Wishes {
     pub no_start: bool,
     /// `--remove-orphans`.
     pub remove_orphans: bool,
-    /// Services that have containers keep their number, which `--scale` may have set.
+    /// Whether services that have containers keep their replica count, which `--scale` may have set.
     pub keep_scale: bool,
     /// `--adopt`.
     pub adopt: bool,
 }
 
-/// What happens to a replica.
+/// The action to take for a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Nothing.
+    /// Leave the container as it is.
     Keep,
-    /// There is none yet.
+    /// Create the missing container.
     Create,
-    /// It is right, but does not run.
+    /// Start the container, which is up to date but not running.
     Start,
-    /// It is right, but paused.
+    /// Unpause the container, which is up to date.
     Unpause,
-    /// It is stopped and started.
+    /// Stop the container and start it again.
     Restart,
-    /// It is stopped, and then a new one starts.
+    /// Stop the container, then start a new one.
     Recreate,
-    /// A new one starts, and gets its clients when it is ready.
+    /// Start a new container first, and switch traffic to it when it is ready.
     Relieve,
 }
 
-/// One replica.
+/// The step for one replica.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// Its number.
+    /// The replica number.
     pub number: u64,
-    /// Its name in the end.
+    /// The container's final name.
     pub name: String,
-    /// What happens.
+    /// The action to take.
     pub action: Action,
-    /// Why.
+    /// The reasons for the action.
     pub reasons: Vec<String>,
-    /// What is there.
+    /// The existing container.
     pub old: Option<Existing>,
-    /// The new one, if an earlier `up` has started it.
+    /// The new container, if an earlier `up` has already started it.
     pub successor: Option<Peer>,
 }
 
-/// In the order of its fields.
+/// The work of one `up`, carried out in the order of the fields.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// To be said first.
+    /// Warnings to print first.
     pub warnings: Vec<Warning>,
-    /// Containers of no service, which stay.
+    /// Orphaned containers, which are kept.
     pub orphans: Vec<String>,
-    /// Containers that go, and why.
+    /// Containers to remove, with the reason.
     pub removals: Vec<(Existing, &'static str)>,
-    /// Containers that are in the way, and why. Those without a step are started again.
+    /// Containers to stop because they block a change, with the reason. Those without a step are started again.
     pub stops: Vec<(Existing, String)>,
-    /// Networks to make.
+    /// Networks to create.
     pub networks: Vec<NetworkStep>,
-    /// Volumes to make.
+    /// Volumes to create.
     pub volumes: Vec<VolumeCreateRequest>,
-    /// By service.
+    /// The replicas' steps, by service.
     pub steps: BTreeMap<String, Vec<Step>>,
 }
 
-/// Whether a service is meant to end.
+/// Whether a service is expected to exit.
 pub fn is_one_shot(project: &Project, name: &str) -> bool {
     project.is_awaited(name)
         || project
@@ -198,19 +198,19 @@ pub fn is_one_shot(project: &Project, name: &str) -> bool {
             .is_some_and(|it| it.deploy.mode.ends_with("-job"))
 }
 
-/// Decides, or refuses before anything has changed.
+/// Computes the plan, or fails before anything has changed.
 pub fn plan(
     project: &Project,
     templates: &Templates,
     found: &Found,
-    wishes: &Wishes,
+    options: &Wishes,
 ) -> Result<Plan, Error> {
     let mut plan = Plan::default();
     shared::plan_networks(project, found, &mut plan)?;
     shared::plan_volumes(project, found, &mut plan)?;
     for container in &found.containers {
         let is_orphan = container.is_orphan(project);
-        if wishes.remove_orphans && (is_orphan || !container.is_replica() && !container.is_up()) {
+        if options.remove_orphans && (is_orphan || !container.is_replica() && !container.is_up()) {
             plan.removals.push((container.clone(), "it is an orphan"));
         } else if is_orphan {
             plan.orphans.push(container.name().to_owned());
@@ -218,7 +218,7 @@ pub fn plan(
             && templates.contains_key(container.service())
         {
             plan.removals
-                .push((container.clone(), "it is left from an earlier hook"));
+                .push((container.clone(), "it is left over from an earlier hook"));
         }
     }
     for template in project
@@ -230,17 +230,17 @@ pub fn plan(
             project,
             template,
             found,
-            wishes,
+            options,
         }
         .plan(&mut plan)?;
     }
-    make_way(project, found, wishes, &mut plan);
-    spare_one_shots(project, wishes, &mut plan);
+    stop_blocking_containers(project, found, options, &mut plan);
+    spare_one_shots(project, options, &mut plan);
     Ok(plan)
 }
 
-/// Stops those on a network that is made anew, and those whose port goes to another service.
-fn make_way(project: &Project, found: &Found, wishes: &Wishes, plan: &mut Plan) {
+/// Stops containers on a network that is recreated, and containers whose port moves to another service.
+fn stop_blocking_containers(project: &Project, found: &Found, options: &Wishes, plan: &mut Plan) {
     for container in found.containers.iter().filter(|it| it.is_up()) {
         let is_it = |other: &Existing| other.summary.id == container.summary.id;
         if plan.removals.iter().any(|(other, _)| is_it(other)) {
@@ -261,7 +261,7 @@ fn make_way(project: &Project, found: &Found, wishes: &Wishes, plan: &mut Plan) 
                     Some(it.public_port) == networks::fixed(port) && it.kind == port.protocol
                 })
             };
-        let mut heirs = project.services.iter().filter(|(_, it)| {
+        let mut new_owners = project.services.iter().filter(|(_, it)| {
             it.ports.iter().any(|port| {
                 let own = project.services.get(container.service());
                 has(port)
@@ -275,25 +275,25 @@ fn make_way(project: &Project, found: &Found, wishes: &Wishes, plan: &mut Plan) 
             plan.networks
                 .iter()
                 .find(|it| container.is_on(&it.request.name)),
-            heirs.next(),
+            new_owners.next(),
         ) {
-            (Some(network), _) => format!("network {} is made anew", network.request.name),
-            (_, Some((heir, _))) if goes => format!("its port goes to {heir}"),
+            (Some(network), _) => format!("network {} is being recreated", network.request.name),
+            (_, Some((new_owner, _))) if goes => format!("its port moves to {new_owner}"),
             _ => continue,
         };
         plan.stops.push((container.clone(), why));
         if let Some(step) = step {
             step.action = match step.action {
                 Action::Relieve if step.successor.is_none() => Action::Recreate,
-                _ if !goes && !wishes.no_start => Action::Start,
+                _ if !goes && !options.no_start => Action::Start,
                 action => action,
             };
         }
     }
 }
 
-/// A one-shot that is done runs again only when it is named, or when something starts that it needs or that needs it.
-fn spare_one_shots(project: &Project, wishes: &Wishes, plan: &mut Plan) {
+/// A completed one-shot service runs again only if it is named, or if a dependency or a dependent of it starts.
+fn spare_one_shots(project: &Project, options: &Wishes, plan: &mut Plan) {
     let is_done = |step: &Step| {
         step.action == Action::Start
             && step
@@ -302,7 +302,7 @@ fn spare_one_shots(project: &Project, wishes: &Wishes, plan: &mut Plan) {
                 .any(|it| it.summary.state == "exited" && it.exit_code == 0)
     };
     let done = plan.steps.iter().filter(|(name, steps)| {
-        is_one_shot(project, name) && !wishes.named.contains(name) && steps.iter().all(is_done)
+        is_one_shot(project, name) && !options.named.contains(name) && steps.iter().all(is_done)
     });
     let mut spared: BTreeSet<String> = done.map(|(name, _)| name.clone()).collect();
     let needs = |one: &str, other: &str| {
@@ -312,14 +312,14 @@ fn spare_one_shots(project: &Project, wishes: &Wishes, plan: &mut Plan) {
             .is_some_and(|it| it.depends_on.contains_key(other))
     };
     loop {
-        let is_stirred = |name: &&String| {
+        let is_affected = |name: &&String| {
             plan.steps.iter().any(|(other, steps)| {
                 (needs(name, other) || needs(other, name))
                     && !spared.contains(other)
                     && steps.iter().any(|it| it.action != Action::Keep)
             })
         };
-        match spared.iter().find(is_stirred).cloned() {
+        match spared.iter().find(is_affected).cloned() {
             Some(name) => spared.remove(&name),
             None => break,
         };

@@ -1,4 +1,4 @@
-//! The networks and volumes of a project. They are compared by what they are, so that it does not matter which tool made them.
+//! The networks and volumes of a project. They are compared by their settings, whichever tool created them.
 
 use api_types::network::{self as api, CreateRequest, IpamConfig};
 use api_types::volume::VolumeCreateRequest;
@@ -6,12 +6,12 @@ use api_types::volume::VolumeCreateRequest;
 use super::{Found, Plan, given, labels, list};
 use crate::{Error, Ipam, Network, Pool, Project, Remarks, Texts, Volume};
 
-/// A network that is to be made.
+/// A network to create.
 #[derive(Clone, Debug)]
 pub struct NetworkStep {
-    /// How.
+    /// The request that creates it.
     pub request: CreateRequest,
-    /// The keys in which the one that is there differs; none if there is none.
+    /// The keys in which the existing network differs; empty if there is none.
     pub changes: Vec<&'static str>,
 }
 
@@ -40,7 +40,7 @@ fn network_request(project: &Project, key: &str, network: &Network) -> CreateReq
         aux_address: aux_addresses,
     };
     CreateRequest {
-        // Containers have no other way onto an overlay.
+        // Standalone containers can join an overlay only if it is attachable.
         attachable: attachable || driver == "overlay",
         ipam: given(ipam).map(
             |Ipam {
@@ -99,7 +99,7 @@ pub(super) fn plan_networks(
             None if network.external && !found.is_worker => return Err(missing("network", name)),
             Some(there) if there.driver == "overlay" && !there.attachable => {
                 return Err(Error::new(format!(
-                    "network {name} is for the cluster's services alone: if a stack has this project's name, \
+                    "network {name} is only for the cluster's services: if a stack has this project's name, \
                      choose another with -p; or make the network attachable"
                 )));
             }
@@ -117,13 +117,13 @@ pub(super) fn plan_networks(
                 );
                 if labels::get(&there.labels, labels::PROJECT) != project.name {
                     return Err(Error::new(format!(
-                        "{differs}, and is not this project's: remove it, or set external: true"
+                        "{differs}, and does not belong to this project: remove it, or set external: true"
                     )));
                 }
                 let is_own = |id: &String| found.containers.iter().any(|it| it.summary.id == *id);
                 if let Some((_, other)) = there.containers.iter().find(|(id, _)| !is_own(id)) {
                     return Err(Error::new(format!(
-                        "{differs}, and cannot be made anew while {} is on it: disconnect that first",
+                        "{differs}, and cannot be recreated while {} is on it: disconnect that container first",
                         other.name
                     )));
                 }
@@ -183,10 +183,10 @@ pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut Plan) ->
                     ("labels", within(&volume.labels, &labels)),
                 ]);
                 if labels::get(&labels, labels::PROJECT) != project.name {
-                    remarks.warn(key, format!("{name} was not made by this project and is used as it is; say so with external: true"));
+                    remarks.warn(key, format!("{name} was not created by this project and is used as it is; declare it with external: true"));
                 } else if !changes.is_empty() {
                     let changes = changes.join(", ");
-                    remarks.warn(key, format!("{name} differs from the file in {changes} and stays as it is, with its data; remove it to have it made anew"));
+                    remarks.warn(key, format!("{name} differs from the file in {changes} and stays as it is, with its data; remove it to have it recreated"));
                 }
             }
         }
@@ -196,7 +196,7 @@ pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut Plan) ->
 
 fn missing(kind: &str, name: &str) -> Error {
     Error::new(format!(
-        "{kind} {name} declared as external, but could not be found: make it with '{kind} create {name}'"
+        "{kind} {name} declared as external, but could not be found: create it with '{kind} create {name}'"
     ))
 }
 
@@ -204,7 +204,7 @@ fn unequal<const N: usize>(keys: [(&'static str, bool); N]) -> Vec<&'static str>
     keys.into_iter().filter(|it| !it.1).map(|it| it.0).collect()
 }
 
-/// What the file leaves open fits, and so does another spelling of an address.
+/// An unset value matches anything, and different spellings of one address match.
 fn fits(wanted: &str, has: &str) -> bool {
     let address = |text: &str| {
         let (address, length) = text.split_once('/').unwrap_or((text, ""));

@@ -1,4 +1,4 @@
-//! A plan for people: a line for each thing.
+//! Prints a plan for the user, with one line per object.
 
 use std::fmt;
 

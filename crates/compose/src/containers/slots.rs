@@ -8,31 +8,31 @@ use super::{
 };
 use crate::{Error, Project, Remarks};
 
-/// More replicas on one host are a slip of the hand.
+/// More replicas than this on one host are assumed to be a typo.
 const MAX_REPLICAS: u64 = 10_000;
-const UNFINISHED: &str = "it is left from an unfinished update";
+const UNFINISHED: &str = "it is left over from an unfinished update";
 const ORDER: &str = "deploy.update_config.order";
 
 pub(super) struct Slots<'a> {
     pub(super) project: &'a Project,
     pub(super) template: &'a Template,
     pub(super) found: &'a Found,
-    pub(super) wishes: &'a Wishes,
+    pub(super) options: &'a Wishes,
 }
 
 impl Slots<'_> {
-    /// The services that it depends on are in the plan already.
+    /// Plans the service. Its dependencies must already be in the plan.
     pub(super) fn plan(&self, plan: &mut Plan) -> Result<(), Error> {
         let mut slots: BTreeMap<u64, Vec<&Existing>> = BTreeMap::new();
         for container in self.replicas_of(&self.template.name) {
             slots.entry(container.number()).or_default().push(container);
         }
         let count = match slots.len() {
-            count @ 1.. if self.wishes.keep_scale => count,
+            count @ 1.. if self.options.keep_scale => count,
             _ => self.count(plan)?,
         };
         let mut slots = Vec::from_iter(slots);
-        // The outdated ones go first, then the highest numbers.
+        // Outdated containers are removed first, then those with the highest numbers.
         slots
             .sort_by_cached_key(|(_, all)| all.iter().all(|it| !self.reasons(it, plan).is_empty()));
         let surplus = slots
@@ -86,7 +86,7 @@ impl Slots<'_> {
                 .ports
                 .iter()
                 .find_map(networks::fixed)
-                .filter(|_| !self.wishes.no_start)
+                .filter(|_| !self.options.no_start)
             {
                 let name = &self.template.name;
                 let why = format!(
@@ -98,7 +98,7 @@ impl Slots<'_> {
         Ok(usize::try_from(count).unwrap_or_default())
     }
 
-    /// `all` are several when an update was interrupted.
+    /// Plans one replica. `all` has several containers if an update was interrupted.
     fn step(&self, number: u64, mut all: Vec<&Existing>, plan: &mut Plan) -> Step {
         let name = container_name(self.project, self.template, number);
         let mut step = Step {
@@ -144,7 +144,7 @@ impl Slots<'_> {
             .depends_on
             .iter()
             .find(|(other, how)| {
-                // A namespace ends with the run of its owner.
+                // A namespace is destroyed when its owner exits.
                 let is_inside = instance::namespaces(&self.template.service).any(|it| it == *other);
                 plan.steps
                     .get(*other)
@@ -155,7 +155,7 @@ impl Slots<'_> {
                             how.restart || is_inside
                         }
                         Action::Start if is_inside => true,
-                        // An earlier `up` has got no further than to the other one.
+                        // An earlier `up` was interrupted after it had handled the dependency.
                         _ => step.old.iter().any(|it| {
                             let is_replacement = !it.label(labels::REPLACE).is_empty();
                             (how.restart && is_replacement && it.created_at > old.started_at)
@@ -166,15 +166,15 @@ impl Slots<'_> {
                     })
             });
         match (old.summary.state.as_str(), renewed) {
-            _ if self.wishes.no_start => (Action::Keep, Vec::new()),
+            _ if self.options.no_start => (Action::Keep, Vec::new()),
             (state, _) if !old.is_up() => (Action::Start, vec![format!("it is {state}")]),
-            (_, Some((other, _))) => (Action::Restart, vec![format!("{other} starts anew")]),
+            (_, Some((other, _))) => (Action::Restart, vec![format!("{other} is starting again")]),
             ("paused", _) => (Action::Unpause, Vec::new()),
             _ => (Action::Keep, Vec::new()),
         }
     }
 
-    /// Why a container cannot stay.
+    /// The reasons why a container must be replaced.
     fn reasons(&self, old: &Existing, plan: &Plan) -> Vec<String> {
         let Template {
             name,
@@ -183,20 +183,23 @@ impl Slots<'_> {
             ..
         } = self.template;
         let is_half_made = old.summary.state == "created" && !old.other_files.is_empty();
-        if self.wishes.no_recreate && !is_half_made {
+        if self.options.no_recreate && !is_half_made {
             return Vec::new();
         }
-        if self.wishes.forced.contains(name) {
-            return vec!["it is asked for".to_owned()];
+        if self.options.forced.contains(name) {
+            return vec!["recreation was requested".to_owned()];
         }
         if old.label(labels::FIELDS).is_empty() {
-            return vec!["another tool made it".to_owned()];
+            return vec!["another tool created it".to_owned()];
         }
         let mut reasons = Vec::new();
         let keys = fingerprint::changes(self.template, old);
         let image = self.found.images.get(&request.config.image);
         if !keys.contains("image") && image.is_none_or(|it| it.id != old.summary.image_id) {
-            reasons.push(format!("{} is another image now", request.config.image));
+            reasons.push(format!(
+                "{} now refers to a different image",
+                request.config.image
+            ));
         }
         if !keys.contains("networks") {
             for network in request.networking_config.endpoints_config.keys() {
@@ -206,7 +209,7 @@ impl Slots<'_> {
                     .get(network)
                     .map_or(network, |it| &it.name);
                 if plan.networks.iter().any(|it| it.request.name == *network) {
-                    reasons.push(format!("network {network} is made anew"));
+                    reasons.push(format!("network {network} is being recreated"));
                 } else if !old.is_on(known) {
                     reasons.push(format!("it is not on network {network}"));
                 }
@@ -228,8 +231,8 @@ impl Slots<'_> {
             }
         }
         let directory = old.label(labels::DIRECTORY);
-        if self.wishes.adopt && directory != self.project.directory {
-            reasons.push(format!("it was made in {directory}"));
+        if self.options.adopt && directory != self.project.directory {
+            reasons.push(format!("it was created in {directory}"));
         }
         if old.summary.state == "dead" {
             reasons.push("it is dead".to_owned());
@@ -251,7 +254,7 @@ impl Slots<'_> {
             .iter()
             .any(|it| it.order == "start-first");
         if !is_asked
-            || self.wishes.no_start
+            || self.options.no_start
             || old.summary.state != "running"
             || is_one_shot(self.project, name)
         {
@@ -282,7 +285,7 @@ impl Slots<'_> {
             (moves, "a port moves to another address of the host"),
             (
                 plan.networks.iter().any(|it| old.is_on(&it.request.name)),
-                "its network is made anew",
+                "its network is being recreated",
             ),
         ];
         let mut remarks = self.remarks(plan);
@@ -296,7 +299,7 @@ impl Slots<'_> {
                 .get(it)
                 .is_some_and(|it| it.driver == "overlay")
         }) {
-            remarks.warn(ORDER, "on an overlay network the service's name leads to the new container before it is ready");
+            remarks.warn(ORDER, "on an overlay network the service's name resolves to the new container before it is ready");
         }
         true
     }

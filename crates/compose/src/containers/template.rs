@@ -1,4 +1,4 @@
-//! What all containers of a service have in common.
+//! The settings that all containers of a service have in common.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +9,20 @@ use crate::{Error, Files, Healthcheck, Project, Remarks, Service, Variables, War
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// A service as the daemon takes it.
+/// A service, converted to the daemon's request format.
 #[derive(Clone)]
 pub struct Template {
     /// The service's name.
     pub name: String,
     /// The service.
     pub service: Service,
-    /// It still names other services where the daemon wants containers.
+    /// The create request. It still names other services where the daemon expects containers.
     pub request: CreateRequest,
-    /// What is copied into a container before its start.
+    /// The files that are copied into a container before it starts.
     pub files: Vec<File>,
 }
 
-/// By the names of their services.
+/// Templates by service name.
 pub type Templates = BTreeMap<String, Template>;
 
 /// Converts all enabled services.
@@ -56,7 +56,7 @@ pub fn templates(
     Ok(all)
 }
 
-/// `NAME=VALUE`; a name alone takes the image's variable away.
+/// Formats variables as `NAME=VALUE`. A name alone unsets the image's variable.
 pub fn variables(variables: &Variables) -> Vec<String> {
     let one = |(name, value): (&String, &Option<String>)| match value {
         Some(value) => format!("{name}={value}"),
@@ -65,12 +65,12 @@ pub fn variables(variables: &Variables) -> Vec<String> {
     variables.iter().map(one).collect()
 }
 
-/// An empty word takes the image's entry point away.
+/// Converts an entrypoint. A single empty string clears the image's entrypoint.
 pub fn entrypoint(words: Vec<String>) -> StrSlice {
     StrSlice(list(words).unwrap_or_else(|| vec![String::new()]))
 }
 
-/// The keys that stand for themselves.
+/// Converts the keys that map directly to request fields.
 fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, Error> {
     #[rustfmt::skip]
     let Service {
@@ -89,7 +89,7 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         tmpfs: _, volumes: _, configs: _, secrets: _, expose: _, mac_address: _, network_mode: _, networks: _, ports: _,
         // In `instance` and the plan.
         container_name: _, external_links: _, links: _, volumes_from: _, pre_start: _, scale: _,
-        // The client's.
+        // Handled by the client.
         attach: _, build: _, depends_on: _, develop: _, platform: _, post_start: _, pre_stop: _, profiles: _,
         pull_policy: _, pull_refresh_after: _, extensions: _,
     } = service.clone();
@@ -100,17 +100,17 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
     remarks.refuse(
         "models",
         &models,
-        "there is no runner of models; run one as a service",
+        "there is no model runner; run one as a service",
     )?;
     remarks.refuse(
         "provider",
         &provider,
-        "providers are not built; give the service an image",
+        "providers are not supported; give the service an image",
     )?;
     remarks.refuse(
         "use_api_socket",
         &use_api_socket,
-        "it is not built; mount the daemon's socket under volumes",
+        "it is not supported; mount the daemon's socket under volumes",
     )?;
     let windows = "it is for Windows";
     remarks.ignore("credential_spec", &credential_spec, windows);
@@ -227,7 +227,7 @@ fn security(
                     .text(&path)?
                     .ok_or_else(|| format!("there is no file {path}"))?;
                 let profile: serde_json::Value = serde_json::from_str(&text)
-                    .map_err(|why| format!("{path} is no JSON: {why}"))?;
+                    .map_err(|why| format!("{path} is not valid JSON: {why}"))?;
                 options.push(format!("seccomp={profile}"));
             }
             _ => options.push(option.clone()),

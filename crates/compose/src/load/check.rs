@@ -1,4 +1,4 @@
-//! Whether the parts of a project fit together.
+//! Consistency checks of a project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use crate::{Error, Project, SecretOrConfig, Service};
 /// The key below an entry, and what is wrong with it.
 type Verdict = Result<(), (&'static str, String)>;
 
-/// `root` gives the lines.
+/// Checks the project. `root` supplies the line numbers for errors.
 pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
-    let placed = |section: &str, name: &str, verdict: Verdict| {
+    let located = |section: &str, name: &str, verdict: Verdict| {
         verdict.map_err(|(key, why)| {
             let path: Vec<&str> = [section, name]
                 .into_iter()
@@ -26,7 +26,7 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
     };
     let mut containers = BTreeMap::new();
     for (name, service) in &project.services {
-        placed(
+        located(
             "services",
             name,
             alone(service)
@@ -36,18 +36,18 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
         if !service.container_name.is_empty()
             && let Some(other) = containers.insert(&service.container_name, name)
         {
-            placed(
+            located(
                 "services",
                 name,
                 Err((
                     "container_name",
-                    format!("the service {other:?} has that name already"),
+                    format!("the service {other:?} already uses that name"),
                 )),
             )?;
         }
     }
     if let Some(cycle @ [first, ..]) = cycle(project).as_deref() {
-        placed(
+        located(
             "services",
             first,
             Err((
@@ -62,14 +62,14 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
             "content",
             "a secret does not belong in this file: use file or environment",
         );
-        placed(
+        located(
             "secrets",
             name,
             inline.and(source(secret, "file, environment and external")),
         )?;
     }
     for (name, config) in &project.configs {
-        placed(
+        located(
             "configs",
             name,
             source(config, "file, environment, content and external"),
@@ -78,8 +78,8 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
     for (name, it) in &project.volumes {
         let is_described =
             !(it.driver.is_empty() && it.driver_opts.is_empty() && it.labels.is_empty());
-        let why = "it is made elsewhere, and takes no driver, driver_opts or labels";
-        placed(
+        let why = "an external volume cannot have a driver, driver_opts or labels";
+        located(
             "volumes",
             name,
             forbid(it.external && is_described, "external", why),
@@ -126,7 +126,7 @@ fn alone(it: &Service) -> Verdict {
     forbid(
         !it.container_name.is_empty() && it.replicas() > 1,
         "container_name",
-        "several replicas cannot have one name",
+        "several replicas cannot share one name",
     )?;
     forbid(
         it.scale
@@ -138,7 +138,7 @@ fn alone(it: &Service) -> Verdict {
     forbid(
         it.ports.iter().any(|it| it.target == 0),
         "ports",
-        "0 is no port of a container",
+        "0 is not a valid container port",
     )?;
     let resources = &it.deploy.resources;
     for (key, old, other, new) in [
@@ -181,7 +181,11 @@ fn alone(it: &Service) -> Verdict {
         let lacks = !it.platform.is_empty()
             && !build.platforms.is_empty()
             && !build.platforms.contains(&it.platform);
-        forbid(lacks, "build.platforms", "must have the service's platform")?;
+        forbid(
+            lacks,
+            "build.platforms",
+            "must include the service's platform",
+        )?;
     }
     for watch in &it.develop.watch {
         let (key, action) = ("develop.watch", &watch.action);
@@ -252,7 +256,7 @@ fn defined<'a, T>(
     let mut hint = suggestion(name, known.keys().map(String::as_str));
     if hint.is_empty() {
         let path = if kind == "volume" {
-            ", or begin a path with ./"
+            ", or start a path with ./"
         } else {
             ""
         };
@@ -318,24 +322,24 @@ fn references(project: &Project, it: &Service) -> Verdict {
         return Err((
             "depends_on",
             format!(
-                "the service {name} is disabled: enable the profile {profiles}, or say `required: false`"
+                "the service {name} is disabled: enable the profile {profiles}, or set `required: false`"
             ),
         ));
     }
     defined("depends_on", "service", required(), &project.services)
 }
 
-/// Each service that has no place in the order waits for another such.
+/// Finds a dependency cycle. Each service that cannot be ordered depends on another such service.
 fn cycle(project: &Project) -> Option<Vec<&str>> {
     let ordered: BTreeSet<&str> = project.in_order().into_iter().collect();
     let is_stuck =
         |name: &&String| project.services.contains_key(*name) && !ordered.contains(name.as_str());
-    let (mut way, mut name) = (Vec::new(), project.services.keys().find(is_stuck)?);
+    let (mut chain_so_far, mut name) = (Vec::new(), project.services.keys().find(is_stuck)?);
     loop {
-        let start = way.iter().position(|it| it == name);
-        way.push(name.as_str());
+        let start = chain_so_far.iter().position(|it| it == name);
+        chain_so_far.push(name.as_str());
         if let Some(start) = start {
-            return Some(way.split_off(start));
+            return Some(chain_so_far.split_off(start));
         }
         name = project
             .services

@@ -1,5 +1,5 @@
-//! What files leave unsaid, and what one value alone can have wrong. It comes after the merge, where a default would
-//! take the place of what an earlier file said.
+//! Fills in defaults and validates individual values. This runs after the merge, because a default would otherwise
+//! override a value from an earlier file.
 
 use core::net::IpAddr;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ pub(super) fn fill(root: &mut Node, base: Option<&str>, is_stack: bool) -> Resul
         let done = match path {
             ["services" | "volumes" | "secrets" | "configs", name] => check_name(name),
             ["services", _, key @ ..] => of_service(key, node, is_stack),
-            // The daemon would refuse it only when the old network is gone.
+            // The daemon would refuse an invalid value only after the old network has been removed.
             ["networks", _, "ipam", "config", _, key] => {
                 check_pool(key, node.text().unwrap_or_default())
             }
@@ -24,7 +24,7 @@ pub(super) fn fill(root: &mut Node, base: Option<&str>, is_stack: bool) -> Resul
     })
 }
 
-/// Apart from the rest, since an included project has a directory of its own.
+/// Fills in build contexts. This is a separate step because an included project has its own directory.
 pub(super) fn fill_contexts(root: &mut Node, base: Option<&str>) {
     let Ok(()) = root.walk::<Infallible>(&[], &mut |path, node| {
         if matches!(path, ["services", _, "build"]) && !node.is_null() {
@@ -34,7 +34,7 @@ pub(super) fn fill_contexts(root: &mut Node, base: Option<&str>) {
     });
 }
 
-/// Also where a variable left nothing.
+/// Sets a key that is missing, or that interpolation left empty.
 fn fill_text(node: &mut Node, key: &str, text: &str) {
     if node
         .get(key)
@@ -51,7 +51,7 @@ fn check_name(name: &str) -> Result<(), String> {
             .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
     {
         true => Ok(()),
-        false => Err("a name has letters, digits and . _ - only".to_owned()),
+        false => Err("a name may contain only letters, digits and . _ -".to_owned()),
     }
 }
 
@@ -97,7 +97,7 @@ fn of_service(key: &[&str], node: &mut Node, is_stack: bool) -> Result<(), Strin
         (["gpus", _] | ["deploy", .., "devices", _], _) if !node.has("device_ids") => {
             node.fill("count", Value::bare(-1))
         }
-        // In a cluster, a task on the wrong node must not begin anew with an empty directory.
+        // In a cluster, a task on the wrong node must not start over with an empty directory.
         (["volumes", _, "bind"], _) => node.fill("create_host_path", Value::bare(!is_stack)),
         (["ports", _, "published"], Some(text)) => _ = range(text)?,
         (["expose", _], Some(text)) => _ = range(text.split_once('/').map_or(text, |it| it.0))?,

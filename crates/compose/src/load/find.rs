@@ -39,7 +39,7 @@ impl Loader<'_> {
             .filter(|it| !it.is_empty())
     }
 
-    /// What flags gave, or else what a variable lists.
+    /// The values given by flags, or else the list in `variable`.
     pub(super) fn given_or(
         &self,
         given: &[String],
@@ -56,7 +56,7 @@ impl Loader<'_> {
         }
     }
 
-    /// A `.env` may name the files, and their directory may have another one.
+    /// Finds the project's files. A `.env` may name them, and their directory may contain another `.env`.
     pub(super) fn find(&mut self) -> Result<(), Error> {
         let options = self.options;
         let here = &options.working_directory;
@@ -98,7 +98,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// `outer` over the variables of the named files, or else of the directory's `.env`; and which files those were.
+    /// Reads the named files, or else the directory's `.env`, with `outer` taking precedence. Also returns the paths
+    /// read.
     pub(super) fn variables(
         &mut self,
         named: &[String],
@@ -134,11 +135,11 @@ impl Loader<'_> {
         let mut directory = start.to_owned();
         loop {
             if let Some(file) = self.first_of(&directory, NAMES) {
-                // That file is how people say what is for their own machine only.
+                // The override file usually holds settings for the user's own machine.
                 let more = self.first_of(&directory, OVERRIDES);
                 if let Some(about) = more.clone().filter(|_| self.options.is_stack) {
                     let message =
-                        "ignored: a stack takes it only when it is named with -c".to_owned();
+                        "ignored: a stack uses it only when it is named with -c".to_owned();
                     self.warnings.push(Warning { about, message });
                     return Ok(vec![file]);
                 }
@@ -159,15 +160,15 @@ impl Loader<'_> {
         let first = found.next()?;
         self.warnings.extend(found.map(|about| Warning {
             about,
-            message: format!("ignored: {first} comes first"),
+            message: format!("ignored: {first} takes precedence"),
         }));
         Some(first)
     }
 
-    /// The name is known before all else, since files use it as a variable.
+    /// Determines the project name. This comes first, because files use the name as a variable.
     pub(super) fn name(&mut self, documents: &[Node]) -> Result<(), Error> {
         let given = self.options.name.as_deref().filter(|it| !it.is_empty());
-        // Only `deploy` names a stack, and what `config` prints must serve for any name.
+        // Only `deploy` names a stack, and the output of `config` must work for any name.
         if self.options.is_stack && given.is_none() {
             return Ok(());
         }
@@ -175,7 +176,7 @@ impl Loader<'_> {
             Some(name) if self.options.is_stack || name == normal_name(name) => name.to_owned(),
             Some(name) => {
                 return Err(Error::new(format!(
-                    "invalid project name {name:?}: use small letters, digits, - and _, with a letter or a digit first"
+                    "invalid project name {name:?}: use lowercase letters, digits, - and _, with a letter or a digit first"
                 )));
             }
             None => self.own_name(documents)?,
@@ -194,7 +195,7 @@ impl Loader<'_> {
             let name = expand(
                 &String::read(node, "name")?,
                 &look_up,
-                &node.place,
+                &node.location,
                 &mut self.warnings,
             );
             written = name.map_err(|why| node.error("name", why))?;
@@ -205,7 +206,7 @@ impl Loader<'_> {
         let name = names.into_iter().find(|it| !it.is_empty());
         name.ok_or_else(|| {
             Error::new(format!(
-                "the directory {directory} gives the project no name: give one with -p or `name:`"
+                "cannot derive a project name from the directory {directory}: set one with -p or `name:`"
             ))
         })
     }

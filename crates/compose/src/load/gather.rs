@@ -1,9 +1,9 @@
-//! Many documents as one tree: variables, `include` and `extends`.
+//! Combines documents into one tree, resolving variables, `include` and `extends`.
 
 use std::sync::Arc;
 
 use super::find::local;
-use super::long::Lengthener;
+use super::long::Normalizer;
 use super::{Loader, defaults, merge, text};
 use crate::interpolate::expand;
 use crate::paths::{join, parent};
@@ -12,10 +12,10 @@ use crate::schema::*;
 use crate::yaml::{self, Node, Tag, Value};
 use crate::{Error, Project, Service, Texts};
 
-/// `include`s and `extends` within each other; following them is recursive.
-const LONGEST_TRAIL: usize = 32;
-/// Readings of files for one project: files that each include the next twice make billions.
-const MOST_FILES: usize = 4096;
+/// The nesting limit of `include` and `extends`, which are followed recursively.
+const MAX_NESTING: usize = 32;
+/// The limit of file reads per project. Files that each include the next one twice would cause billions.
+const MAX_FILES: usize = 4096;
 
 record! {
     /// One entry of `include`.
@@ -34,7 +34,7 @@ impl Project {
 }
 
 impl Service {
-    /// The keys that the loader works into others.
+    /// The keys that the loader folds into other keys.
     pub const WORKED_IN: &[&str] = &["extends", "env_file", "label_file", "cgroupns_mode"];
 }
 
@@ -43,9 +43,9 @@ impl Loader<'_> {
         let mut documents = Vec::new();
         for path in paths {
             self.files_read += 1;
-            if self.files_read > MOST_FILES {
+            if self.files_read > MAX_FILES {
                 return Err(Error::new(format!(
-                    "the project reads more than {MOST_FILES} files"
+                    "the project reads more than {MAX_FILES} files"
                 )));
             }
             let name = if path == "-" { "standard input" } else { path };
@@ -78,7 +78,7 @@ impl Loader<'_> {
                     .iter()
                     .zip(list.items())
                 {
-                    // Of two that name the same, the first has the last word.
+                    // If two includes define the same thing, the first one wins.
                     let tree = self.include(include, node, directory, variables)?;
                     let earlier = std::mem::replace(&mut included, tree);
                     merge::apply(&mut included, earlier);
@@ -120,10 +120,10 @@ impl Loader<'_> {
         }
         check_keys(document, "the top level", Project::KEYS)?;
         document.take("name");
-        // Docker's stacks asked for it until lately, so their files have it with reason.
+        // Docker's stacks required `version` until recently, so stack files get no warning for it.
         if let Some(version) = document.take("version").filter(|_| !self.options.is_stack) {
             let warning = version
-                .place
+                .location
                 .warning("the key `version` is obsolete and ignored: remove it");
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
@@ -135,20 +135,20 @@ impl Loader<'_> {
                 let text = expand(
                     text,
                     &|name| variables.get(name).cloned(),
-                    &node.place,
+                    &node.location,
                     &mut self.warnings,
                 );
                 node.value = Value::Text(text.map_err(|why| node.error(&path.join("."), why))?);
             }
             Ok::<_, Error>(())
         })?;
-        Lengthener {
+        Normalizer {
             base: self.base(directory),
             variables,
             is_raw,
             warnings: &mut self.warnings,
         }
-        .lengthen(document)
+        .normalize(document)
     }
 
     fn enter(&mut self, step: String, node: &Node, path: &str) -> Result<(), Error> {
@@ -158,8 +158,8 @@ impl Loader<'_> {
                 format!("a cycle: {} -> {step}", self.trail.join(" -> ")),
             ));
         }
-        if self.trail.len() == LONGEST_TRAIL {
-            return Err(node.error(path, format!("nested deeper than {LONGEST_TRAIL} levels")));
+        if self.trail.len() == MAX_NESTING {
+            return Err(node.error(path, format!("nested deeper than {MAX_NESTING} levels")));
         }
         self.trail.push(step);
         Ok(())
@@ -177,12 +177,12 @@ impl Loader<'_> {
             project_directory,
             env_file,
         } = include;
-        let placed = |why: Error| node.error("include", why);
+        let located = |why: Error| node.error("include", why);
         let paths = path
             .iter()
             .map(|it| local(from, it))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(placed)?;
+            .map_err(located)?;
         let first = paths
             .first()
             .ok_or_else(|| node.error("include", "needs a path"))?;
@@ -193,13 +193,13 @@ impl Loader<'_> {
         let env_files: Vec<String> = env_file.iter().map(|it| join(from, it)).collect();
         let (variables, _) = self
             .variables(&env_files, &directory, outer)
-            .map_err(placed)?;
+            .map_err(located)?;
         self.enter(first.clone(), node, "include")?;
-        let documents = self.documents(&paths).map_err(placed)?;
+        let documents = self.documents(&paths).map_err(located)?;
         let mut tree = self.gather(documents, &directory, &variables)?;
         self.trail.pop();
         defaults::fill_contexts(&mut tree, self.base(&directory));
-        // Its secrets and the files of its services may name them. The innermost project comes first here.
+        // The included project's secrets and env files may use its variables. The innermost project wins.
         let variables = Arc::new(variables);
         for section in ["services", "secrets", "configs"] {
             for (name, _) in tree.get(section).into_iter().flat_map(Node::entries) {
@@ -213,7 +213,7 @@ impl Loader<'_> {
         Ok(tree)
     }
 
-    /// A service over the one that it extends, which without a file is in one of the maps `known`.
+    /// Merges a service over the one that it extends. Without a file, that one is looked up in `known`.
     fn extend(
         &mut self,
         name: &str,
@@ -233,7 +233,7 @@ impl Loader<'_> {
             service: wanted,
             file,
         } = Extends::read(&node, &path)?;
-        self.enter(format!("{name} ({})", node.place), &node, &path)?;
+        self.enter(format!("{name} ({})", node.location), &node, &path)?;
         let mut other = Node::default();
         let (mut known, mut directory) = (known.to_vec(), directory.to_owned());
         if !file.is_empty() {
@@ -261,7 +261,7 @@ impl Loader<'_> {
         let mut base = self.extend(&wanted, base.clone(), &known, &directory, variables)?;
         self.trail.pop();
         merge::settle(&mut base, &["services", name]);
-        (base.place, base.tag) = (service.place.clone(), std::mem::take(&mut service.tag));
+        (base.location, base.tag) = (service.location.clone(), std::mem::take(&mut service.tag));
         merge::merge(&mut base, service, &["services", name]);
         Ok(base)
     }

@@ -1,4 +1,4 @@
-//! Gives each key of a document its one long form, and makes its paths absolute.
+//! Converts each key of a document to its canonical long form, and makes paths absolute.
 
 use super::short;
 use crate::paths::{is_address, join};
@@ -6,20 +6,20 @@ use crate::schema::Field;
 use crate::yaml::{Node, Value};
 use crate::{Condition, Error, ExtraHost, Texts, Warning};
 
-/// Modes that programs write as decimal numbers, and that could be read as octal ones.
+/// Modes that tools write as decimal numbers, although they could be misread as octal.
 const USUAL_MODES: [u32; 6] = [0o400, 0o555, 0o640, 0o644, 0o777, 0o1777];
 
-pub(super) struct Lengthener<'a> {
-    /// Where relative paths begin.
+pub(super) struct Normalizer<'a> {
+    /// The base directory of relative paths.
     pub(super) base: Option<&'a str>,
     pub(super) variables: &'a Texts,
-    /// Variables are not replaced, so a text with one cannot be taken apart.
+    /// Whether interpolation is off, in which case a text that contains a variable cannot be parsed.
     pub(super) is_raw: bool,
     pub(super) warnings: &'a mut Vec<Warning>,
 }
 
-impl Lengthener<'_> {
-    pub(super) fn lengthen(&mut self, document: &mut Node) -> Result<(), Error> {
+impl Normalizer<'_> {
+    pub(super) fn normalize(&mut self, document: &mut Node) -> Result<(), Error> {
         document.walk(&[], &mut |path, node| match path {
             ["services", _, key @ ..] => self.of_service(key, node, &path.join(".")),
             _ => self.of_project(path, node),
@@ -46,7 +46,7 @@ impl Lengthener<'_> {
     }
 
     fn of_service(&mut self, key: &[&str], node: &mut Node, path: &str) -> Result<(), Error> {
-        // Hooks have these keys of a service, and builds those.
+        // Hooks and builds each share some keys with a service.
         let key = match key {
             ["post_start" | "pre_start" | "pre_stop", _, rest @ ..]
             | ["develop", "watch", _, "exec", rest @ ..]
@@ -99,7 +99,7 @@ impl Lengthener<'_> {
             (["depends_on"], _) => {
                 let is_list = matches!(node.value, Value::List(_));
                 pairs(node, path)?;
-                // A list says the condition, too, over that of an earlier file.
+                // The list form also sets the condition, overriding that of an earlier file.
                 if let (true, Value::Map(entries)) = (is_list, &mut node.value) {
                     for (_, it) in entries.iter_mut().filter(|it| it.1.is_null()) {
                         it.value = Value::Map(Vec::new());
@@ -151,7 +151,7 @@ impl Lengthener<'_> {
                 if let Some(text) = text {
                     let warn = &mut |why| {
                         self.warnings
-                            .push(node.place.warning(format!("{path}: {why}")))
+                            .push(node.location.warning(format!("{path}: {why}")))
                     };
                     node.value =
                         short::mount(node, text, warn).map_err(|why| node.error(path, why))?;
@@ -164,7 +164,7 @@ impl Lengthener<'_> {
                 node.value = Value::Text(join("/", text))
             }
             (["secrets" | "configs", _, "mode"] | ["volumes", _, "tmpfs", "mode"], _) => {
-                self.doubt_mode(node, path)
+                self.warn_of_decimal_mode(node, path)
             }
             _ => {}
         }
@@ -205,9 +205,9 @@ impl Lengthener<'_> {
             .find(|it| ["&&", "||", "|", ">", ">>"].contains(&it.as_str()))
         {
             let why = format!(
-                "{path}: no shell reads this, so {word} is an argument like any other: write sh -c '...'"
+                "{path}: this is not run by a shell, so {word} is an ordinary argument: write sh -c '...'"
             );
-            self.warnings.push(node.place.warning(why));
+            self.warnings.push(node.location.warning(why));
         }
         node.value = list(node, words);
         Ok(())
@@ -226,7 +226,7 @@ impl Lengthener<'_> {
         Ok(())
     }
 
-    fn doubt_mode(&mut self, node: &Node, path: &str) {
+    fn warn_of_decimal_mode(&mut self, node: &Node, path: &str) {
         if let Value::Bare(text) = &node.value
             && !text.starts_with('0')
             && !text.contains(['8', '9'])
@@ -236,7 +236,7 @@ impl Lengthener<'_> {
             let why = format!(
                 "{path}: {text} is a decimal number, the mode 0{mode:o}; did you mean 0{text}?"
             );
-            self.warnings.push(node.place.warning(why));
+            self.warnings.push(node.location.warning(why));
         }
     }
 }
@@ -250,35 +250,35 @@ fn list(at: &Node, texts: impl IntoIterator<Item = impl Into<String>>) -> Value 
     )
 }
 
-/// `x` is `{key: x}`.
+/// Converts `x` to `{key: x}`.
 fn nest(node: &mut Node, key: &str) {
     if node.text().is_some() {
         node.nest(key);
     }
 }
 
-/// `x` is `[x]`.
+/// Converts `x` to `[x]`.
 fn enlist(node: &mut Node) {
     if let Some(text) = node.text() {
         node.value = list(node, Some(text).filter(|it| !it.is_empty()));
     }
 }
 
-/// `[a=1, b]` is `{a: "1", b: null}`.
+/// Converts `[a=1, b]` to `{a: "1", b: null}`.
 fn pairs(node: &mut Node, path: &str) -> Result<(), Error> {
     let Value::List(items) = &node.value else {
         return Ok(());
     };
     let mut map = node.here(Value::Map(Vec::new()));
     for item in items {
-        let why = "an entry of this list must be one text: leave out the dashes to write `name: value`, or put it in quotes";
+        let why = "an entry of this list must be a string: omit the dashes to write `name: value`, or put it in quotes";
         let text = item.text().ok_or_else(|| item.error(path, why))?;
         match text
             .split_once('=')
             .map_or((text, Value::Null), |(key, value)| {
                 (key, Value::text(value))
             }) {
-            // What `${V:+A=1}` leaves.
+            // The empty entry that `${V:+A=1}` leaves.
             ("", Value::Null) => {}
             ("", _) => return Err(item.error(path, "there is no name before the =")),
             (key, value) => map.set(
@@ -294,7 +294,7 @@ fn pairs(node: &mut Node, path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// `{a: [1, 2], b: null}` is `[a=1, a=2, b]`.
+/// Converts `{a: [1, 2], b: null}` to `[a=1, a=2, b]`.
 fn unpair(node: &mut Node, path: &str) -> Result<(), Error> {
     let Value::Map(entries) = &mut node.value else {
         return Ok(());
@@ -315,7 +315,7 @@ fn unpair(node: &mut Node, path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The old `external: {name: x}`.
+/// Converts the legacy form `external: {name: x}`.
 fn external_name(node: &mut Node, path: &str) -> Result<(), Error> {
     if let Some([(key, name)]) = node.get("external").map(Node::entries)
         && key == "name"

@@ -1,4 +1,4 @@
-//! One tree over another, both in their long forms.
+//! Merges one tree over another. Both are in their long forms.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -7,13 +7,13 @@ use crate::paths::join;
 use crate::schema::*;
 use crate::yaml::{Node, Tag, Value};
 
-/// A document over those before.
+/// Merges a document over the earlier ones.
 pub(super) fn apply(base: &mut Node, over: Node) {
     merge(base, over, &[]);
     settle(base, &[]);
 }
 
-/// Tags stay: those of a service that extends another one are also meant for earlier files.
+/// Merges `over` into `base`. Tags are kept, because those of an extending service also apply to earlier files.
 pub(super) fn merge(base: &mut Node, mut over: Node, path: &[&str]) {
     let is_replaced = match path {
         ["services", _, "command" | "entrypoint"]
@@ -32,7 +32,7 @@ pub(super) fn merge(base: &mut Node, mut over: Node, path: &[&str]) {
         }
         _ => false,
     };
-    // In development it is a file, in production the cluster has it.
+    // A secret or config is often a file in development and external in production.
     if matches!(path, ["secrets" | "configs", _])
         && over
             .get("external")
@@ -58,20 +58,20 @@ pub(super) fn merge(base: &mut Node, mut over: Node, path: &[&str]) {
     }
 }
 
-/// Drops what was reset, all tags, and the earlier of two entries of a list that are about the same.
+/// Drops reset values, all tags, and the earlier of two list entries that have the same identity.
 pub(super) fn settle(node: &mut Node, path: &[&str]) {
     let Ok(()) = node.walk::<Infallible>(path, &mut |path, node| {
         node.tag = Tag::Merge;
         match &mut node.value {
             Value::Map(entries) => entries.retain(|it| it.1.tag != Tag::Reset),
             Value::List(items) => {
-                let mut places = BTreeMap::new();
+                let mut indexes = BTreeMap::new();
                 for item in std::mem::take(items)
                     .into_iter()
                     .filter(|it| it.tag != Tag::Reset)
                 {
                     let at =
-                        identity(path, &item).map(|it| *places.entry(it).or_insert(items.len()));
+                        identity(path, &item).map(|it| *indexes.entry(it).or_insert(items.len()));
                     match at.and_then(|at| items.get_mut(at)) {
                         Some(earlier) => *earlier = item,
                         None => items.push(item),
@@ -84,7 +84,7 @@ pub(super) fn settle(node: &mut Node, path: &[&str]) {
     });
 }
 
-/// None in lists where repeating says something.
+/// The identity of a list entry, or `None` in lists where duplicates are meaningful.
 fn identity(path: &[&str], item: &Node) -> Option<String> {
     let or = |key, default| {
         Some(item.text_of(key))

@@ -1,8 +1,8 @@
-//! From files to a project.
+//! Loads a project from its files.
 //!
-//! `find` says which files and variables there are. `gather` makes one tree of them: each document gets its variables and
-//! `long` forms first, so that `merge` knows one form of each key. `defaults` fills the tree, `typed` reads it, and `check`
-//! sees that the parts fit.
+//! `find` determines the files and variables. `gather` combines them into one tree. It first interpolates each document
+//! and converts it to `long` forms, so that `merge` handles only one form of each key. `defaults` fills in the tree,
+//! `typed` converts it to the model, and `check` verifies its consistency.
 
 mod check;
 mod defaults;
@@ -18,12 +18,12 @@ pub(crate) use short::range as port_range;
 use crate::yaml::{Node, Value};
 use crate::{Document, Error, Files, Options, Project, Warning};
 
-/// A project, and what its user should be told.
+/// A project, and the warnings for its user.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The project.
     pub project: Project,
-    /// In the order in which they were met.
+    /// The warnings, in the order in which they occurred.
     pub warnings: Vec<Warning>,
 }
 
@@ -45,7 +45,7 @@ pub fn load(options: &Options, files: &dyn Files) -> Result<Loaded, Error> {
     }
 }
 
-/// The files as one, and no more: without defaults, profiles, what `env_file` holds, and a check of the values.
+/// Only merges the files. Skips defaults, profiles, the contents of `env_file`, and validation.
 pub fn merged(options: &Options, files: &dyn Files) -> Result<(Document, Vec<Warning>), Error> {
     let mut loader = Loader::new(options, files);
     let mut root = Node::default();
@@ -64,7 +64,7 @@ pub fn merged(options: &Options, files: &dyn Files) -> Result<(Document, Vec<War
 struct Loader<'a> {
     options: &'a Options,
     files: &'a dyn Files,
-    /// As far as it is known.
+    /// The project as loaded so far.
     project: Project,
     warnings: Vec<Warning>,
     /// The `include`s and `extends` that are being followed.
@@ -109,7 +109,7 @@ impl<'a> Loader<'a> {
         self.gather(documents, &directory, &variables)
     }
 
-    /// Where relative paths begin, unless they are to stay as they are.
+    /// The base directory of relative paths, or `None` if they are left unresolved.
     fn base<'d>(&self, directory: &'d str) -> Option<&'d str> {
         (!self.options.no_path_resolution || directory != self.project.directory)
             .then_some(directory)

@@ -1,11 +1,11 @@
-//! The texts that stand for ports, mounts, devices and commands.
+//! The short syntax of ports, mounts, devices and commands.
 
 use core::ops::RangeInclusive;
 
 use crate::model::PROPAGATIONS;
 use crate::yaml::{Node, Value};
 
-/// A map of the texts that are not empty.
+/// Builds a map from the entries that are not empty.
 fn map(at: &Node, entries: &[(&str, &str)]) -> Node {
     let entries = entries.iter().filter(|it| !it.1.is_empty());
     at.here(Value::Map(
@@ -20,9 +20,7 @@ pub(crate) fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.parse(), last.parse()) {
         (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
-        _ => Err(format!(
-            "{text:?} is no port up to 65535 and no range of them"
-        )),
+        _ => Err(format!("{text:?} is not a valid port or port range")),
     }
 }
 
@@ -95,14 +93,16 @@ pub(super) fn mount(at: &Node, text: &str, warn: &mut dyn FnMut(String)) -> Resu
     for option in options.split_terminator(',') {
         match (kind, option) {
             (_, "ro" | "rw") => mount.set("read_only", at.here(Value::bare(option == "ro"))),
-            // They tune file sharing on a Mac, and ask for no more than Linux always does.
+            // These options tune file sharing on macOS. Linux always provides at least what they request.
             (_, "cached" | "delegated" | "consistent") => {}
             ("volume", "nocopy") => own.fill("nocopy", Value::bare(true)),
             ("bind", "z" | "Z") => own.fill("selinux", Value::text(option)),
             ("bind", _) if PROPAGATIONS.contains(&option) => {
                 own.fill("propagation", Value::text(option))
             }
-            _ => warn(format!("ignored: {option:?} is no option of a {kind}")),
+            _ => warn(format!(
+                "ignored: {option:?} is not a valid option for a {kind}"
+            )),
         }
     }
     mount.set(kind, own);
@@ -135,7 +135,7 @@ pub(super) fn device(at: &Node, text: &str) -> Result<Value, String> {
     .value)
 }
 
-/// The words of a command. Unlike a shell, Compose reads `\n` and `\t` outside of single quotes.
+/// Splits a command into words. Unlike a shell, Compose interprets `\n` and `\t` outside of single quotes.
 pub(super) fn words(text: &str) -> Result<Vec<String>, String> {
     let (mut quote, mut is_escaped) = (None, false);
     let read = |c| {

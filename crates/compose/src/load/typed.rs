@@ -1,4 +1,4 @@
-//! From the tree to the model: names, what keys imply, profiles, and the files of variables and labels.
+//! Converts the tree to the model: names, implied settings, profiles, and env and label files.
 
 use super::{Loader, text, text_if_any};
 use crate::paths::join;
@@ -79,12 +79,12 @@ impl Loader<'_> {
             if !known().chain(["*", ""]).any(|it| it == name) {
                 self.warnings.push(Warning {
                     about: format!("--profile {name}"),
-                    message: format!("no service has it{}", suggestion(name, known())),
+                    message: format!("no service has this profile{}", suggestion(name, known())),
                 });
             }
         }
         let mut active = self.given_or(&self.options.profiles, "COMPOSE_PROFILES", ",");
-        // As in Docker, the empty name is the profile that is on when no other is.
+        // As in Docker, the profile with the empty name is active when no other is.
         if active.is_empty() {
             active.push(String::new());
         }
@@ -97,7 +97,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// The files of a disabled service need not be there.
+    /// Reads a service's env and label files. Those of a disabled service need not exist.
     fn read_files_of(&mut self, name: &str, node: &Node) -> Result<(), Error> {
         let path = format!("services.{name}");
         let env_files: Vec<EnvFile> = read_key(node, &path, "env_file", Plain)?;
@@ -182,7 +182,7 @@ fn service(mut node: Node, path: &str) -> Result<Service, Error> {
         service.networks.entry("default".to_owned()).or_default();
     }
     if let Some(build) = &mut service.build {
-        // The Dockerfile's own default holds for these.
+        // Arguments without a value keep the Dockerfile's default.
         build.args.retain(|_, value| value.is_some());
     }
     let namespaces = [
@@ -195,7 +195,7 @@ fn service(mut node: Node, path: &str) -> Result<Service, Error> {
         .into_iter()
         .filter_map(|it| it.strip_prefix("service:"));
     let linked = service.links.iter().filter_map(|it| it.split(':').next());
-    let lenders = service
+    let volume_sources = service
         .volumes_from
         .iter()
         .filter(|it| !it.starts_with("container:"))
@@ -203,7 +203,7 @@ fn service(mut node: Node, path: &str) -> Result<Service, Error> {
     for (name, restart) in shared
         .chain(linked)
         .map(|it| (it, true))
-        .chain(lenders.map(|it| (it, false)))
+        .chain(volume_sources.map(|it| (it, false)))
     {
         let implied = Dependency {
             condition: Condition::Started,

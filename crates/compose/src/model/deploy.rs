@@ -4,7 +4,7 @@ use super::*;
 use crate::schema::*;
 
 record! {
-    /// How a service runs in a cluster. Where an older key says the same, the two never differ.
+    /// How a service runs in a cluster. A setting that also has an older key never differs from it.
     Deploy {
         mode: String = OneOf(&["replicated", "global", "replicated-job", "global-job"]),
         replicas: Option<u64>,
@@ -27,13 +27,13 @@ record! {
         order: String = OneOf(&["stop-first", "start-first"]),
     }
 
-    /// What a task may take, and what is kept for it.
+    /// The resource limits and reservations of a task.
     Resources { limits: Limits, reservations: Reservations }
 
-    /// What a task may take.
+    /// The resource limits of a task.
     Limits { cpus: i64 = Cpus, memory: i64 = Size, pids: i64 }
 
-    /// What is kept for a task.
+    /// The resources reserved for a task.
     Reservations {
         cpus: i64 = Cpus,
         memory: i64 = Size,
@@ -41,13 +41,13 @@ record! {
         generic_resources: Vec<GenericResource>,
     }
 
-    /// Something that nodes offer.
+    /// A user-defined resource that nodes offer.
     GenericResource { discrete_resource_spec: DiscreteResource = Always }
 
-    /// So many of a kind.
+    /// A quantity of one kind of resource.
     DiscreteResource { kind: String = Always, value: i64 }
 
-    /// When a task that has ended is replaced.
+    /// When a task that has exited is replaced.
     RestartPolicy {
         condition: String = OneOf(&["none", "on-failure", "any"]),
         delay: Option<i64> = Time,

@@ -1,22 +1,22 @@
-//! What a service is made of.
+//! The component types of a service.
 
 use super::*;
 use crate::schema::*;
 
-/// What another service must have reached.
+/// The state that a dependency must reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// It runs.
+    /// The dependency is running.
     #[default]
     Started,
-    /// Its health check passes.
+    /// The dependency's health check passes.
     Healthy,
-    /// It has ended with 0.
+    /// The dependency has exited with code 0.
     Completed,
 }
 
 impl Condition {
-    /// As files and labels have it.
+    /// The spelling used in files and labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Started => "service_started",
@@ -26,16 +26,16 @@ impl Condition {
     }
 }
 
-/// When a container that has ended is started again.
+/// When a container that has exited is restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
     /// Never.
     No,
     /// Always.
     Always,
-    /// Always, but for one that was stopped by hand.
+    /// Always, unless it was stopped manually.
     UnlessStopped,
-    /// After a failure, so many times; 0 is without end.
+    /// After a failure, up to this many times; 0 means unlimited.
     OnFailure(u64),
 }
 
@@ -48,9 +48,9 @@ pub enum PullPolicy {
     Always,
     /// Never.
     Never,
-    /// It is built instead, each time.
+    /// The image is always built instead.
     Build,
-    /// When the last pull is so many nanoseconds ago.
+    /// When the last pull is at least this many nanoseconds old.
     Every(i64),
 }
 
@@ -59,7 +59,7 @@ pub enum PullPolicy {
 pub struct ExtraHost {
     /// The name.
     pub host: String,
-    /// Without brackets; or `host-gateway`.
+    /// The address without brackets, or `host-gateway`.
     pub address: String,
 }
 
@@ -74,7 +74,7 @@ record! {
         mode: String = OneOf(&["ingress", "host"]),
         host_ip: String,
         target: u16 = Always,
-        /// A port; or a range or nothing, for any free one.
+        /// A port. A range or an empty string selects any free port.
         published: String,
         /// Never empty.
         protocol: String = OneOf(&["tcp", "udp", "sctp"]),
@@ -96,36 +96,36 @@ record! {
         image: ImageOptions,
     }
 
-    /// Of a mount of the type `bind`.
+    /// The options of a `bind` mount.
     BindOptions {
         selinux: String = OneOf(&["z", "Z"]),
         propagation: String = OneOf(PROPAGATIONS),
-        /// Outside of stacks it is set by the short form, and by a `bind` that does not say otherwise.
+        /// Outside of stacks, true by default for the short form and when `bind` is given.
         create_host_path: bool = Always,
         recursive: String = OneOf(&["enabled", "disabled", "writable", "readonly"]),
     }
 
-    /// Of a mount of the type `volume`.
+    /// The options of a `volume` mount.
     VolumeOptions { labels: Texts, nocopy: bool, subpath: String }
 
-    /// Of a mount of the type `tmpfs`.
+    /// The options of a `tmpfs` mount.
     TmpfsOptions { size: i64 = Size, mode: Option<u32> = Mode }
 
-    /// Of a mount of the type `image`.
+    /// The options of an `image` mount.
     ImageOptions { subpath: String }
 
     /// A secret or a config in a container.
     FileUse {
         /// Its key in the project.
         source: String = Always,
-        /// As written: nothing, a name or a path.
+        /// As written: empty, a name or a path.
         target: String,
         uid: String,
         gid: String,
         mode: Option<u32> = Mode,
     }
 
-    /// A service on a network.
+    /// A service's settings on one network.
     Attachment {
         aliases: Vec<String>,
         driver_opts: Texts,
@@ -140,7 +140,7 @@ record! {
 
     /// A health check.
     Healthcheck {
-        /// Empty, or it begins with `CMD`, `CMD-SHELL` or `NONE`.
+        /// Empty, or starts with `CMD`, `CMD-SHELL` or `NONE`.
         test: Vec<String>,
         timeout: i64 = Time,
         interval: i64 = Time,
@@ -150,26 +150,26 @@ record! {
         disable: bool,
     }
 
-    /// Where logs go.
+    /// The log driver and its options.
     Logging { driver: String, options: Texts }
 
-    /// A limit of a process; -1 is none.
+    /// A resource limit of a process; -1 means unlimited.
     Ulimit { soft: i64 = Always, hard: i64 = Always }
 
-    /// A device of the host, or the name of one by CDI. No field is empty.
+    /// A host device, or a CDI device name. No field is empty.
     Device { source: String = Always, target: String, permissions: String }
 
     /// Devices that a driver chooses.
     DeviceRequest {
         capabilities: Vec<String>,
         driver: String,
-        /// -1 is all, which it is unless it or `device_ids` is given.
+        /// -1 means all devices, which is the default unless `device_ids` is given.
         count: i64,
         device_ids: Vec<String>,
         options: Texts,
     }
 
-    /// Shares and limits of disks.
+    /// Block I/O weights and limits.
     Blkio {
         weight: u16,
         weight_device: Vec<DeviceWeight>,
@@ -179,10 +179,10 @@ record! {
         device_write_iops: Vec<DeviceRate>,
     }
 
-    /// A share of one disk.
+    /// The I/O weight on one device.
     DeviceWeight { path: String = Always, weight: u16 }
 
-    /// A limit of one disk.
+    /// The I/O limit on one device.
     DeviceRate { path: String = Always, rate: i64 = Size }
 
     /// A command that runs in the service's container.
@@ -194,9 +194,9 @@ record! {
         environment: Variables,
     }
 
-    /// A container that must end with 0 before the service starts.
+    /// A container that must exit with code 0 before the service starts.
     InitContainer {
-        /// Without one, the service's.
+        /// Defaults to the service's image.
         image: String,
         command: Vec<String>,
         user: String,
@@ -206,10 +206,10 @@ record! {
         per_replica: bool,
     }
 
-    /// What `compose watch` does.
+    /// The settings of `compose watch`.
     Develop { watch: Vec<Watch> }
 
-    /// What follows when files change.
+    /// The action to take when files change.
     Watch {
         /// Absolute.
         path: String = Always,
@@ -222,17 +222,17 @@ record! {
         initial_sync: bool,
     }
 
-    /// An account of Windows.
+    /// A Windows service account.
     CredentialSpec { config: String, file: String, registry: String }
 
-    /// A program that stands in for containers.
+    /// An external command that provides the service instead of containers.
     Provider { r#type: String = Always, options: BTreeMap<String, serde_json::Value> }
 
-    /// How a service is told of a language model.
+    /// The variables that pass a language model to a service.
     ModelUse { endpoint_var: String, model_var: String }
 }
 
-/// How mounts below a bind are passed on.
+/// The mount propagation modes of a bind mount.
 pub(crate) const PROPAGATIONS: &[&str] = &[
     "private", "rprivate", "shared", "rshared", "slave", "rslave",
 ];

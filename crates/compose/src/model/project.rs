@@ -5,36 +5,37 @@ use std::sync::Arc;
 use super::*;
 use crate::schema::*;
 
-/// All files of a project as one. What a service refers to is there, and dependencies have no cycle.
+/// The merged files of a project. Everything that a service references exists, and dependencies have no cycle.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Project {
     /// Its name.
     pub name: String,
-    /// Where relative paths began.
+    /// The base directory of relative paths.
     pub directory: String,
     /// The files that were named or found, as absolute paths; `-` is standard input.
     pub files: Vec<String>,
     /// The files that variables came from, as absolute paths.
     pub env_files: Vec<String>,
-    /// The client's variables over those of `.env`.
+    /// The variables of `.env`, overridden by the client's.
     pub environment: Texts,
-    /// The same over those of the included project that a service, secret or config is from, by keys such as `secrets.token`.
+    /// The variables for a service, secret or config from an included project, by keys such as `secrets.token`: those
+    /// of that project, overridden by `environment`.
     pub included: BTreeMap<String, Arc<Texts>>,
     /// The services that profiles leave enabled.
     pub services: BTreeMap<String, Service>,
-    /// The others. Their containers are no orphans.
+    /// The disabled services. Their containers are not orphans.
     pub disabled: BTreeMap<String, Service>,
-    /// By key, also those that nothing uses.
+    /// Networks by key, including unused ones.
     pub networks: BTreeMap<String, Network>,
-    /// Likewise.
+    /// Volumes by key, including unused ones.
     pub volumes: BTreeMap<String, Volume>,
-    /// Likewise.
+    /// Secrets by key, including unused ones.
     pub secrets: BTreeMap<String, SecretOrConfig>,
-    /// Likewise.
+    /// Configs by key, including unused ones.
     pub configs: BTreeMap<String, SecretOrConfig>,
-    /// Likewise.
+    /// Models by key, including unused ones.
     pub models: BTreeMap<String, Model>,
-    /// Those of the top level.
+    /// The top-level extensions.
     pub extensions: Extensions,
 }
 
@@ -54,10 +55,10 @@ record! {
         enable_ipv6: Option<bool>,
     }
 
-    /// Where a network's addresses come from.
+    /// A network's IP address management.
     Ipam { driver: String, config: Vec<Pool>, options: Texts }
 
-    /// Addresses of a network.
+    /// An address pool of a network.
     Pool { subnet: String, gateway: String, ip_range: String, aux_addresses: Texts }
 
     /// One entry of `volumes`.

@@ -4,7 +4,7 @@ use super::*;
 use crate::schema::*;
 
 record! {
-    /// One entry of `services`. `extends`, `env_file` and `label_file` are worked in.
+    /// One entry of `services`, with `extends`, `env_file` and `label_file` already applied.
     Service + extensions {
         annotations: Texts,
         attach: Option<bool>,
@@ -15,7 +15,7 @@ record! {
         /// Also written `cgroupns_mode`.
         cgroup: String = OneOf(&["host", "private"]),
         cgroup_parent: String,
-        /// `None` is the image's; an empty list is none.
+        /// `None` uses the image's command; an empty list clears it.
         command: Option<Vec<String>>,
         configs: Vec<FileUse>,
         container_name: String,
@@ -29,7 +29,7 @@ record! {
         cpus: i64 = Cpus,
         cpuset: String,
         credential_spec: Option<CredentialSpec>,
-        /// With what `links`, `volumes_from` and `service:NAME` imply. One that is not required may be disabled.
+        /// Includes those implied by `links`, `volumes_from` and `service:NAME`. An optional one may be disabled.
         depends_on: BTreeMap<String, Dependency>,
         deploy: Deploy,
         develop: Develop,
@@ -39,7 +39,7 @@ record! {
         dns_opt: Vec<String>,
         dns_search: Vec<String>,
         domainname: String,
-        /// As `command`.
+        /// Like `command`.
         entrypoint: Option<Vec<String>>,
         environment: Variables,
         /// `PORT[-PORT][/PROTOCOL]`.
@@ -66,14 +66,14 @@ record! {
         memswap_limit: i64 = Size,
         models: BTreeMap<String, ModelUse>,
         network_mode: String,
-        /// By their keys in the project. `default` is here, unless others or `network_mode` are given.
+        /// By their keys in the project. Contains `default` unless other networks or `network_mode` are given.
         networks: BTreeMap<String, Attachment>,
         oom_kill_disable: bool,
         oom_score_adj: i64,
         pid: String,
         pids_limit: i64,
         platform: String,
-        /// Ranges are taken apart.
+        /// Ranges are expanded.
         ports: Vec<Port>,
         post_start: Vec<Hook>,
         pre_start: Vec<InitContainer>,
@@ -111,9 +111,9 @@ record! {
 
     /// How an image is built.
     Build {
-        /// An absolute path or an address.
+        /// An absolute path or a URL.
         context: String,
-        /// From the context. `Dockerfile` unless another or `dockerfile_inline` is given.
+        /// Relative to the context. Defaults to `Dockerfile` unless `dockerfile_inline` is given.
         dockerfile: String,
         dockerfile_inline: String,
         additional_contexts: Texts,
@@ -143,7 +143,7 @@ record! {
 }
 
 impl Service {
-    /// How many of it run: `scale` or `deploy.replicas`, which never differ, or one.
+    /// The number of replicas: `scale` or `deploy.replicas`, which never differ, or else one.
     pub fn replicas(&self) -> u64 {
         self.scale.or(self.deploy.replicas).unwrap_or(1)
     }

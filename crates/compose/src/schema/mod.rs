@@ -1,4 +1,5 @@
-//! Between trees in their long form and the model. One declaration gives a record, its keys, its reader and its writer.
+//! Converts between long-form trees and the model. One declaration defines a record, its keys, its reader and its
+//! writer.
 
 mod scalars;
 
@@ -12,23 +13,23 @@ use crate::problem::suggestion;
 use crate::yaml::{Node, Value};
 use crate::{Error, Extensions};
 
-/// A type that is written in one way.
+/// A type that has a single representation.
 pub(crate) trait Field: Sized {
     fn read(node: &Node, path: &str) -> Result<Self, Error>;
     fn write(&self) -> Value;
 }
 
-/// A way to write a `T`.
+/// One representation of a `T`.
 pub(crate) trait Form<T> {
-    /// The key must be there, and is printed whatever its value.
+    /// Whether the key is required, and is printed whatever its value.
     const ALWAYS: bool = false;
     fn read(&self, node: &Node, path: &str) -> Result<T, Error>;
     fn write(&self, value: &T) -> Value;
 }
 
-/// The type's own way.
+/// The type's own representation.
 pub(crate) struct Plain;
-/// The same, for a key that must be there.
+/// Like `Plain`, for a required key.
 pub(crate) struct Always;
 
 impl<T: Field> Form<T> for Plain {
@@ -72,7 +73,7 @@ macro_rules! record {
 
         #[allow(unreachable_pub, reason = "some records are the loader's own")]
         impl $name {
-            /// The keys that it has.
+            /// The record's keys.
             pub const KEYS: &[&str] = &[$(record!(@key $key)),*];
         }
 

@@ -1,4 +1,4 @@
-//! Single values. Each may be quoted, as it is when it comes from a variable.
+//! Scalar values. Each may be quoted, as it is when it comes from a variable.
 
 use notation::units;
 
@@ -79,15 +79,15 @@ macro_rules! forms {
 
 /// Nanoseconds, as `1m30s`.
 pub(crate) struct Time;
-/// Microseconds, as a number or a time.
+/// Microseconds, as a number or a duration.
 pub(crate) struct Micros;
-/// Bytes, as `512m`; -1 is no limit.
+/// Bytes, as `512m`; -1 means unlimited.
 pub(crate) struct Size;
-/// Billionths of a processor, as `0.5`.
+/// Billionths of a CPU, as `0.5`.
 pub(crate) struct Cpus;
 /// Permissions of a file.
 pub(crate) struct Mode;
-/// One of these words, or none.
+/// One of these words, or empty.
 pub(crate) struct OneOf(pub(crate) &'static [&'static str]);
 
 forms! {
@@ -102,7 +102,7 @@ forms! {
 }
 
 impl Form<Option<u32>> for Mode {
-    /// In quotes it is octal; without, only after a zero.
+    /// A quoted mode is octal. An unquoted one is octal only with a leading zero.
     fn read(&self, node: &Node, path: &str) -> Result<Option<u32>, Error> {
         scalar(node, path, |text| {
             let mode = match node.value {
@@ -110,7 +110,7 @@ impl Form<Option<u32>> for Mode {
                 _ => u32::from_str_radix(text.trim_start_matches("0o"), 8).ok(),
             };
             let mode = mode.filter(|mode| *mode <= 0o7777).map(Some);
-            mode.ok_or_else(|| format!("{text:?} is no mode of a file: write for example 0440"))
+            mode.ok_or_else(|| format!("{text:?} is not a valid file mode: write for example 0440"))
         })
     }
 
@@ -135,7 +135,7 @@ impl Form<String> for OneOf {
 }
 
 fn none_of(text: &str, known: &str) -> String {
-    format!("{text:?} is none of {known}")
+    format!("{text:?} is not one of {known}")
 }
 
 fn truth(text: &str) -> Result<bool, String> {
@@ -154,16 +154,16 @@ fn whole<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
         _ if digits.starts_with('0') => i128::from_str_radix(&digits, 8),
         _ => digits.parse(),
     };
-    let number = number.map_err(|_| format!("{text:?} is no whole number"))?;
+    let number = number.map_err(|_| format!("{text:?} is not a valid integer"))?;
     T::try_from(number).map_err(|_| format!("{text} is out of range"))
 }
 
 fn ratio(text: &str) -> Result<f64, String> {
     let ratio = text.parse().ok().filter(|it| (0.0..=1.0).contains(it));
-    ratio.ok_or_else(|| format!("{text:?} is no number from 0 to 1"))
+    ratio.ok_or_else(|| format!("{text:?} is not a number from 0 to 1"))
 }
 
-/// As Go has it, after weeks and days.
+/// Parses a Go duration, optionally preceded by weeks and days.
 fn time(text: &str) -> Result<i64, String> {
     let (mut rest, mut nanos) = (text, 0);
     for (unit, length) in [('w', 7 * DAY), ('d', DAY)] {

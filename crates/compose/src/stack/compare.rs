@@ -1,5 +1,5 @@
-//! Whether two specs say the same. Clients differ in what they leave out and how they sort, and the cluster replaces
-//! tasks for any difference.
+//! Compares two specs by meaning. Clients differ in what they omit and how they sort, and the cluster replaces tasks
+//! for any difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::networks::port_order;
 
-/// Gives `new` the spelling of `old` where they mean the same, and tells where they do not.
+/// Gives `new` the spelling of `old` where they are equivalent, and returns the remaining differences.
 pub(super) fn align(old: &ServiceSpec, new: &mut ServiceSpec) -> Vec<Difference> {
     let (was, is) = (plain(old.clone()), plain(new.clone()));
     macro_rules! keep {
@@ -54,15 +54,15 @@ pub(super) fn align(old: &ServiceSpec, new: &mut ServiceSpec) -> Vec<Difference>
         };
         Difference {
             path: path.clone(),
-            old: veiled(path, without(&old, &new)),
-            new: veiled(path, without(&new, &old)),
+            old: redacted(path, without(&old, &new)),
+            new: redacted(path, without(&new, &old)),
         }
     };
     paths.into_iter().map(difference).collect()
 }
 
-/// Without what may hold a password from `.env`: plans end up in the logs of pipelines.
-fn veiled(path: &str, value: Value) -> Value {
+/// Redacts values that may contain a password from `.env`, because plans end up in pipeline logs.
+fn redacted(path: &str, value: Value) -> Value {
     let is_private = [
         ".Command",
         ".Args",
@@ -81,10 +81,10 @@ fn veiled(path: &str, value: Value) -> Value {
                 text.split('=').next().unwrap_or_default()
             ))
         }
-        Value::Array(items) => items.into_iter().map(|it| veiled(path, it)).collect(),
+        Value::Array(items) => items.into_iter().map(|it| redacted(path, it)).collect(),
         Value::Object(fields) => fields
             .into_iter()
-            .map(|(key, it)| (key.clone(), veiled(&format!("{path}.{key}"), it)))
+            .map(|(key, it)| (key.clone(), redacted(&format!("{path}.{key}"), it)))
             .collect(),
         other => other,
     }
@@ -112,7 +112,7 @@ fn drop_word(text: &mut String, default: &str) {
     }
 }
 
-/// One spelling for each meaning.
+/// Normalizes a spec, so that equivalent specs are equal.
 fn plain(mut spec: ServiceSpec) -> ServiceSpec {
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     drop_word(&mut endpoint.mode, "vip");

@@ -1,4 +1,4 @@
-//! The process of a task, and its rights.
+//! The process of a task, and its privileges.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::{Error, Files, Healthcheck, Project, Remarks, paths};
 
-/// A spec's command and arguments. There, an empty list means the image's.
+/// A spec's command and arguments. In a spec, an empty list means the image's default.
 pub(super) fn process(
     entrypoint: Option<Vec<String>>,
     command: Option<Vec<String>>,
@@ -34,7 +34,7 @@ pub(super) fn process(
     }
 }
 
-/// What is both added and dropped is added.
+/// A capability that is both added and dropped is added.
 pub(super) fn capabilities(add: &[String], drop: &[String]) -> (Vec<String>, Vec<String>) {
     let [add, drop] =
         [add, drop].map(

@@ -1,4 +1,4 @@
-//! How many tasks run, where and when: `deploy`, and the older keys that say the same.
+//! How many tasks run, where and when: `deploy` and the equivalent older keys.
 
 use api_types::service::{self as api, EndpointSpec, ServiceMode, ServiceSpec};
 use api_types::starling::ServiceDependency;
@@ -9,7 +9,7 @@ use super::{PLATFORM, full_name, given, labelled, or};
 use crate::model::*;
 use crate::{Error, Remarks};
 
-/// Microseconds of which `cpu_quota` is a share, unless `cpu_period` is given: the kernel's default.
+/// The period of `cpu_quota` in microseconds, unless `cpu_period` is given. It is the kernel's default.
 const CPU_PERIOD: i64 = 100_000;
 
 /// A spec without name, container, networks and ports.
@@ -43,7 +43,7 @@ pub(super) fn convert(
         )?;
     }
     if is_job {
-        let why = "a job is run anew, not updated";
+        let why = "a job is run again, not updated";
         remarks.ignore("deploy.update_config", &update_config, why);
         remarks.ignore("deploy.rollback_config", &rollback_config, why);
     }
@@ -64,7 +64,7 @@ pub(super) fn convert(
         }
     }
     labels.extend(given(service.platform.clone()).map(|it| (PLATFORM.to_owned(), it)));
-    // As in Compose, what others wait for is tried once.
+    // As in Compose, a service whose completion others wait for is tried only once.
     let restart = service.restart.or(is_awaited.then_some(Restart::No));
     Ok(ServiceSpec {
         labels: labelled(project, labels),
@@ -78,7 +78,7 @@ pub(super) fn convert(
         task_template: TaskSpec {
             resources: Some(requirements(resources, service, remarks)?),
             restart_policy: restart_policy.or(restart.map(policy_of)).map(policy),
-            placement: Some(places(placement, &service.platform)),
+            placement: Some(task_placement(placement, &service.platform)),
             ..TaskSpec::default()
         },
         ..ServiceSpec::default()
@@ -148,7 +148,7 @@ fn requirements(
     remarks.ignore(
         "cpu_period",
         &(quota == 0 && old.cpu_period != 0),
-        "it only says what share cpu_quota is",
+        "it has no effect without cpu_quota",
     );
     // No limit is -1 in a file, and 0 in a spec.
     let limits = task::Limit {
@@ -181,7 +181,7 @@ fn requirements(
     })
 }
 
-fn places(placement: Placement, platform: &str) -> task::Placement {
+fn task_placement(placement: Placement, platform: &str) -> task::Placement {
     let Placement {
         constraints,
         preferences,
@@ -237,7 +237,7 @@ pub(super) fn dependencies(
         remarks.ignore(
             &format!("depends_on.{name}.required"),
             &!required,
-            "a service that is deployed is waited for",
+            "a deployed dependency is always waited for",
         );
         let condition = match condition {
             Condition::Started => "started",

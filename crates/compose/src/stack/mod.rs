@@ -1,6 +1,6 @@
-//! A project as services of a cluster: [`convert`] says what is wanted, [`plan`] what has to be written for it.
+//! A project as cluster services: [`convert`] computes the desired state, and [`plan`] the writes that reach it.
 //!
-//! Specs have the very shape that Docker's client gives them, so that a change of tool restarts nothing.
+//! Specs have exactly the shape that Docker's client gives them, so that switching tools restarts nothing.
 
 mod compare;
 mod container;
@@ -20,24 +20,24 @@ use api_types::service::ServiceSpec;
 
 use crate::{Error, Files, Project, Texts, Warning};
 
-/// The label by which all of a stack is found.
+/// The label that identifies all objects of a stack.
 pub const NAMESPACE: &str = "com.docker.stack.namespace";
-/// The label of a service with its image as the file has it.
+/// The service label that records the image as written in the file.
 pub const IMAGE: &str = "com.docker.stack.image";
-/// The label of a service whose platform is the file's choice, not the image's.
+/// The label of a service whose platform comes from the file rather than the image.
 const PLATFORM: &str = "starling.stack.platform";
 
-/// What a project asks of a cluster.
+/// The desired state of a project in a cluster.
 pub struct Stack {
     /// Its name.
     pub name: String,
-    /// Those that services use.
+    /// The networks that services use.
     pub networks: Vec<WantedNetwork>,
     /// Secrets and configs.
     pub secrets_and_configs: Vec<WantedSecretOrConfig>,
-    /// Each after those that it depends on. They know networks, secrets and configs only by name.
+    /// The services in dependency order. They reference networks, secrets and configs only by name.
     pub services: Vec<ServiceSpec>,
-    /// The services that profiles leave out; they are not pruned.
+    /// The services that profiles disable. They are not pruned.
     pub disabled: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ fn labelled(project: &Project, mut labels: Texts) -> Texts {
     labels
 }
 
-/// None for what says nothing.
+/// Returns `None` for the default value.
 fn given<T: Default + PartialEq>(value: T) -> Option<T> {
     (value != T::default()).then_some(value)
 }

@@ -1,4 +1,4 @@
-//! `volumes`, `tmpfs` and `shm_size`. Each node makes a volume when a task first needs it.
+//! `volumes`, `tmpfs` and `shm_size`. Each node creates a volume when a task first needs it.
 
 use api_types::{Driver, mount as api};
 
@@ -69,7 +69,7 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
             );
             if format!("{}/", mount.source).starts_with(&format!("{}/", project.directory)) {
                 let why = format!(
-                    "{} must be on each node that runs a task; files in `configs` travel by themselves",
+                    "{} must be on each node that runs a task; files in `configs` are distributed automatically",
                     mount.source
                 );
                 remarks.warn("volumes", why);
@@ -126,7 +126,7 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
         other => {
             return Err(remarks.error(
                 "volumes",
-                format!("a stack has mounts of the types bind, volume and tmpfs, not {other}"),
+                format!("a stack supports mounts of the types bind, volume and tmpfs, not {other}"),
             ));
         }
     }
@@ -144,7 +144,7 @@ fn tmpfs(text: &str) -> Result<api::Mount, String> {
             }
             Some(("mode", mode)) => {
                 options.mode = u32::from_str_radix(mode, 8)
-                    .map_err(|_| format!("{mode:?} is no octal mode"))?
+                    .map_err(|_| format!("{mode:?} is not a valid octal mode"))?
             }
             None if matches!(word, "ro" | "rw") => read_only = word == "ro",
             _ => options

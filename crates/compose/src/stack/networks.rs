@@ -1,4 +1,4 @@
-//! Networks, who is on them, and published ports.
+//! Networks, their attachments, and published ports.
 
 use api_types::network::{self as api, CreateRequest, NetworkAttachmentConfig};
 use api_types::service::PortConfig;
@@ -9,9 +9,9 @@ use crate::{Attachment, Error, Ipam, Network, Pool, Port, Project, Remarks, Serv
 
 /// A network that services of a stack are on.
 pub struct WantedNetwork {
-    /// How it is made.
+    /// The request that creates the network.
     pub request: CreateRequest,
-    /// It must be there already.
+    /// Whether the network must already exist.
     pub is_external: bool,
 }
 
@@ -21,7 +21,7 @@ pub fn is_predefined(name: &str) -> bool {
 }
 
 impl WantedNetwork {
-    /// Its id among the daemon's networks; none if it has to be made.
+    /// Finds the network's ID among the daemon's networks. Returns `None` if it has to be created.
     pub fn find(
         &self,
         all: &[api::Network],
@@ -34,7 +34,7 @@ impl WantedNetwork {
             .max_by_key(|it| it.scope == "swarm");
         let Some(found) = found else {
             let why = format!(
-                "network {name:?} is declared as external, but could not be found: make it with `network create -d overlay`"
+                "network {name:?} is declared as external, but could not be found: create it with `network create -d overlay`"
             );
             return if self.is_external {
                 Err(Error::new(why))
@@ -44,7 +44,7 @@ impl WantedNetwork {
         };
         if found.scope != "swarm" {
             return Err(Error::new(format!(
-                "network {name:?} is one of this host alone, and a stack needs an overlay: remove it (`compose down`, if Compose made it) or use another name"
+                "network {name:?} is local to this host, and a stack needs an overlay: remove it (`compose down`, if Compose created it) or use another name"
             )));
         }
         let mut pools = wanted.ipam.iter().flat_map(|it| it.config.iter().flatten());
@@ -205,11 +205,11 @@ pub(super) fn attachments(
     let mut all = match service.network_mode.as_str() {
         "" => Vec::new(),
         mode if is_predefined(mode) => vec![on(mode, Vec::new())],
-        // To go on would let packets out where the file says that none shall go.
+        // Ignoring the mode would allow outgoing traffic that the file forbids.
         _ => {
             return Err(remarks.error(
                 "network_mode",
-                "a stack has host and bridge; to shut a service in, use an internal network",
+                "a stack supports only host and bridge; to isolate a service, use an internal network",
             ));
         }
     };
@@ -234,7 +234,7 @@ pub(super) fn attachments(
         ignore!("the services of a cluster have no such setting": driver_opts gw_priority interface_name priority);
         let target = project.networks.get(key).map_or(key, |it| &it.name);
         if is_predefined(target) {
-            ignore!("this network has no names": aliases);
+            ignore!("this network has no name resolution": aliases);
             aliases.clear();
         } else {
             aliases.push(name.to_owned());
@@ -247,7 +247,7 @@ pub(super) fn attachments(
 
 pub(super) fn ports(ports: Vec<Port>, remarks: &mut Remarks) -> Result<Vec<PortConfig>, Error> {
     let mut all = Vec::new();
-    // `app_protocol` is a note for the reader.
+    // `app_protocol` is only documentation.
     for Port {
         name,
         mut mode,
@@ -261,7 +261,7 @@ pub(super) fn ports(ports: Vec<Port>, remarks: &mut Remarks) -> Result<Vec<PortC
         if matches!(host_ip.as_str(), "0.0.0.0" | "::") {
             host_ip.clear();
         }
-        // Docker's stacks drop the address, and open to the world what was meant for one host.
+        // Docker's stacks drop the address, which exposes a port that was meant for one host.
         if !host_ip.is_empty() && mode != "host" {
             remarks.warn("ports", format!("port {target} is published at {host_ip} with `mode: host`, only on the nodes that run a task"));
             mode = "host".to_owned();

@@ -1,4 +1,4 @@
-//! Which services have to be written, and with what.
+//! Decides which services to write, and with which specs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,29 +9,29 @@ use api_types::swarm::Platform;
 use super::{Kind, PLATFORM, Stack, compare};
 use crate::{Error, Texts, Warning};
 
-/// What the cluster and the registries have of a stack.
+/// The current state of a stack in the cluster and the registries.
 #[derive(Debug, Default)]
 pub struct Found {
     /// The services with the stack's label.
     pub services: Vec<Service>,
-    /// Why services get no further by themselves, by name.
+    /// The services that cannot make progress on their own, by name, with the reason.
     pub stalled: BTreeMap<String, &'static str>,
-    /// The ids of the networks that are there, by name.
+    /// The IDs of the existing networks, by name.
     pub networks: Texts,
-    /// The name and the id of the version to use, by the name of the first. One that is still to be made has no id.
+    /// The name and ID of the version to use, by the first version's name. A version yet to be created has no ID.
     pub secrets_and_configs: BTreeMap<(Kind, String), (String, String)>,
-    /// By the name of the service.
+    /// Images by service name.
     pub images: BTreeMap<String, Image>,
-    /// The services whose tasks are to be replaced because their image is another under the same name.
+    /// The services whose tasks must be replaced because their image has changed under the same name.
     pub rebuilt: BTreeSet<String>,
 }
 
 /// A service's image.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
-    /// With its tag, and with its digest if a registry has told it.
+    /// The name with its tag, and with its digest if a registry reported one.
     pub name: String,
-    /// As the registry has told them.
+    /// The platforms that the registry reported.
     pub platforms: Vec<Platform>,
 }
 
@@ -41,7 +41,7 @@ impl Found {
         self.services.iter().find(|it| it.spec.name == name)
     }
 
-    /// The image that a service has, if it is this one or was pinned from it.
+    /// The service's current image, if it is `image` or was pinned from it.
     pub fn same_image(&self, service: &str, image: &str) -> Option<&str> {
         let current = &self
             .service(service)?
@@ -54,38 +54,38 @@ impl Found {
     }
 }
 
-/// What happens to a service.
+/// The action to take for a service.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// It is new.
+    /// Create the new service.
     Create,
-    /// These fields change.
+    /// Update these fields.
     Update(Vec<Difference>),
-    /// It is written unchanged, which makes it try again; with the reason.
+    /// Write the service unchanged, which makes it retry, for this reason.
     Retry(&'static str),
-    /// Nothing.
+    /// Leave the service as it is.
     Keep,
 }
 
-/// One service of the files.
+/// The step for one service in the files.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// What happens.
+    /// The action to take.
     pub action: Action,
-    /// What it is to be.
+    /// The desired spec.
     pub spec: ServiceSpec,
-    /// The same as the daemon can judge it before anything has changed: without what earlier steps make or free.
+    /// The spec for the daemon to validate before anything changes. It omits what earlier steps create or free.
     pub trial: ServiceSpec,
 }
 
-/// What a deploy does to services.
+/// The changes that a deploy makes to services.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// The names of those that the files no longer have. If they are pruned, that comes first.
+    /// The names of services that are no longer in the files. If they are pruned, that happens first.
     pub orphans: Vec<String>,
-    /// To be said first.
+    /// Warnings to print first.
     pub warnings: Vec<Warning>,
-    /// In the order of writing.
+    /// The steps, in the order in which they are written.
     pub steps: Vec<Step>,
 }
 
@@ -108,7 +108,7 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
         for port @ (number, protocol) in ingress(wanted) {
             if let Some(holder) = holders.insert(port, name) {
                 return Err(Error::new(format!(
-                    "service {name}: port {number}/{protocol} is published by {holder}: take it from that one first"
+                    "service {name}: port {number}/{protocol} is published by {holder}: remove it from that service first"
                 )));
             }
         }
@@ -129,7 +129,7 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-/// A node makes a volume once, by the first task that has it.
+/// Warns about changed volume options. A node creates a volume only once, for the first task that uses it.
 fn warn_of_volumes(old: &ServiceSpec, new: &ServiceSpec, warnings: &mut Vec<Warning>) {
     let drivers = |spec: &ServiceSpec| {
         let mounts = spec
@@ -154,7 +154,7 @@ fn warn_of_volumes(old: &ServiceSpec, new: &ServiceSpec, warnings: &mut Vec<Warn
         if before.get(&name).is_some_and(|it| *it != options) {
             warnings.push(Warning {
                 about: format!("service {}", new.name),
-                message: format!("on nodes that have the volume {name}, it keeps its driver_opts and its data: give it another name to have it made anew"),
+                message: format!("on nodes that have the volume {name}, it keeps its driver_opts and its data: give it another name to get a new volume"),
             });
         }
     }
@@ -174,7 +174,7 @@ fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
         .map(|it| (it.published_port, it.protocol.as_str()))
 }
 
-/// With ids for names, and the image pinned.
+/// Replaces names with IDs, and pins the image.
 fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     let task = &mut spec.task_template;
     for network in &mut task.networks {
@@ -199,7 +199,7 @@ fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     let Some(mut image) = found.images.get(&spec.name).cloned() else {
         return spec;
     };
-    // A registry that is silent today is no reason to restart.
+    // A registry that does not respond must not cause a restart.
     if let Some((same, current)) = found
         .same_image(&spec.name, &image.name)
         .zip(found.service(&spec.name))
@@ -248,7 +248,7 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
         .task_template
         .force_update
         .wrapping_add(is_rebuilt.into());
-    // What files cannot say stays as it was set by hand.
+    // Manual settings that files cannot express are kept.
     let (by_hand, own) = (
         old.starling.clone().unwrap_or_default(),
         spec.starling.get_or_insert_default(),
@@ -286,7 +286,7 @@ fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     let container = task.container_spec.get_or_insert_default();
     container.secrets.retain(|it| !it.secret_id.is_empty());
     container.configs.retain(|it| !it.config_id.is_empty());
-    // What is left out would replace the tasks.
+    // The omitted parts would cause the tasks to be replaced.
     if spec != whole {
         spec.task_template.force_update = whole.task_template.force_update.wrapping_add(1);
     }

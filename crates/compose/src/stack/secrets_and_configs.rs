@@ -1,7 +1,7 @@
 //! Secrets and configs, and their versions.
 //!
-//! The cluster never changes their content, so other content is another object: `app_key`, then `app_key.v2`. Names and
-//! labels only count; nothing in them comes from the content, and only the daemon can say whether that is the same.
+//! The cluster never changes their content, so new content is a new object: `app_key`, then `app_key.v2`. Names and
+//! labels only number the versions and never derive from the content. Only the daemon can compare the content.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use super::{NAMESPACE, given, labelled, or};
 use crate::{Error, FileUse, Files, Project, Remarks, SecretOrConfig, Service, Warning};
 
-/// The label of a later version with the name of the first.
+/// The label on a later version that holds the name of the first version.
 const VERSION_OF: &str = "starling.stack.version-of";
-/// Bytes of a name that later versions keep: a name has 64, and `.v` and the number need room.
+/// The bytes of a name that later versions keep. A name has at most 64, and `.v` and the number need room.
 const STEM_BYTES: usize = 56;
 
-/// Which of the two.
+/// Whether an object is a secret or a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// A secret.
@@ -28,10 +28,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Both.
+    /// Both kinds.
     pub const ALL: [Self; 2] = [Self::Secret, Self::Config];
 
-    /// In a word.
+    /// The name of the kind.
     pub fn name(self) -> &'static str {
         match self {
             Self::Secret => "secret",
@@ -49,21 +49,21 @@ impl Kind {
 
 /// A secret or a config of a stack.
 pub struct WantedSecretOrConfig {
-    /// Which of the two.
+    /// Whether this is a secret or a config.
     pub kind: Kind,
-    /// How its first version is made.
+    /// The spec of the first version.
     pub spec: SecretSpec,
-    /// It must be there already, and has no data here.
+    /// Whether the object must already exist. It then has no data here.
     pub is_external: bool,
 }
 
 impl WantedSecretOrConfig {
-    /// What the names of all its versions begin with.
+    /// The common prefix of the names of all versions.
     pub fn stem(&self) -> &str {
         self.spec.name.get(..STEM_BYTES).unwrap_or(&self.spec.name)
     }
 
-    /// Whether the stack made that one.
+    /// Whether this stack created `other`.
     pub fn owns(&self, other: &Secret) -> bool {
         !self.is_external && other.spec.labels.get(NAMESPACE) == self.spec.labels.get(NAMESPACE)
     }
@@ -89,7 +89,7 @@ impl WantedSecretOrConfig {
             .ok()
     }
 
-    /// The version of that name.
+    /// The spec of the version with this name.
     pub fn named(&self, name: &str) -> SecretSpec {
         let mut spec = self.spec.clone();
         if name != spec.name {
@@ -101,7 +101,7 @@ impl WantedSecretOrConfig {
         spec
     }
 
-    /// A version after all that have one of these names.
+    /// The spec of the next version after those named in `taken`.
     pub fn next<'a>(&self, taken: impl Iterator<Item = &'a str>) -> SecretSpec {
         match taken.filter_map(|name| self.number(name)).max() {
             Some(last) => self.named(&format!("{}.v{}", self.stem(), u64::from(last) + 1)),
@@ -137,8 +137,8 @@ pub(super) fn convert(
             } = secret_or_config.clone();
             let path = format!("{}s.{key}", kind.name());
             let remarks = Remarks::new(&path, warnings);
-            remarks.refuse("driver", &driver, "the cluster keeps it itself")?;
-            remarks.refuse("driver_opts", &driver_opts, "the cluster keeps it itself")?;
+            remarks.refuse("driver", &driver, "the cluster stores it itself")?;
+            remarks.refuse("driver_opts", &driver_opts, "the cluster stores it itself")?;
             let data = if external {
                 Vec::new()
             } else {
@@ -146,7 +146,7 @@ pub(super) fn convert(
             };
             if !external && data.is_empty() {
                 return Err(Error::new(format!(
-                    "{}s.{key}: it is empty, and a cluster keeps no empty ones",
+                    "{}s.{key}: it is empty, and a cluster cannot store empty ones",
                     kind.name()
                 )));
             }
@@ -179,7 +179,7 @@ pub(super) fn convert(
     Ok(all)
 }
 
-/// One that nothing uses is made, as Docker does, for other stacks. What is for builds or other profiles stays here.
+/// As in Docker, an unused one is created for other stacks. One used only by builds or disabled services is not.
 fn is_deployed(
     project: &Project,
     kind: Kind,

@@ -1,4 +1,4 @@
-//! What becomes of each key of a service.
+//! Converts each key of a service.
 
 use api_types::container::Ulimit;
 use api_types::service::ServiceSpec;
@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{Device, Error, Files, Logging, Project, Remarks, Service, Warning};
 
-/// The key of a service that stands for `service create --host-wait`.
+/// The service key that corresponds to `service create --host-wait`.
 const HOST_WAIT: &str = "x-host-wait";
 
-/// `5m` or `forever`, as the API's `Starling.HostWait`.
+/// Parses `5m` or `forever` into the API's `Starling.HostWait`.
 ///
 /// # Errors
-/// When it is neither.
+/// Fails if the text is neither a duration nor `forever`.
 pub fn host_wait(text: &str) -> Result<i64, String> {
     match text {
         "forever" => Ok(starling::WAIT_FOREVER),
@@ -50,7 +50,7 @@ pub(super) fn convert(
         platform: _, restart: _, scale: _,
         // In `mounts` and `networks`.
         shm_size: _, tmpfs: _, volumes: _, links: _, network_mode: _, networks: _,
-        // The project knows these.
+        // Handled by the project.
         image: _, profiles: _,
         // All ports are open within a network.
         expose: _,
@@ -65,19 +65,19 @@ pub(super) fn convert(
     refuse!("tasks may run on different nodes: mount a named volume in both services": volumes_from);
     refuse!("make it a service, and depend on it with service_completed_successfully": pre_start);
     refuse!("name the GPU's files in devices, and reserve it with generic_resources": gpus);
-    refuse!("a stack cannot have it": models provider use_api_socket);
+    refuse!("a stack does not support it": models provider use_api_socket);
     ignore!("the services of a cluster have no such setting":
         annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules
         domainname ipc mac_address mem_swappiness memswap_limit oom_kill_disable pid runtime storage_opt userns_mode uts);
     ignore!("it is for Windows": cpu_count cpu_percent credential_spec);
-    ignore!("it is for `compose` alone": attach develop);
+    ignore!("it applies only to `compose`": attach develop);
     ignore!("tasks have no hooks: put the command into the entrypoint": post_start pre_stop);
     ignore!("nodes pull what --resolve-image has found": pull_policy pull_refresh_after);
     ignore!("the cluster names containers; others reach the service by its name or an alias": container_name);
     ignore!("join an external network instead": external_links);
     let image = project.image_of(name);
     let why = format!(
-        "a stack builds nothing: the nodes need the image {image}, see `compose build --push`"
+        "a stack does not build images: the nodes need the image {image}, see `compose build --push`"
     );
     remarks.ignore("build", &build, &why);
     let is_by_name = devices.iter().any(|it| !it.source.starts_with('/'));
@@ -180,7 +180,7 @@ pub(super) fn convert(
     Ok(spec)
 }
 
-/// What a file no longer says must not stay.
+/// Clears a value that the file no longer sets.
 fn change<T: Default + PartialEq>(value: T) -> Change<T> {
     given(value).map_or(Change::Clear, Change::Set)
 }

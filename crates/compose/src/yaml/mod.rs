@@ -1,6 +1,6 @@
-//! YAML as a tree whose nodes know where they were written.
+//! YAML as a tree whose nodes record their source location.
 //!
-//! Scalars stay texts until a key's type says what they are: `22:22` is no time, and `1.10` keeps its zero.
+//! Scalars stay text until a key's type interprets them: `22:22` is not a time, and `1.10` keeps its zero.
 
 mod parse;
 mod print;
@@ -17,12 +17,12 @@ use crate::{Error, Warning};
 
 /// A line of a file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct SourceLocation {
     pub(crate) file: Arc<str>,
     pub(crate) line: usize,
 }
 
-impl Place {
+impl SourceLocation {
     pub(crate) fn error(&self, why: impl fmt::Display) -> Error {
         Error::new(format!("{self}: {why}"))
     }
@@ -35,13 +35,13 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}:{}", self.file, self.line)
     }
 }
 
-/// What a node does to what earlier files said.
+/// How a node combines with the value from earlier files.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum Tag {
     #[default]
@@ -54,18 +54,18 @@ pub(crate) enum Tag {
 pub(crate) enum Value {
     #[default]
     Null,
-    /// Written without quotes: it may be a number or a truth value.
+    /// Written without quotes, so it may be a number or a boolean.
     Bare(String),
     Text(String),
     List(Vec<Node>),
     Map(Vec<(String, Node)>),
 }
 
-/// A value of a map has the place of its key.
+/// A value with its location. The value of a map entry has the location of its key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Node {
     pub(crate) value: Value,
-    pub(crate) place: Place,
+    pub(crate) location: SourceLocation,
     pub(crate) tag: Tag,
 }
 
@@ -91,7 +91,7 @@ impl Value {
         match self {
             Self::Null => Json::Null,
             Self::Bare(text) => match serde_json::from_str(text) {
-                // Only what is written the same way again loses nothing.
+                // Convert only numbers that print back identically, so that nothing is lost.
                 Ok(Json::Number(number)) if number.to_string() == *text => number.into(),
                 Ok(Json::Bool(truth)) => truth.into(),
                 _ => text.as_str().into(),
@@ -107,18 +107,18 @@ impl Value {
 }
 
 impl Node {
-    /// Another value at the same place.
+    /// Creates a node with another value at the same location.
     pub(crate) fn here(&self, value: Value) -> Node {
         Node {
             value,
-            place: self.place.clone(),
+            location: self.location.clone(),
             tag: Tag::Merge,
         }
     }
 
-    /// What is wrong with the value at `path`.
+    /// Creates an error about the value at `path`.
     pub(crate) fn error(&self, path: &str, why: impl fmt::Display) -> Error {
-        self.place.error(format_args!("{path}: {why}"))
+        self.location.error(format_args!("{path}: {why}"))
     }
 
     pub(crate) fn is_null(&self) -> bool {
@@ -132,7 +132,7 @@ impl Node {
         }
     }
 
-    /// The scalar of a key, or nothing.
+    /// The scalar value of a key, or an empty string.
     pub(crate) fn text_of(&self, key: &str) -> &str {
         self.get(key).and_then(Node::text).unwrap_or("")
     }
@@ -177,7 +177,7 @@ impl Node {
         Some(entries.remove(at).1)
     }
 
-    /// Null becomes a map. What is neither stays, for the schema to refuse.
+    /// Sets a key. Null becomes a map. Any other non-map is left for the schema to refuse.
     pub(crate) fn set(&mut self, key: &str, node: Node) {
         if let Some(old) = self.get_mut(key) {
             *old = node;
@@ -195,13 +195,13 @@ impl Node {
         }
     }
 
-    /// Makes the value that of a map's only key.
+    /// Wraps the value in a map with this single key.
     pub(crate) fn nest(&mut self, key: &str) {
         let value = std::mem::take(&mut self.value);
         self.fill(key, value);
     }
 
-    /// Visits each node, and then what it holds by then. The keys of a list are numbers.
+    /// Visits each node, and then its children as they are after the visit. The keys of a list are its indexes.
     pub(crate) fn walk<E>(
         &mut self,
         path: &[&str],

@@ -1,20 +1,20 @@
-//! From text to trees: anchors, `<<`, tags, and keys that come twice.
+//! Parses text into trees, handling anchors, `<<`, tags and duplicate keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 
-use super::{Node, Place, Tag, Value};
+use super::{Node, SourceLocation, Tag, Value};
 use crate::Error;
 
-/// Levels of nesting. The language has nine; all that works on trees is recursive.
-const DEEPEST: usize = 64;
-/// Bytes that anchors and aliases may copy in one file: ten lines of them can stand for terabytes.
-const MOST_COPIED: usize = 64 << 20;
-/// How often a file is read again with lines moved to the right.
-const MOST_SHIFTS: usize = 500;
-/// Blanks by which a line is moved: more than a key of the language is usually indented.
+/// The nesting limit, needed because all tree operations are recursive. The Compose format uses nine levels.
+const MAX_DEPTH: usize = 64;
+/// The bytes that anchors and aliases may copy in one file. Ten lines of them can expand to terabytes.
+const MAX_COPIED: usize = 64 << 20;
+/// How many times a file may be parsed again with some lines indented further.
+const MAX_SHIFTS: usize = 500;
+/// The spaces added to such a line: more than the usual indentation of any Compose key.
 const SHIFT: usize = 32;
 
 enum Failure {
@@ -50,7 +50,7 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
             Err(Failure::Syntax(error)) => error,
         };
         let line = error.marker().line();
-        if let Some(shifted) = shift(&text, &error).filter(|_| shifts < MOST_SHIFTS) {
+        if let Some(shifted) = shift(&text, &error).filter(|_| shifts < MAX_SHIFTS) {
             (text, shifts) = (shifted, shifts + 1);
             open_quote = error.info().contains("quoted").then_some(line);
             continue;
@@ -61,7 +61,7 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
             .skip(line.saturating_sub(1))
             .take(2)
             .find(|it| is_tabbed(it.1));
-        // The parser may stumble only in the next line.
+        // The parser may fail only on the following line.
         let mut near = (1..).zip(text.lines()).skip(line.saturating_sub(2)).take(2);
         let pasted = near.find(|it: &(usize, &str)| it.1.contains('\u{a0}'));
         let (line, mut why) = match (tabbed, open_quote) {
@@ -78,12 +78,12 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
         if let Some((line, _)) = pasted {
             why += &format!("; line {line} has a no-break space: type a plain one");
         }
-        return Err(Place { file, line }.error(why));
+        return Err(SourceLocation { file, line }.error(why));
     }
 }
 
-/// Docker's parser takes lines within brackets or quotes however they are indented, and files rely on it. Blanks before such
-/// lines mean nothing, so we add what the standard asks for.
+/// Docker's parser accepts any indentation of lines within brackets or quotes, and files rely on that. Leading spaces
+/// on such lines are insignificant, so this adds the ones that the standard requires.
 fn shift(text: &str, error: &ScanError) -> Option<String> {
     let at = error.marker().line().checked_sub(1)?;
     let lines = || text.split_inclusive('\n');
@@ -131,7 +131,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn next(&mut self) -> Result<(Event<'a>, Place), Failure> {
+    fn next(&mut self) -> Result<(Event<'a>, SourceLocation), Failure> {
         let next = self
             .parser
             .next_event()
@@ -142,7 +142,7 @@ impl<'a> Reader<'a> {
         });
         Ok((
             event,
-            Place {
+            SourceLocation {
                 file: self.file.clone(),
                 line,
             },
@@ -162,17 +162,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// None at the end of a list or a map.
+    /// Reads the next node. Returns `None` at the end of a list or a map.
     fn node(&mut self, depth: usize) -> Result<Option<Node>, Failure> {
-        let (event, place) = self.next()?;
-        check_depth(depth, &place)?;
+        let (event, location) = self.next()?;
+        check_depth(depth, &location)?;
         let (value, anchor, tag) = match event {
             Event::Alias(anchor) => {
                 let node = self
                     .anchors
                     .get(&anchor)
-                    .ok_or_else(|| place.error("an anchor holds itself"))?;
-                weigh(node, depth, &mut self.copied, &place)?;
+                    .ok_or_else(|| location.error("an anchor contains itself"))?;
+                weigh(node, depth, &mut self.copied, &location)?;
                 return Ok(Some(node.clone()));
             }
             Event::Scalar(text, style, anchor, tag) => {
@@ -208,13 +208,17 @@ impl<'a> Reader<'a> {
             Some((false, "reset")) => Tag::Reset,
             Some((false, "override")) => Tag::Override,
             Some(_) => {
-                let why = "unknown tag: there are !reset and !override, and a text that begins with ! needs quotes";
-                return Err(place.error(why).into());
+                let why = "unknown tag: only !reset and !override are supported, and a string that starts with ! needs quotes";
+                return Err(location.error(why).into());
             }
         };
-        let node = Node { value, place, tag };
+        let node = Node {
+            value,
+            location,
+            tag,
+        };
         if anchor != 0 {
-            weigh(&node, depth, &mut self.copied, &node.place)?;
+            weigh(&node, depth, &mut self.copied, &node.location)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(Some(node))
@@ -223,11 +227,13 @@ impl<'a> Reader<'a> {
     fn map(&mut self, depth: usize) -> Result<Value, Failure> {
         let (mut entries, mut lines, mut merged) = (Vec::new(), BTreeMap::new(), Vec::new());
         while let Some(Node {
-            value: key, place, ..
+            value: key,
+            location,
+            ..
         }) = self.node(depth)?
         {
             let node = Node {
-                place,
+                location,
                 ..self.node(depth)?.unwrap_or_default()
             };
             match key {
@@ -236,9 +242,9 @@ impl<'a> Reader<'a> {
                     _ => merged.push(node),
                 },
                 Value::Bare(key) | Value::Text(key) => {
-                    if let Some(line) = lines.insert(key.clone(), node.place.line) {
+                    if let Some(line) = lines.insert(key.clone(), node.location.line) {
                         return Err(node
-                            .place
+                            .location
                             .error(format!(
                                 "mapping key {key:?} already defined at line {line}"
                             ))
@@ -248,8 +254,8 @@ impl<'a> Reader<'a> {
                 }
                 _ => {
                     return Err(node
-                        .place
-                        .error("a key must be a text; a value that begins with {{ needs quotes")
+                        .location
+                        .error("a key must be a string; a value that begins with {{ needs quotes")
                         .into());
                 }
             }
@@ -257,40 +263,45 @@ impl<'a> Reader<'a> {
         for map in merged {
             let Value::Map(more) = map.value else {
                 return Err(map
-                    .place
+                    .location
                     .error("<< takes a mapping or a list of mappings")
                     .into());
             };
             entries.extend(
                 more.into_iter()
-                    .filter(|(key, it)| lines.insert(key.clone(), it.place.line).is_none()),
+                    .filter(|(key, it)| lines.insert(key.clone(), it.location.line).is_none()),
             );
         }
         Ok(Value::Map(entries))
     }
 }
 
-fn check_depth(depth: usize, place: &Place) -> Result<(), Error> {
-    match depth > DEEPEST {
-        true => Err(place.error(format!("nested deeper than {DEEPEST} levels"))),
+fn check_depth(depth: usize, location: &SourceLocation) -> Result<(), Error> {
+    match depth > MAX_DEPTH {
+        true => Err(location.error(format!("nested deeper than {MAX_DEPTH} levels"))),
         false => Ok(()),
     }
 }
 
-/// Counts a copy of `node` that is to lie at `depth`.
-fn weigh(node: &Node, depth: usize, copied: &mut usize, place: &Place) -> Result<(), Error> {
-    check_depth(depth, place)?;
+/// Adds the size of a copy of `node` at `depth` to `copied`, and checks the limits.
+fn weigh(
+    node: &Node,
+    depth: usize,
+    copied: &mut usize,
+    location: &SourceLocation,
+) -> Result<(), Error> {
+    check_depth(depth, location)?;
     let keys: usize = node.entries().iter().map(|it| it.0.len()).sum();
     *copied += size_of::<(String, Node)>() + keys + node.text().map_or(0, str::len);
-    if *copied > MOST_COPIED {
-        return Err(place.error(format!(
+    if *copied > MAX_COPIED {
+        return Err(location.error(format!(
             "aliases make the file larger than {} MiB",
-            MOST_COPIED >> 20
+            MAX_COPIED >> 20
         )));
     }
     let mut children = node
         .items()
         .iter()
         .chain(node.entries().iter().map(|it| &it.1));
-    children.try_for_each(|child| weigh(child, depth + 1, copied, place))
+    children.try_for_each(|child| weigh(child, depth + 1, copied, location))
 }

@@ -1,4 +1,4 @@
-//! From a tree to text that parsers of YAML 1.1 and 1.2 read alike.
+//! Prints a tree as text that YAML 1.1 and 1.2 parsers read identically.
 
 use super::Value;
 
@@ -8,7 +8,7 @@ pub(crate) fn print(value: &Value) -> String {
     out
 }
 
-/// The first line is indented already.
+/// Prints a value as a block. The caller has already indented the first line.
 fn block(value: &Value, indent: usize, out: &mut String) {
     let margin = |at: usize| " ".repeat(if at == 0 { 0 } else { indent });
     let line = match value {
@@ -58,7 +58,7 @@ fn scalar(text: &str) -> String {
     quoted + "\""
 }
 
-/// Whether it means nothing else without quotes.
+/// Whether `text` is still parsed as a string without quotes.
 fn is_only_text(text: &str) -> bool {
     const WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
     let begins_well = match text.trim_start_matches('-').as_bytes() {

@@ -26,7 +26,7 @@ fn convert(text: &str) -> Result<(Project, Templates, Vec<String>), Error> {
     ))
 }
 
-/// A service `web` with these keys, and something of each kind to refer to.
+/// A file with a service `web` that has these keys, and one object of each kind for it to reference.
 fn with(keys: &str) -> String {
     format!(
         "services: {{db: {{image: d}}, web: {{image: i, {keys}}}}}
@@ -128,7 +128,7 @@ networks:
     assert!(holds(&json!(plan.volumes[0]), &volume), "{plan:?}");
 }
 
-/// Lines of the key that is named, and what is in the file.
+/// Parses lines that each have the expected key and the file's content.
 fn cases(text: &str) -> impl Iterator<Item = (String, String)> {
     let pairs = text
         .lines()
@@ -157,8 +157,8 @@ fn refused() {
         configs.motd configs: [motd], read_only: true
         configs.motd configs: [{source: motd, target: /run/motd}], tmpfs: /run";
     for (key, file) in cases(all) {
-        let said = convert(&file).err().expect(&key).to_string();
-        assert!(said.contains(&key), "{key}{said}");
+        let reported = convert(&file).err().expect(&key).to_string();
+        assert!(reported.contains(&key), "{key}{reported}");
     }
 }
 
@@ -183,10 +183,10 @@ fn warned() {
         configs.tagged.labels configs: [tagged]
         secrets.key secrets: [{source: key, uid: '7'}], read_only: true";
     for (key, file) in cases(all) {
-        let (_, _, said) = convert(&file).expect(&key);
+        let (_, _, reported) = convert(&file).expect(&key);
         assert!(
-            matches!(&said[..], [only] if only.starts_with(&key)),
-            "{key}{said:?}"
+            matches!(&reported[..], [only] if only.starts_with(&key)),
+            "{key}{reported:?}"
         );
     }
 }

@@ -1,5 +1,5 @@
-//! The loader, fed with the scenarios' files damaged by chance. It may refuse, but not panic, and what it accepts must be
-//! printed and loaded again.
+//! Feeds the loader randomly damaged scenario files. It may reject them but must not panic, and accepted input must
+//! print and load again.
 
 use std::panic::{RefUnwindSafe, catch_unwind};
 
@@ -7,7 +7,7 @@ use compose::{Loaded, Texts};
 
 use super::load;
 
-/// Of each target in the gate: a few seconds.
+/// The cases per target in the gate, which take a few seconds.
 const CASES: u64 = 1000;
 const SCENARIOS: [&str; 2] = [
     include_str!("scenarios/files.txt"),
@@ -15,7 +15,7 @@ const SCENARIOS: [&str; 2] = [
 ];
 const PIECES: &str = "\n|  |\t|\r|: |:|- |[|]|{|}|,|\"|'|\\|#|=|$|${|${A:-|&a |*a|<<: |!reset |!override |? |>|~|\n---\n|/|..|ü|\0|0|-1|99999999999999999999";
 
-/// One of the files whose names end so.
+/// A damaged copy of one of the files whose names end with `ending`.
 fn damaged(ending: &str, mut seed: u64) -> String {
     // SplitMix64.
     let mut below = |end: usize| {

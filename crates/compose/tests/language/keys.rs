@@ -1,10 +1,10 @@
-//! The manual's table has every key, and says what happens to each example.
+//! Checks that the manual's table lists every key, and states correctly what happens to each example.
 
 use compose::containers::{self, Found, Wishes};
 use compose::*;
 
 const MANUAL: &str = include_str!("../../README.md");
-/// What the examples are laid over.
+/// The base file that the examples are merged over.
 const BASE: &str = "
 services:
   web: {image: web}
@@ -16,7 +16,7 @@ configs: {one: {file: a.env}}
 models: {one: {model: m}}
 ";
 
-/// The requests that a project leads to.
+/// Converts a project to its requests.
 type Convert = fn(&Project, &Texts, &mut Vec<Warning>) -> Result<String, Error>;
 
 fn on_one_host(
@@ -86,7 +86,7 @@ fn verdict(example: &str, is_stack: bool) -> &'static str {
         convert(&project, &files, &mut warnings).map(|text| (text, warnings))
     };
     match run(example) {
-        // It is looked for, and this host has nothing.
+        // The external object is looked up, and this host has none.
         Err(why) if example.contains("external") && why.to_string().contains("found") => "yes",
         Err(_) => "refused",
         Ok((_, warnings)) if !warnings.is_empty() => "warning",

@@ -8,7 +8,7 @@ mod scenarios;
 
 use compose::{Error, Loaded, Options, Texts};
 
-/// Loads files that lie in `/app`.
+/// Loads files that are stored in `/app`.
 fn load(files: &[(&str, &str)]) -> Result<Loaded, Error> {
     let files: Texts = files
         .iter()

@@ -1,4 +1,4 @@
-//! What holds for all files.
+//! Properties that hold for all files.
 
 use compose::Project;
 use proptest::collection::{btree_map, vec};

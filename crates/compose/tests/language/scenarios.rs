@@ -1,5 +1,5 @@
-//! Files in, a transcript out. In `scenarios/*.txt`, `=== TITLE` begins a case, `--- PATH` a file (from `/app`), and
-//! `--- $ VERB NAME=VALUE...` what that gives. `STARLING_BLESS=1` writes what comes out, for a person to read.
+//! Snapshot tests. In `scenarios/*.txt`, `=== TITLE` starts a case, `--- PATH` a file (relative to `/app`), and
+//! `--- $ VERB NAME=VALUE...` that command's expected output. `STARLING_BLESS=1` writes the actual output for review.
 
 use api_types::service::Service;
 use compose::stack::{self, Action, Found};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 #[derive(Default)]
 struct Case {
     files: Texts,
-    /// What earlier deploys have left.
+    /// The state left by earlier deploys.
     cluster: Found,
 }
 
@@ -108,7 +108,7 @@ impl Case {
     }
 }
 
-/// All that a stack asks for.
+/// The complete desired state of a stack.
 pub(crate) fn wanted(stack: &stack::Stack) -> String {
     let networks = stack.networks.iter().map(|it| {
         format!(

@@ -1,5 +1,5 @@
-//! The scenarios of `plans.txt`. Each has a title; `was` a file that was brought up; what has happened `then`; the file as it `is`,
-//! if it is another; and the plan. In a file, `*i` stands for an image.
+//! The scenarios of `plans.txt`. Each has a title, the file that `was` brought up, what happened `then`, the file as it
+//! `is` now if that differs, and the plan. In a file, `*i` stands for an image.
 
 use api_types::Timestamp;
 use api_types::container::{Port, Summary, SummaryNetworkSettings};
@@ -10,7 +10,7 @@ fn file(line: &str) -> String {
     format!("{{services: {}}}", line.replace("*i", "image: i"))
 }
 
-/// What a daemon has after the first `up` of a file. Ids are names.
+/// The daemon's state after the first `up` of a file. IDs are the same as names.
 fn brought_up(line: &str) -> Found {
     let (project, templates, _) = super::convert(&file(line)).unwrap();
     let (mut found, mut peers) = (Found::default(), Peers::new());
@@ -89,7 +89,7 @@ fn happen(found: &mut Found, line: &str) {
 #[test]
 fn scenarios() {
     for scenario in include_str!("plans.txt").split("\n\n") {
-        let (mut found, mut wishes, mut now, mut wanted) =
+        let (mut found, mut options, mut now, mut wanted) =
             (Found::default(), Wishes::default(), "", String::new());
         for line in scenario.lines().skip(1) {
             match line.split_once(' ').unwrap() {
@@ -101,13 +101,13 @@ fn scenarios() {
                     found.containers.insert(0, new);
                 }
                 ("then", what) => happen(&mut found, what),
-                ("with", "--no-recreate") => wishes.no_recreate = true,
-                ("with", "--remove-orphans") => wishes.remove_orphans = true,
+                ("with", "--no-recreate") => options.no_recreate = true,
+                ("with", "--remove-orphans") => options.remove_orphans = true,
                 _ => wanted += &format!("{line}\n"),
             }
         }
         let (project, templates, _) = super::convert(&file(now)).expect(scenario);
-        let said = match plan(&project, &templates, &found, &wishes) {
+        let reported = match plan(&project, &templates, &found, &options) {
             Ok(plan) => plan
                 .warnings
                 .iter()
@@ -116,6 +116,9 @@ fn scenarios() {
                 .collect(),
             Err(error) => format!("error    {error}\n"),
         };
-        assert!(said == wanted, "{scenario}\n\nbut the plan is\n{said}");
+        assert!(
+            reported == wanted,
+            "{scenario}\n\nbut the plan is\n{reported}"
+        );
     }
 }
