@@ -1,4 +1,4 @@
-//! The command line alone, to try it against any daemon that speaks Docker's API.
+//! The CLI without the daemon, for testing against any daemon that implements Docker's API.
 
 fn main() {
     let daemon = clap::Command::new("daemon");

@@ -6,7 +6,7 @@ use crate::session::Session;
 use api_types::starling::VolumeClaim;
 use api_types::volume::{Volume, VolumeList};
 
-/// Asks a manager to add the claims to its list of volumes. Other daemons ignore it.
+/// The query parameter with which a manager adds the claims to its volume list. Other daemons ignore it.
 pub(crate) const WITH_CLAIMS: (&str, &str) = ("claims", "1");
 
 const CLAIMS: Layout = Layout {
@@ -33,7 +33,7 @@ const BOTH: Layout = Layout {
 pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -> Result<()> {
     let Some(ours) = answer.starling else {
         return Err(Error::Failed(
-            "this host does not know the cluster's volume claims: ask a manager that has a leader"
+            "this host does not know the cluster's volume claims: run the command on a manager that has a leader"
                 .into(),
         ));
     };
@@ -76,13 +76,13 @@ pub(crate) fn table(volumes: &[Volume], claims: &[VolumeClaim]) -> Result<String
     Format::default().render(&BOTH, lines.into_iter().map(line).collect())
 }
 
-/// Names what cannot leave a node that was just drained. The drain has succeeded, whatever becomes of this question.
+/// Warns about tasks that cannot leave a node that was just drained. Errors are ignored, since the drain has succeeded.
 pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
     let answer: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
     let claims = answer.ok().and_then(|answer| answer.starling);
     let claims = claims.into_iter().flat_map(|ours| ours.claims);
     for claim in claims.filter(|claim| claim.node_id == node) {
-        session.console.complain(format!(
+        session.console.line_err(format!(
             "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again",
             claim.volume, claim.service, claim.host
         ));

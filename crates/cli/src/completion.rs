@@ -1,4 +1,4 @@
-//! Completion in shells: they ask the program itself, which knows its commands, and asks the daemon for names.
+//! Shell completion. The shell calls this binary, which knows its commands and queries the daemon for names.
 
 use crate::client::{Client, Environment};
 use crate::console::Console;
@@ -13,9 +13,9 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Set by the scripts when a shell asks; its value is the shell.
+/// The variable that the completion scripts set to the name of the shell.
 const VARIABLE: &str = "STARLING_COMPLETE";
-/// Who presses a key does not wait longer for names.
+/// The longest time that a user should wait for names after pressing Tab.
 const PATIENCE: Duration = Duration::from_secs(1);
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
@@ -28,12 +28,12 @@ pub struct CompletionArgs {
     /// The shell
     #[arg(value_name = "SHELL", value_parser = PossibleValuesParser::new(SHELLS))]
     pub shell: String,
-    /// Accepted as Docker has it; only zsh and fish show descriptions
+    /// Accepted for Docker compatibility; only zsh and fish show descriptions
     #[arg(long, hide = true)]
     pub no_descriptions: bool,
 }
 
-/// Writes the script, under the name by which the program was called.
+/// Prints the completion script for the name that the binary was invoked as.
 pub fn write(console: &mut Console, args: &CompletionArgs) -> Result<()> {
     console.write(&script(&args.shell, program::name())?)
 }
@@ -46,7 +46,7 @@ fn script(shell: &str, name: &str) -> Result<Vec<u8>> {
     let mut script = Vec::new();
     writer.write_registration(VARIABLE, name, name, name, &mut script)?;
     if shell == "zsh" {
-        // From a directory of functions, the file is the function itself, and runs for the first question.
+        // When autoloaded from `fpath`, the file is the function itself and runs for the first completion.
         let run = format!(
             "if [ \"$funcstack[1]\" = \"_{name}\" ]; then _clap_dynamic_completer_{name} \"$@\"; fi\n"
         );
@@ -55,7 +55,7 @@ fn script(shell: &str, name: &str) -> Result<Vec<u8>> {
     Ok(script)
 }
 
-/// Answers a shell, if one asks: the code to exit with.
+/// Handles a completion request from a shell, if this is one, and returns the exit code.
 pub(crate) fn answer(args: &[OsString], all: impl Fn() -> Command) -> Option<i32> {
     std::env::var_os(VARIABLE)?;
     let typed = args.iter().skip_while(|word| *word != "--").skip(1);
@@ -69,12 +69,12 @@ pub(crate) fn answer(args: &[OsString], all: impl Fn() -> Command) -> Option<i32
     match complete.try_complete(args.to_vec(), here.as_deref()) {
         Ok(true) => Some(0),
         Ok(false) => None,
-        // A shell that asks shows no reasons.
+        // A shell does not display completion errors.
         Err(_) => Some(FAILURE),
     }
 }
 
-/// The daemon that is named on the command line.
+/// Returns the daemon named on the command line.
 fn host_of(typed: &[String]) -> Option<String> {
     let mut words = typed.iter();
     while let Some(word) = words.next() {
@@ -88,7 +88,7 @@ fn host_of(typed: &[String]) -> Option<String> {
     None
 }
 
-/// Lists that have names: where they are, and where in each item the name is.
+/// A source of names: the API path of a list, and the JSON pointer to the name in each item.
 type Names = (&'static str, &'static str);
 const SERVICES: Names = ("/services", "/Spec/Name");
 const NODES: Names = ("/nodes", "/Description/Hostname");
@@ -99,7 +99,7 @@ const VOLUMES: Names = ("/volumes", "/Name");
 const IMAGES: Names = ("/images/json", "/RepoTags");
 const CONTAINERS: Names = ("/containers/json?all=1", "/Names");
 
-/// What the value of an argument names, by the word that stands for it in help.
+/// Returns the source of names for an argument, based on its value name in the help.
 fn names_of(group: &str, value: &str) -> Option<Names> {
     match (group, value) {
         (_, "SERVICE" | "SERVICE|TASK") => Some(SERVICES),
@@ -114,7 +114,7 @@ fn names_of(group: &str, value: &str) -> Option<Names> {
     }
 }
 
-/// Lets each argument that names something complete it. `group` is the command's parent.
+/// Adds name completion to each argument that names an object. `group` is the command's parent.
 fn with_names(command: Command, group: &str, host: Option<&str>) -> Command {
     let name = command.get_name().to_owned();
     command
@@ -127,7 +127,7 @@ fn with_candidates(arg: Arg, group: &str, command: &str, host: Option<&str>) -> 
         Some([value]) => value.to_string(),
         _ => return arg,
     };
-    // What is made has no name yet.
+    // An object that is being created has no name to complete.
     let is_new = command == "create" && arg.is_positional() && value != "IMAGE";
     if let Some(names) = names_of(group, &value)
         && !is_new
@@ -155,7 +155,7 @@ fn candidates(names: Option<Vec<String>>) -> Vec<CompletionCandidate> {
     names.map(CompletionCandidate::new).collect()
 }
 
-/// The names of a list; none when the daemon does not tell them at once.
+/// Fetches the names in a list, or returns `None` if the daemon does not respond quickly.
 fn ask((path, name): Names, host: Option<&str>) -> Option<Vec<String>> {
     let environment = Environment::from_process();
     let choice = crate::docker::Choice {

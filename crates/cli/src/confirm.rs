@@ -1,10 +1,10 @@
-//! Questions before something is lost.
+//! Confirmation prompts before destructive operations.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
 use std::io::Write as _;
 
-/// Asks on the terminal. The end of input means no.
+/// Prompts on the terminal. EOF means no.
 pub(crate) fn confirmed(session: &mut Session, warning: &str) -> Result<bool> {
     let question = format!("{warning}\nAre you sure you want to continue? [y/N] ");
     session.console.write(question.as_bytes())?;

@@ -1,4 +1,4 @@
-//! Where a command reads and writes.
+//! A command's output streams.
 
 use crate::error::Result;
 use std::cell::RefCell;
@@ -8,25 +8,25 @@ use std::rc::Rc;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
-/// Says something to whoever waits.
-pub type Tell = Box<dyn Fn(&str)>;
+/// A callback that prints a message for the user.
+pub type Notify = Box<dyn Fn(&str)>;
 
-/// Where results and words about them go.
+/// The output for results (stdout) and for diagnostics (stderr).
 pub struct Console {
     out: Box<dyn Write>,
     err: Rc<RefCell<Box<dyn Write + Send>>>,
     /// Whether the results go to a terminal.
     pub terminal: bool,
-    /// Whether that terminal can move its cursor, so that lines may be drawn over.
+    /// Whether that terminal can move its cursor, so that lines can be redrawn.
     pub redraws: bool,
-    /// Whether the words about the results go to a terminal, so that somebody reads them at once.
-    pub words_to_terminal: bool,
-    /// Whether the results go to the process's own output.
+    /// Whether diagnostics go to a terminal, where a user reads them immediately.
+    pub stderr_is_terminal: bool,
+    /// Whether the results go to the process's stdout.
     standard: bool,
 }
 
 impl Console {
-    /// The process's own output.
+    /// Returns a console for the process's stdout and stderr.
     pub fn standard() -> Self {
         let terminal = io::stdout().is_terminal();
         Console {
@@ -34,24 +34,25 @@ impl Console {
             err: Rc::new(RefCell::new(Box::new(io::stderr()))),
             terminal,
             redraws: terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
-            words_to_terminal: io::stderr().is_terminal(),
+            stderr_is_terminal: io::stderr().is_terminal(),
             standard: true,
         }
     }
 
-    /// Output into anything, as if it were no terminal.
+    /// Returns a console for any writers, which are not treated as terminals.
     pub fn new(out: impl Write + Send + 'static, err: impl Write + Send + 'static) -> Self {
         Console {
             out: Box::new(out),
             err: Rc::new(RefCell::new(Box::new(err))),
             terminal: false,
             redraws: false,
-            words_to_terminal: false,
+            stderr_is_terminal: false,
             standard: false,
         }
     }
 
-    /// For a step on the way, such as the pull before a run: its results are only words about ours, or with `quiet` nothing.
+    /// Returns a console for a nested step, such as the pull before a run. Its results go to stderr, or with `quiet`
+    /// are discarded.
     pub fn aside(&self, quiet: bool) -> Console {
         Console {
             out: match quiet {
@@ -59,28 +60,28 @@ impl Console {
                 false => Box::new(Shared(Rc::clone(&self.err))),
             },
             err: Rc::clone(&self.err),
-            terminal: self.words_to_terminal,
-            redraws: self.words_to_terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
-            words_to_terminal: self.words_to_terminal,
+            terminal: self.stderr_is_terminal,
+            redraws: self.stderr_is_terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
+            stderr_is_terminal: self.stderr_is_terminal,
             standard: false,
         }
     }
 
-    /// Results, as they are.
+    /// Writes raw bytes to stdout.
     pub fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.out.write_all(bytes)?;
         self.out.flush()?;
         Ok(())
     }
 
-    /// A line of results.
+    /// Writes a line to stdout.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<()> {
         let mut line = text.as_ref().to_owned();
         line.push('\n');
         self.write(line.as_bytes())
     }
 
-    /// Bytes for the error output: the standard error of a container.
+    /// Writes raw bytes to stderr, such as a container's stderr.
     pub fn write_err(&mut self, bytes: &[u8]) -> Result<()> {
         let mut err = self.err.borrow_mut();
         err.write_all(bytes)?;
@@ -88,28 +89,28 @@ impl Console {
         Ok(())
     }
 
-    /// Words about the results. When even they cannot be written there is nobody left to tell.
-    pub fn complain(&self, text: impl AsRef<str>) {
+    /// Writes a line to stderr. Write errors are ignored, since they cannot be reported anywhere.
+    pub fn line_err(&self, text: impl AsRef<str>) {
         say(&self.err, text.as_ref());
     }
 
-    /// Says what goes on while somebody waits. Only people want to know, so that it is written to a terminal or nowhere.
+    /// Writes a status line to stderr, but only if that is a terminal.
     pub fn notice(&self, text: &str) {
-        if self.words_to_terminal {
-            self.complain(text);
+        if self.stderr_is_terminal {
+            self.line_err(text);
         }
     }
 
-    /// As [`Console::complain`], for those who wait without a console.
-    pub fn teller(&self) -> Tell {
+    /// Returns a callback that writes a line to stderr, for code that has no console.
+    pub fn notifier(&self) -> Notify {
         let err = Rc::clone(&self.err);
         Box::new(move |text: &str| say(&err, text))
     }
 }
 
 impl Console {
-    /// Ends when nobody reads the results any more, as behind `| head`: a wait that has nothing new to write would not
-    /// notice it otherwise.
+    /// Completes when the reader of stdout exits, as with `| head`. A wait that has nothing to write would not notice
+    /// otherwise.
     pub fn reader_gone(&self) -> impl Future<Output = ()> + 'static {
         let standard = self.standard;
         async move {
@@ -122,7 +123,7 @@ impl Console {
     }
 }
 
-/// Ends `work`, which only reads, when nobody reads its results any more.
+/// Awaits `work`, which must be read-only, and cancels it when the reader of its output exits.
 pub async fn while_read<T>(
     reader_gone: impl Future<Output = ()>,
     work: impl Future<Output = Result<T>>,
@@ -134,9 +135,10 @@ pub async fn while_read<T>(
     }
 }
 
-/// Ends when the other end of a pipe is closed; never for what is none.
+/// Completes when the other end of a pipe is closed. Never completes for other kinds of files.
 async fn gone(fd: BorrowedFd<'_>) {
-    // Files cannot be watched, and have no reader that goes away. The descriptor is copied, as watching it twice fails.
+    // Regular files cannot be polled and have no reader. The descriptor is duplicated, since registering it twice
+    // fails.
     let watched = fd.try_clone_to_owned();
     let watched = watched.and_then(pipe::Sender::from_owned_fd_unchecked);
     if let Ok(watched) = watched
@@ -165,7 +167,7 @@ fn say(err: &RefCell<Box<dyn Write + Send>>, text: &str) {
     let _ = err.flush();
 }
 
-/// What `TERM` says; `dumb` is the name of those that only write lines.
+/// Returns whether the terminal in `TERM` can move its cursor. A `dumb` one can only print lines.
 fn moves_cursor(term: Option<&str>) -> bool {
     term != Some("dumb")
 }
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn dumb_terminals_are_not_drawn_over() {
+    fn dumb_terminals_are_not_redrawn() {
         assert!(moves_cursor(Some("xterm-256color")) && moves_cursor(None));
         assert!(!moves_cursor(Some("dumb")));
     }

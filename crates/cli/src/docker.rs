@@ -1,40 +1,41 @@
-//! What people write between `docker` and a command, and which daemon that means.
+//! Docker's global flags, and the selection of the daemon.
 
 use crate::client::{Environment, Host, Tls};
-use crate::context::{Chooser, DEFAULT_CONTEXT, Store};
+use crate::context::{ContextOwner, DEFAULT_CONTEXT, Store};
 use crate::error::{Error, Result};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use std::path::{Path, PathBuf};
 
-/// Flags of Docker's client. It has a log of its own, which ours has not.
+/// The global flags of Docker's client. Its logging flags are ignored, since this client has no log.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Flags {
-    /// The context that names the daemon (default: STARLING_CONTEXT, then that of 'context use')
+    /// Name of the context to use to connect to the daemon (default: STARLING_CONTEXT, then the one set with 'context
+    /// use')
     #[arg(short, long, value_name = "NAME")]
     context: Option<String>,
     #[arg(short = 'D', long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     debug: Option<Option<String>>,
     #[arg(short, long, hide = true, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// Use TLS on TCP, and believe any daemon
+    /// Use TLS over TCP without verifying the daemon
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true, value_parser = BoolishValueParser::new())]
     tls: Option<bool>,
-    /// Use TLS on TCP, and check the daemon's certificate (default: DOCKER_TLS_VERIFY)
+    /// Use TLS over TCP and verify the daemon (default: DOCKER_TLS_VERIFY)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true, value_parser = BoolishValueParser::new())]
     tlsverify: Option<bool>,
-    /// Authority of the daemon's certificate (default: ca.pem in DOCKER_CERT_PATH or ~/.docker)
+    /// Trust only certificates signed by this CA (default: ca.pem in DOCKER_CERT_PATH or ~/.docker)
     #[arg(long, value_name = "FILE")]
     tlscacert: Option<PathBuf>,
-    /// Certificate to show to the daemon (default: cert.pem there)
+    /// Path to the TLS certificate file (default: cert.pem in DOCKER_CERT_PATH or ~/.docker)
     #[arg(long, value_name = "FILE")]
     tlscert: Option<PathBuf>,
-    /// Its key (default: key.pem there)
+    /// Path to the TLS key file (default: key.pem in DOCKER_CERT_PATH or ~/.docker)
     #[arg(long, value_name = "FILE")]
     tlskey: Option<PathBuf>,
 }
 
-/// All that has a say in which daemon is meant.
+/// All inputs that select the daemon.
 pub(crate) struct Choice<'a> {
     pub(crate) flags: &'a Flags,
     /// `-H`.
@@ -44,7 +45,7 @@ pub(crate) struct Choice<'a> {
 }
 
 impl Choice<'_> {
-    /// The daemon.
+    /// Returns the selected daemon.
     pub(crate) fn host(&self) -> Result<Host> {
         if self.flags.context.is_some() && self.host.is_some() {
             return Err(Error::usage(
@@ -57,14 +58,14 @@ impl Choice<'_> {
         }
     }
 
-    /// The context, in the order of Docker's client.
+    /// Returns the selected context, with the same precedence as Docker's client.
     pub(crate) fn context(&self) -> String {
-        let chooser = Chooser::as_called();
-        let variable = match chooser {
-            Chooser::Starling => &self.environment.starling_context,
-            Chooser::Docker => &self.environment.docker_context,
+        let owner = ContextOwner::as_called();
+        let variable = match owner {
+            ContextOwner::Starling => &self.environment.starling_context,
+            ContextOwner::Docker => &self.environment.docker_context,
         };
-        let stored = || Store::new(self.config).ok()?.chosen(chooser);
+        let stored = || Store::new(self.config).ok()?.chosen(owner);
         let named = match (&self.flags.context, self.address()) {
             (Some(name), _) => Some(name.clone()),
             (None, Some(_)) => None,
@@ -75,7 +76,7 @@ impl Choice<'_> {
             .unwrap_or_else(|| DEFAULT_CONTEXT.to_owned())
     }
 
-    /// The daemon that flags and variables name, else the one of this host.
+    /// Returns the daemon named by flags or variables, or else the local one.
     pub(crate) fn default_host(&self) -> Result<Host> {
         match self.address() {
             Some(address) => Host::with_tls(address, self.tls()),

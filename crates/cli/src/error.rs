@@ -1,29 +1,29 @@
-//! What can go wrong in a command, in words for the person in front of it.
+//! The errors of commands, with messages for the user.
 
 use std::io;
 
-/// Why a command did not do what was asked.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The daemon refused.
+    /// The daemon returned an error.
     #[error("Error response from daemon: {message}")]
     Api {
         /// The HTTP status.
         status: u16,
-        /// The daemon's own words.
+        /// The daemon's error message.
         message: String,
     },
-    /// There is no daemon.
+    /// The daemon is unreachable.
     #[error(
         "Cannot connect to the Starling daemon at {host}. Is `starling daemon` running? ({source})"
     )]
     Connect {
         /// The address tried.
         host: String,
-        /// Why not. The message has it already, so it is no source that a printed chain would repeat.
+        /// The cause. It is part of the message and not an error source, so that a printed chain does not repeat it.
         r#source: io::Error,
     },
-    /// May not talk to the daemon.
+    /// The user has no permission to connect to the daemon.
     #[error(
         "permission denied while trying to connect to the Starling daemon at {host}: run the command as root, or as a member of the group that owns the socket"
     )]
@@ -31,53 +31,53 @@ pub enum Error {
         /// The address tried.
         host: String,
     },
-    /// The address of the daemon makes no sense.
+    /// The daemon's address is invalid.
     #[error("{0}")]
     Host(String),
-    /// The connection broke, or what came over it is not HTTP.
+    /// The connection broke, or the response is not HTTP.
     #[error("lost the connection to the daemon: {0}")]
     Transport(String),
-    /// The daemon sent something that is not the JSON that it should be.
-    #[error("cannot read the daemon's answer to {path}: {why}")]
+    /// The daemon's response is not the expected JSON.
+    #[error("cannot read the daemon's response to {path}: {why}")]
     Answer {
-        /// What was asked.
+        /// The path of the request.
         path: String,
-        /// What is wrong with it.
+        /// Why the response is invalid.
         why: String,
     },
-    /// A template cannot be read or does not fit the data.
+    /// A template cannot be parsed or does not match the data.
     #[error("template parsing error: {0}")]
     Template(String),
-    /// Flags or arguments that make no sense; nothing was sent.
+    /// The flags or arguments are invalid. Nothing was sent.
     #[error("{0}")]
     Usage(String),
-    /// A flag's value cannot be read; nothing was sent.
+    /// A flag's value cannot be parsed. Nothing was sent.
     #[error("{0}")]
     BadFlag(String),
     /// A file cannot be read or written.
     #[error("{what}: {source}")]
     File {
-        /// Which, and what for.
+        /// The file and the operation.
         what: String,
-        /// Why not.
+        /// The cause.
         r#source: io::Error,
     },
-    /// Our own output cannot be written.
+    /// The command's output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(io::Error),
-    /// What was begun did not come to its end.
+    /// An operation started but did not complete.
     #[error("{0}")]
     Failed(String),
     /// A dry run, which changed nothing, showed that the change would fail.
     #[error("{0}")]
     WouldFail(String),
-    /// The user had enough of waiting; the cluster goes on, and how to look again was said. No failure.
+    /// The user interrupted a wait, and was told how to check on the operation, which continues. Not a failure.
     #[error("")]
     Detached,
-    /// The command ends with the exit code of a process in a container.
+    /// The command exits with the exit code of a process in a container.
     #[error("")]
     Exit(i32),
-    /// Everything was said already.
+    /// The error has already been printed.
     #[error("")]
     Silent,
 }
@@ -92,12 +92,12 @@ impl From<io::Error> for Error {
 }
 
 impl Error {
-    /// Flags or arguments that make no sense.
+    /// Creates an error for invalid flags or arguments.
     pub fn usage(text: impl Into<String>) -> Self {
         Error::Usage(text.into())
     }
 
-    /// For `map_err`: what could not be done with a file.
+    /// Returns a `map_err` callback that describes a failed file operation.
     pub fn file(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         |source| Error::File {
             what: what.into(),
@@ -105,12 +105,12 @@ impl Error {
         }
     }
 
-    /// Whether the daemon said that the thing is not there.
+    /// Returns whether the daemon reported that the object does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Error::Api { status: 404, .. })
     }
 
-    /// Whether the reader of our output went away, as `head` does.
+    /// Returns whether the reader of the output has exited, as `head` does.
     pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Error::Output(err) if err.kind() == io::ErrorKind::BrokenPipe)
     }
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_printed_once() {
         let why = || io::Error::other("the disk is full");
         for err in [
             Error::from(why()),

@@ -1,4 +1,4 @@
-//! `inspect`: all that the daemon says of some things, as it says it.
+//! `inspect`: prints objects exactly as the daemon returns them.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
@@ -14,8 +14,8 @@ pub struct InspectFormat {
     pub format: Option<String>,
 }
 
-/// Writes what `fetch` finds for each name: an array of JSON (over lines, or on one with the format `json`), or a line of the
-/// template each.
+/// Prints the object that `fetch` returns for each name: as a JSON array (indented, or on one line with the format
+/// `json`), or as one template line per object.
 pub async fn inspect(
     session: &mut Session,
     names: &[String],
@@ -25,10 +25,10 @@ pub async fn inspect(
     inspect_pretty(session, names, format, None, fetch).await
 }
 
-/// A form for people, made of what the daemon answered.
+/// Renders the daemon's response in a human-readable format.
 pub type Pretty = fn(&Bytes) -> std::result::Result<String, api_types::DecodeError>;
 
-/// As [`inspect`], in the form for people when one is given.
+/// Like [`inspect`], but uses the human-readable format if one is given.
 pub async fn inspect_pretty(
     session: &mut Session,
     names: &[String],
@@ -38,7 +38,7 @@ pub async fn inspect_pretty(
 ) -> Result<()> {
     if pretty.is_some() && format.format.is_some() {
         return Err(Error::usage(
-            "--format is incompatible with human friendly format: leave --pretty or --format out",
+            "--format is incompatible with human friendly format: remove --pretty or --format",
         ));
     }
     let is_compact = format.format.as_deref() == Some("json");
@@ -47,14 +47,14 @@ pub async fn inspect_pretty(
         Some(text) => Some(Template::parse(&unescape(text))?),
     };
     let mut found = Vec::new();
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     for name in names {
         match fetch(session, name).await {
             Ok(bytes) => found.push(bytes),
             Err(err @ (Error::Connect { .. } | Error::Permission { .. } | Error::Output(_))) => {
                 return Err(err);
             }
-            Err(err) => complaints.push(err.to_string()),
+            Err(err) => errors.push(err.to_string()),
         }
     }
     let wrong = |err: api_types::DecodeError| Error::Transport(err.to_string());
@@ -75,17 +75,17 @@ pub async fn inspect_pretty(
             }
         }
     }
-    for complaint in &complaints {
-        session.console.complain(complaint);
+    for error_text in &errors {
+        session.console.line_err(error_text);
     }
-    if complaints.is_empty() {
+    if errors.is_empty() {
         Ok(())
     } else {
         Err(Error::Silent)
     }
 }
 
-/// An array of the things as the daemon sent them.
+/// Joins the daemon's raw responses into a JSON array.
 fn array(things: &[Bytes]) -> String {
     let things = things
         .iter()
@@ -93,7 +93,7 @@ fn array(things: &[Bytes]) -> String {
     format!("[{}]", things.collect::<Vec<_>>().join(","))
 }
 
-/// Sets JSON out over lines, four blanks deeper for each level, without reading it into a tree, which would sort its keys.
+/// Indents JSON by four spaces per level without parsing it into a tree, which would sort its keys.
 pub fn indent_json(json: &str) -> String {
     let mut out = String::with_capacity(json.len() * 2);
     let mut depth = 0usize;

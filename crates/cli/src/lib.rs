@@ -1,9 +1,9 @@
-//! Starling's command line: Docker's commands, flags and tables. It talks to the daemon only, and only over its HTTP API.
+//! Starling's command line: Docker's commands, flags and tables. It talks to the daemon only, and only over its HTTP
+//! API.
 //!
-//! The binary calls [`run`] for everything but its own `daemon` and `supervisor`.
+//! The binary calls [`run`] for everything except `daemon` and `supervisor`.
 #![forbid(unsafe_code)]
 
-pub mod board;
 pub mod build;
 mod claims;
 pub mod client;
@@ -25,6 +25,7 @@ pub mod parse;
 pub mod plan;
 pub mod pretty;
 pub mod program;
+pub mod progress_lines;
 mod project;
 pub mod reference;
 pub mod registry;
@@ -55,11 +56,11 @@ use std::path::PathBuf;
 pub use notation::units;
 pub use usage::usage_error;
 
-/// The exit code of a command that failed, as Docker's.
+/// The exit code of a failed command, as in Docker.
 const FAILURE: i32 = 1;
-/// The exit code of a dry run of what would fail.
+/// The exit code of a dry run that predicts a failure.
 const WOULD_FAIL: i32 = 3;
-/// The exit code for a flag that is not known, or whose value cannot be read, as Docker's client has it.
+/// The exit code for an unknown flag or an invalid flag value, as in Docker's client.
 const BAD_FLAG: i32 = 125;
 
 const HELP: &str = "\
@@ -67,55 +68,57 @@ const HELP: &str = "\
 
 {usage-heading} {usage}
 
-Cluster:
-  swarm       Begin, join, change and leave a cluster
-  node        The hosts of the cluster
-  service     Services and their tasks
-  stack       The services of a Compose file
-  secret      Files that only containers see
-  config      Files for containers
+Swarm:
+  swarm       Initialize, join, update and leave a swarm
+  node        Manage swarm nodes
+  service     Manage swarm services
+  stack       Manage swarm stacks
+  secret      Manage swarm secrets
+  config      Manage swarm configs
 
 Containers:
-  run         Make a container of an image and run it
+  run         Create and run a new container from an image
   ps          List containers
-  exec        Run a command in a running container
-  logs        Show what a container wrote
-  compose     The services of a Compose file, on this host
-  container   All verbs (also: create, start, stop, restart, kill, pause,
-              unpause, wait, rm, rename, update, attach, top, stats, diff, cp,
-              export, commit, port)
+  exec        Execute a command in a running container
+  logs        Fetch the logs of a container
+  compose     Run the services of a Compose file on this host
+  container   Manage containers (also: create, start, stop, restart, kill,
+              pause, unpause, wait, rm, rename, update, attach, top, stats,
+              diff, cp, export, commit, port)
 
 This host:
   build       Build an image from a Dockerfile
-  builder     The build cache (du, prune)
-  image       Images (also: images, rmi, pull, push, search, load, save, import, tag, history)
-  manifest    Images for several platforms in a registry
-  network     Networks
-  volume      Volumes
-  system      Use of the disk (df), and cleaning up (prune)
-  events      Show what happens
-  info        Show what this host is and has
-  inspect     Show all details of anything
-  version     Show versions
+  builder     Manage the build cache (du, prune)
+  image       Manage images (also: images, rmi, pull, push, search, load, save,
+              import, tag, history)
+  manifest    Manage image manifests and manifest lists
+  network     Manage networks
+  volume      Manage volumes
+  system      Show disk usage (df) and remove unused data (prune)
+  events      Get real time events from the daemon
+  info        Display system-wide information
+  inspect     Return low-level information on any object
+  version     Show version information
   login       Log in to a registry (also: logout)
-  context     Names for the daemons of other hosts
+  context     Manage contexts
   daemon      Run the daemon
-  completion  Scripts that complete commands in bash, zsh and fish
+  completion  Generate the completion script for bash, zsh or fish
 
 Options:
 {options}
 
-Run 'starling COMMAND --help' for more on a command.
+Run 'starling COMMAND --help' for more information on a command.
 ";
 
 /// A container engine and clustered service scheduler.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "starling", version, disable_version_flag = true, help_template = HELP, override_usage = "starling [OPTIONS] COMMAND")]
 pub struct Cli<C: Subcommand = TopCommand> {
-    /// The daemon, as unix://PATH, tcp://HOST:PORT or ssh://USER@HOST (default: STARLING_HOST, DOCKER_HOST, the context, unix:///run/starling.sock)
+    /// Daemon to connect to: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST (default: STARLING_HOST, DOCKER_HOST, the
+    /// context, unix:///run/starling.sock)
     #[arg(short = 'H', long, value_name = "SOCKET")]
     pub host: Option<String>,
-    /// Directory of the credentials for registries (default: DOCKER_CONFIG, then ~/.docker)
+    /// Location of client config files and registry credentials (default: DOCKER_CONFIG, then ~/.docker)
     #[arg(long, value_name = "DIR")]
     pub config: Option<PathBuf>,
     /// Print the version
@@ -123,7 +126,7 @@ pub struct Cli<C: Subcommand = TopCommand> {
     version: Option<bool>,
     #[command(flatten)]
     docker: docker::Flags,
-    /// What to do
+    /// The command to run
     #[command(subcommand)]
     pub command: C,
 }
@@ -131,141 +134,141 @@ pub struct Cli<C: Subcommand = TopCommand> {
 /// All commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TopCommand {
-    /// Begin, join, change and leave a cluster
+    /// Manage the swarm
     Swarm {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: swarm::SwarmCommand,
     },
-    /// The hosts of the cluster
+    /// Manage swarm nodes
     Node {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: node::NodeCommand,
     },
-    /// Services and their tasks
+    /// Manage swarm services
     Service {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: service::ServiceCommand,
     },
-    /// The services of a Compose file
+    /// Manage swarm stacks
     Stack {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: stack::StackCommand,
     },
-    /// Files that only containers see
+    /// Manage swarm secrets
     Secret {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: secret_or_config::SecretCommand,
     },
-    /// Files for containers
+    /// Manage swarm configs
     Config {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: secret_or_config::ConfigCommand,
     },
-    /// Images
+    /// Manage images
     Image {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: image::ImageCommand,
     },
-    /// Containers
+    /// Manage containers
     Container {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: container::ContainerCommand,
     },
-    /// Networks
+    /// Manage networks
     Network {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: network::NetworkCommand,
     },
-    /// Volumes
+    /// Manage volumes
     Volume {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: volume::VolumeCommand,
     },
-    /// Names for the daemons of other hosts
+    /// Manage contexts
     Context {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: context::ContextCommand,
     },
-    /// The engine as a whole
+    /// Manage the engine
     System {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: system::SystemCommand,
     },
     /// `build`
     #[command(flatten)]
     Build(build::Verb),
-    /// Builds and their cache
+    /// Manage builds and the build cache
     #[command(alias = "buildx")]
     Builder {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: build::BuilderCommand,
     },
-    /// The services of a Compose file, on this host
+    /// Run the services of a Compose file on this host
     Compose(Box<compose::ComposeArgs>),
     /// List images
     Images(image::ListArgs),
-    /// Remove images
+    /// Remove one or more images
     Rmi(image::RmArgs),
-    /// Get an image from a registry
+    /// Download an image from a registry
     Pull(image::PullArgs),
-    /// Send an image to a registry
+    /// Upload an image to a registry
     Push(image::PushArgs),
-    /// Look for images in a registry
+    /// Search a registry for images
     Search(image::SearchArgs),
-    /// Images for several platforms in a registry
+    /// Manage image manifests and manifest lists
     Manifest {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: image::ManifestCommand,
     },
-    /// Load images from a tar archive
+    /// Load images from a tar archive or STDIN
     Load(image::LoadArgs),
-    /// Save images into a tar archive
+    /// Save one or more images to a tar archive (streamed to STDOUT by default)
     Save(image::SaveArgs),
-    /// Make an image of a file system in a tar archive
+    /// Import the contents from a tarball to create a filesystem image
     Import(image::ImportArgs),
-    /// Give an image another name
+    /// Create a tag TARGET that refers to the image SOURCE
     Tag(image::TagArgs),
-    /// Show how an image was made
+    /// Show the history of an image
     History(image::HistoryArgs),
-    /// The verbs of containers
+    /// The container commands
     #[command(flatten)]
     Verb(container::Verb),
     /// List containers
     Ps(container::ListArgs),
-    /// Show what happens
+    /// Get real time events from the daemon
     Events(system::EventsArgs),
-    /// Show what this host is and has
+    /// Display system-wide information
     Info(system::InfoArgs),
-    /// Show all details of anything
+    /// Return low-level information on any object
     Inspect(system::InspectArgs),
     /// Show the versions of the client and the daemon
     Version(system::VersionArgs),
     /// Log in to a registry
     Login(registry::LoginArgs),
-    /// Log out of a registry
+    /// Log out from a registry
     Logout(registry::LogoutArgs),
-    /// Write the script that completes commands in a shell
+    /// Generate the completion script for a shell
     Completion(completion::CompletionArgs),
 }
 
-/// The command that the binary runs itself, before it comes here; known here for help and suggestions.
+/// The command that the binary handles before calling [`run`]. It is declared here for help and suggestions.
 const DAEMON: &str = "daemon";
 
-/// The whole command line.
+/// Returns the definition of the whole command line.
 pub fn command() -> Command {
     let daemon = Command::new(DAEMON).about("Run the daemon").arg(
         clap::Arg::new("arguments")
@@ -276,7 +279,7 @@ pub fn command() -> Command {
     command_with(daemon)
 }
 
-/// As [`command`], with the flags of the daemon, which only the binary knows.
+/// Like [`command`], but with the daemon's flags, which only the binary knows.
 fn command_with(daemon: Command) -> Command {
     let command = <Cli>::command()
         .subcommand(daemon.name(DAEMON))
@@ -287,7 +290,7 @@ fn command_with(daemon: Command) -> Command {
     read_as_docker(command)
 }
 
-/// What is not named in an update stays as it is, so that its help must not speak of defaults.
+/// Removes the defaults from the help of an update, where an omitted flag leaves its value unchanged.
 fn without_defaults(update: Command) -> Command {
     update.mut_args(|arg| {
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
@@ -301,7 +304,7 @@ fn without_defaults(update: Command) -> Command {
     })
 }
 
-/// A flag that is given twice counts as it was given last, and what comes behind one is its value, also `-1`.
+/// Parses flags as Docker does: the last of a repeated flag wins, and the next word is its value, even `-1`.
 fn read_as_docker(command: Command) -> Command {
     command
         .args_override_self(true)
@@ -318,14 +321,14 @@ fn read_as_docker(command: Command) -> Command {
         .mut_subcommands(read_as_docker)
 }
 
-/// Runs a command line, the program's name first, and says with what code to exit. `daemon` describes the flags of the command
-/// that the binary runs itself, for help, completion and manual pages.
+/// Runs a command line that starts with the binary's name, and returns the exit code. `daemon` describes the command
+/// that the binary handles itself, for help, completion and manual pages.
 pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     let called = program::called_as(args.first().map(OsString::as_os_str));
     if let Some(code) = completion::answer(&args, || command_with(daemon.clone())) {
         return code;
     }
-    // Help names the program later, as it was called.
+    // The name that the binary was invoked as is substituted into the help later.
     let verb = (called == program::COMPOSE).then_some("compose");
     let first = std::iter::once(program::STARLING).chain(verb);
     let args = first.map(OsString::from).chain(args.into_iter().skip(1));
@@ -338,10 +341,11 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     }
 }
 
-/// Reads a command line, the program's name first.
+/// Parses a command line that starts with the binary's name.
 pub fn read(args: &[OsString]) -> std::result::Result<ArgMatches, clap::Error> {
     let words = || args.iter().skip(1).filter_map(|word| word.to_str());
-    // To describe all commands to clap takes a good part of a container's start. Help and errors need them all.
+    // Building the clap definition of all commands takes a large share of a container's start time. Only help and
+    // errors need all of them.
     let verb = words().find(|word| TopCommand::has_subcommand(word));
     if verb.is_some_and(container::Verb::has_subcommand)
         && let Ok(matches) =
@@ -365,7 +369,7 @@ pub fn read(args: &[OsString]) -> std::result::Result<ArgMatches, clap::Error> {
     })
 }
 
-/// Each of Docker's switches may be written `--rm=false`. Help is clearer without that.
+/// Lets every boolean flag take a value, as in Docker's `--rm=false`. The help is clearer without this.
 fn switches_with_values(command: Command) -> Command {
     command
         .mut_args(|arg| match arg.get_action() {
@@ -378,15 +382,15 @@ fn switches_with_values(command: Command) -> Command {
         .mut_subcommands(switches_with_values)
 }
 
-/// Runs what was read with [`command`].
+/// Runs a command line that was parsed with [`command`].
 pub fn dispatch(matches: &ArgMatches) -> i32 {
     run_in(matches, &Environment::from_process(), Console::standard())
 }
 
-/// As [`dispatch`], with another environment and another place to write.
+/// Like [`dispatch`], but with the given environment and console.
 pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Console) -> i32 {
     if matches.subcommand_name() == Some(DAEMON) {
-        console.complain("the daemon's flags come behind its name: write 'starling daemon -H unix:///run/starling.sock', for example");
+        console.line_err("the daemon's flags must follow its name: write 'starling daemon -H unix:///run/starling.sock', for example");
         return FAILURE;
     }
     let cli = match Cli::from_arg_matches(matches) {
@@ -394,7 +398,7 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
         Err(err) => return usage_error(&err),
     };
     if let TopCommand::Completion(args) = &cli.command {
-        // Needs no daemon, and no sound address of one.
+        // This needs neither a daemon nor a valid daemon address.
         let done = completion::write(&mut console, args);
         return finish(&mut console, done);
     }
@@ -407,10 +411,10 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     };
     let host = match choice.host() {
         Ok(host) => host,
-        // These ask no daemon, and are how a broken context is mended.
+        // These commands contact no daemon, and are needed to repair a broken context.
         Err(_) if matches!(cli.command, TopCommand::Context { .. }) => Host::local(),
         Err(err) => {
-            console.complain(err.to_string());
+            console.line_err(err.to_string());
             return FAILURE;
         }
     };
@@ -422,19 +426,19 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     let console = &session.console;
     session
         .client
-        .tell_when_slow(console.teller(), console.words_to_terminal);
+        .notify_when_slow(console.notifier(), console.stderr_is_terminal);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
     {
         Ok(runtime) => runtime,
         Err(err) => {
-            session.console.complain(format!("cannot start: {err}"));
+            session.console.line_err(format!("cannot start: {err}"));
             return FAILURE;
         }
     };
     let done = runtime.block_on(execute(&mut session, &choice, &cli.command));
-    // A read from standard input that nobody waits for any more must not keep us from leaving.
+    // An abandoned read from stdin must not block the exit.
     runtime.shutdown_background();
     finish(&mut session.console, done)
 }
@@ -446,7 +450,7 @@ fn finish(console: &mut Console, done: Result<()>) -> i32 {
         Err(Error::Exit(code)) => code,
         Err(err) if err.is_broken_pipe() => FAILURE,
         Err(err) => {
-            console.complain(err.to_string());
+            console.line_err(err.to_string());
             match err {
                 Error::WouldFail(_) => WOULD_FAIL,
                 Error::BadFlag(_) => BAD_FLAG,

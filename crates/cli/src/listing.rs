@@ -1,4 +1,4 @@
-//! Lists: tables, JSON lines, or a template of the user's.
+//! List output: tables, JSON lines, or a user-defined template.
 
 use crate::error::Result;
 use crate::session::Session;
@@ -6,19 +6,19 @@ use crate::table::align;
 use crate::template::{Missing, Template, unescape};
 use serde_json::{Map, Value};
 
-/// The fields of one line, under the names that templates know.
+/// The fields of one row, under the names that templates use.
 pub type Row = Map<String, Value>;
 
-/// What a kind of list looks like.
+/// The columns of one kind of list.
 #[derive(Debug)]
 pub struct Layout {
     /// Each field with its heading.
     pub headings: &'static [(&'static str, &'static str)],
-    /// The table when no format is asked for.
+    /// The template of the default table.
     pub table: &'static str,
 }
 
-/// How the user wants a list.
+/// The output format of a list.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Format {
     /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.ID}}: {{.Name}}'
@@ -30,7 +30,7 @@ pub struct Format {
 }
 
 impl Format {
-    /// The template, and whether it is that of a table. `None` stands for JSON.
+    /// Returns whether the output is a table, and its template. `None` stands for JSON.
     fn choose(&self, layout: &Layout) -> (bool, Option<String>) {
         let plain = |text: &str| unescape(text.trim());
         match self
@@ -58,7 +58,7 @@ impl Format {
                 .is_none_or(|format| format.trim() == "table" || format.starts_with("table "))
     }
 
-    /// The rows as the user wants them.
+    /// Renders the rows in the requested format.
     pub fn render(&self, layout: &Layout, rows: Vec<Row>) -> Result<String> {
         let (is_table, template) = self.choose(layout);
         let Some(template) = template else {
@@ -76,7 +76,7 @@ impl Format {
             text.push('\n');
         }
         for row in rows {
-            // A value with line feeds would tear a table apart.
+            // Line feeds in a value would break the table.
             let line = template.render(&Value::Object(row), Missing::Error)?;
             text.push_str(&if is_table {
                 line.replace('\n', " ")
@@ -95,7 +95,7 @@ impl Format {
     }
 }
 
-/// `Label` is a function of templates, not a field. Go writes what HTML knows as numbers.
+/// Renders a row as JSON. `Label` is a template function, not a field. HTML characters are escaped as Go does.
 fn json_line(mut row: Row) -> String {
     row.remove("Label");
     let json = Value::Object(row).to_string();
@@ -106,7 +106,7 @@ fn json_line(mut row: Row) -> String {
     json + "\n"
 }
 
-/// Builds a row: `row([("ID", id.into())])`.
+/// Builds a row: `row([("ID", ID.into())])`.
 pub fn row<const N: usize>(fields: [(&str, Value); N]) -> Row {
     fields
         .into_iter()

@@ -1,4 +1,4 @@
-//! Manual pages, made of the same words as `--help`. Packages are built with them.
+//! Manual pages, generated from the same texts as `--help`. They are included in packages.
 
 use crate::{FAILURE, program};
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -17,12 +17,12 @@ pub(crate) fn command() -> Command {
         .required(true)
         .value_parser(value_parser!(PathBuf));
     Command::new(NAME)
-        .about("Write the manual pages into a directory")
+        .about("Write the manual pages to a directory")
         .hide(true)
         .arg(directory)
 }
 
-/// Writes a page for each command; the code to exit with.
+/// Writes a page for each command and returns the exit code.
 pub(crate) fn write(args: &ArgMatches, all: Command) -> i32 {
     let Some(directory) = args.get_one::<PathBuf>(DIRECTORY) else {
         return FAILURE;
@@ -67,7 +67,7 @@ fn page(command: &Command, directory: &Path) -> io::Result<()> {
     std::fs::write(directory.join(page.get_filename()), text)
 }
 
-/// Examples keep their lines; the first one is the heading.
+/// Renders examples with their line breaks preserved. The first line is the heading.
 fn as_written(examples: &str) -> Vec<u8> {
     let (heading, lines) = examples.split_once('\n').unwrap_or(("", examples));
     let heading = heading.trim_end_matches(':').to_uppercase();

@@ -1,4 +1,4 @@
-//! `network`: the networks that containers can have.
+//! `network`: manages networks.
 
 mod change;
 mod connect;
@@ -30,7 +30,7 @@ const LAYOUT: Layout = Layout {
     table: r"{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}",
 };
 
-/// The verbs of networks.
+/// The subcommands for networks.
 #[derive(Debug, Clone, Subcommand)]
 pub enum NetworkCommand {
     /// Create a network
@@ -45,22 +45,22 @@ pub enum NetworkCommand {
     /// List networks
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show all details of networks
+    /// Display detailed information on one or more networks
     Inspect(InspectArgs),
-    /// Remove networks that nobody uses
+    /// Remove one or more unused networks
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Remove all networks that nobody uses
+    /// Remove all unused networks
     Prune(PruneArgs),
 }
 
 /// Flags of `network ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only those that match, as id=, name=, driver=, label=, scope= or type=
+    /// Filter by id=, name=, driver=, label=, scope= or type=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Do not shorten IDs
+    /// Do not truncate IDs
     #[arg(long)]
     pub no_trunc: bool,
     #[command(flatten)]
@@ -73,14 +73,14 @@ pub struct InspectArgs {
     /// The networks
     #[arg(required = true, value_name = "NETWORK")]
     pub networks: Vec<String>,
-    /// Show services and hosts on the network, too
+    /// Also show the services and hosts on the network
     #[arg(short, long)]
     pub verbose: bool,
     #[command(flatten)]
     pub(crate) format: InspectFormat,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &NetworkCommand) -> Result<()> {
     match command {
         NetworkCommand::Create(args) => change::create(session, args).await,

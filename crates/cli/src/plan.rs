@@ -1,4 +1,4 @@
-//! What a change would lead to: the daemon runs its own loops on a copy of the state, we show what they did.
+//! Dry runs. The daemon runs its control loops on a copy of the state, and the client prints the result.
 
 use crate::error::{Error, Result};
 use crate::resolver::Resolver;
@@ -10,28 +10,29 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
 
-/// Longer values of a spec are cut in the text form; JSON has them whole.
+/// Longer spec values are truncated in the text format, but not in JSON.
 const VALUE_WIDTH: usize = 60;
 
-/// Flags of commands that can be tried out.
+/// Flags of the commands that support a dry run.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PlanFlags {
-    /// Change nothing; show what would start, stop and move. The exit code is 3 when a task would find no node, or the update would fail
+    /// Only show which tasks would start, stop and move. The exit code is 3 if a task would find no node or the update
+    /// would fail
     #[arg(long)]
     pub dry_run: bool,
-    /// Format that: 'json', or a Go TEMPLATE such as '{{len .Replace}}'
+    /// Format the dry run's output: 'json', or a Go TEMPLATE such as '{{len .Replace}}'
     #[arg(long, value_name = "FORMAT", requires = "dry_run")]
     pub format: Option<String>,
 }
 
-/// The query parameter that asks for a plan.
+/// The query parameter that requests a dry run.
 pub const DRY_RUN: (&str, &str) = ("dryRun", "1");
 
-/// The platform in the version of our own daemon; others have no dry runs.
+/// The platform name that Starling's daemon reports. Other daemons have no dry runs.
 pub(crate) const OUR_PLATFORM: &str = "Starling";
 
 impl PlanFlags {
-    /// Writes a plan as the user wants it. `of` says what it is a plan for, `apply` how to do it for good.
+    /// Prints a plan in the requested format. `of` describes the change, and `apply` explains how to apply it.
     pub async fn write(
         &self,
         session: &mut Session,
@@ -71,7 +72,7 @@ impl PlanFlags {
     }
 }
 
-/// The plan in words.
+/// Renders the plan as text.
 async fn text(session: &Session, plan: &Plan, of: &str, apply: &str) -> Result<String> {
     let mut out = format!("Plan for {of}; nothing was changed.\n");
     if !plan.diff.is_empty() {
@@ -95,7 +96,7 @@ async fn text(session: &Session, plan: &Plan, of: &str, apply: &str) -> Result<S
     Ok(out)
 }
 
-/// A difference on one line.
+/// Formats a difference on one line.
 pub(crate) fn changed(difference: &Difference) -> String {
     let short = |value: &Value| crate::table::ellipsis(&value.to_string(), VALUE_WIDTH);
     let Difference { path, old, new } = difference;
@@ -162,7 +163,7 @@ async fn node_name(session: &Session, resolver: &mut Resolver, id: &str) -> Resu
     }
 }
 
-/// Whether a task comes back on another node. One that finds none at all does not move.
+/// Returns whether the replacement runs on another node. A task that finds no node does not count as moved.
 fn moves(replacement: &PlannedReplacement) -> bool {
     let (from, to) = (&replacement.old.node_id, &replacement.new_node_id);
     !from.is_empty() && !to.is_empty() && from != to

@@ -1,19 +1,19 @@
-//! The name by which the program was called: `docker` and `docker-compose` lead to it where they are links to it.
+//! The name that the binary was invoked as. `docker` and `docker-compose` may be symlinks to it.
 
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// Our own name.
+/// The binary's own name.
 pub const STARLING: &str = "starling";
-/// The name under which people and scripts know these commands.
+/// The name under which users and scripts know these commands.
 pub const DOCKER: &str = "docker";
-/// The name of the older Compose, which is a program of its own.
+/// The name of the older, standalone Compose binary.
 pub(crate) const COMPOSE: &str = "docker-compose";
 
 static NAME: OnceLock<&'static str> = OnceLock::new();
 
-/// Which of the names the first word of the command line is, from now on that of the whole program.
+/// Determines the name from the first word of the command line, and stores it for the rest of the process.
 pub(crate) fn called_as(first: Option<&OsStr>) -> &'static str {
     let name = of(first);
     NAME.get_or_init(|| name)
@@ -31,7 +31,7 @@ pub fn name() -> &'static str {
     NAME.get().copied().unwrap_or(STARLING)
 }
 
-/// A text about commands `starling ...`, under the name by which the program was called.
+/// Replaces `starling` in the commands of a text with the name that the binary was invoked as.
 pub(crate) fn rename(text: &str) -> String {
     rename_to(text, name())
 }
@@ -46,7 +46,7 @@ pub(crate) fn rename_to(text: &str, name: &str) -> String {
     text.replace("starling ", &format!("{name} "))
 }
 
-/// The version in the form that scripts take apart.
+/// Returns the version in the format that scripts parse.
 pub(crate) fn docker_version() -> String {
     let version = env!("CARGO_PKG_VERSION");
     let product = if name() == COMPOSE { COMPOSE } else { "Docker" };

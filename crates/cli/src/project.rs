@@ -1,4 +1,4 @@
-//! The client's files and variables as a project, for `compose` and `stack`.
+//! Loads a project from the client's files and environment, for `compose` and `stack`.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -7,10 +7,11 @@ use compose::{Files, Loaded, Options, Project, Warning};
 use crate::error::{Error, Result};
 use crate::session::Session;
 
-/// Bytes of one file: far more than a Compose file or a secret has, and an end to a device that has none.
+/// The maximum file size in bytes. It is far more than a Compose file or secret needs, and stops reading an endless
+/// device.
 const LARGEST_FILE: u64 = 64 << 20;
 
-/// The real files.
+/// The real filesystem.
 pub(crate) struct Disk;
 
 impl Files for Disk {
@@ -27,7 +28,7 @@ impl Files for Disk {
             }
             Ok(_) => Ok(Some(bytes)),
             Err(err) if err.kind() == ErrorKind::NotFound => Ok(None),
-            // Python's virtual environments are often called so.
+            // Python virtual environments are often named `.env`.
             Err(err) if err.kind() == ErrorKind::IsADirectory && path.ends_with("/.env") => {
                 Ok(None)
             }
@@ -48,19 +49,19 @@ impl From<compose::Error> for Error {
     }
 }
 
-// The flags that say which project is meant.
+// The flags that select the project.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Source {
-    /// Compose configuration files ("-" is standard input)
+    /// Compose configuration files ("-" for STDIN)
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub(crate) files: Vec<String>,
     /// Project name
     #[arg(short = 'p', long, value_name = "NAME")]
     pub(crate) project_name: Option<String>,
-    /// Where relative paths begin (default: the directory of the first file)
+    /// Base directory for relative paths (default: the directory of the first file)
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) project_directory: Option<String>,
-    /// Files of variables, instead of .env
+    /// Environment files to use instead of .env
     #[arg(long = "env-file", value_name = "FILE")]
     pub(crate) env_files: Vec<String>,
     /// Profiles to enable
@@ -69,7 +70,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// For the loader. `services` are those that the command names.
+    /// Returns the loader's options. `services` are the services named by the command.
     pub(crate) fn options(&self, services: &[String]) -> Result<Options> {
         let texts = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -101,7 +102,8 @@ impl Source {
     }
 }
 
-/// As the shell names it: a project behind a link such as `current` keeps its name when the link moves on.
+/// Returns the working directory as the shell names it, so that a project under a symlink such as `current` keeps its
+/// name when the link changes.
 fn working_directory() -> Result<String> {
     let real = std::env::current_dir().map_err(Error::file("cannot find the working directory"))?;
     let is_here = |path: &String| {
@@ -134,6 +136,6 @@ pub(crate) fn merged(session: &Session, options: &Options) -> Result<compose::Do
 /// Prints warnings.
 pub(crate) fn warn(session: &Session, warnings: &[Warning]) {
     for warning in warnings {
-        session.console.complain(format!("WARNING: {warning}"));
+        session.console.line_err(format!("WARNING: {warning}"));
     }
 }

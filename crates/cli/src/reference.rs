@@ -1,20 +1,20 @@
-//! Names of images as people write them and as they like to see them.
+//! Parses and displays image references.
 
 use notation::reference::{DEFAULT_TAG, Malformed, Parts, familiar_name, split_domain};
 
 /// The parts of an image's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// Without registry and `library/` where these are the default.
+    /// The repository, without the default registry and `library/`.
     pub name: String,
-    /// Behind the colon.
+    /// The tag.
     pub tag: Option<String>,
-    /// Behind the at sign, with its algorithm.
+    /// The digest, including its algorithm.
     pub digest: Option<String>,
 }
 
 impl Reference {
-    /// Reads `[registry/]name[:tag][@algorithm:hex]`.
+    /// Parses `[registry/]name[:tag][@algorithm:hex]`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let parts = Parts::parse(text).map_err(|malformed| match malformed {
             Malformed::Format => {
@@ -35,7 +35,7 @@ impl Reference {
         (split_domain(&self.name).0 == first).then_some(first)
     }
 
-    /// With `latest` when there is neither tag nor digest.
+    /// Adds the tag `latest` if the reference has neither tag nor digest.
     pub fn with_default_tag(mut self) -> Self {
         if self.tag.is_none() && self.digest.is_none() {
             self.tag = Some(DEFAULT_TAG.to_owned());
@@ -57,7 +57,7 @@ impl std::fmt::Display for Reference {
     }
 }
 
-/// A service's image for tables: without the digest when there is a tag.
+/// Formats a service's image for tables, omitting the digest if it has a tag.
 pub fn display(image: &str) -> String {
     match Reference::parse(image) {
         Ok(reference) if reference.tag.is_some() => Reference {

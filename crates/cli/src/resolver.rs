@@ -1,4 +1,4 @@
-//! Names for ids, each asked for once.
+//! Resolves IDs to names, requesting each only once.
 
 use crate::error::Result;
 use crate::session::{Session, object};
@@ -6,7 +6,7 @@ use api_types::service::Service;
 use api_types::swarm::Node;
 use std::collections::BTreeMap;
 
-/// Remembers names. What is gone keeps its id.
+/// A cache of names. An object that no longer exists is shown by its ID.
 pub struct Resolver {
     off: bool,
     services: BTreeMap<String, KnownService>,
@@ -20,7 +20,7 @@ struct KnownService {
 }
 
 impl Resolver {
-    /// One that asks, or one that leaves ids as they are.
+    /// Creates a resolver. With `off`, it returns IDs unchanged.
     pub fn new(off: bool) -> Self {
         Resolver {
             off,
@@ -37,7 +37,7 @@ impl Resolver {
         Ok(self.known_service(session, id).await?.name)
     }
 
-    /// Whether a service is a replicated job; also asked for when names are not resolved.
+    /// Returns whether a service is a replicated job. This queries the daemon even if resolving is off.
     pub async fn is_replicated_job(&mut self, session: &Session, id: &str) -> Result<bool> {
         Ok(self.known_service(session, id).await?.replicated_job)
     }
@@ -62,7 +62,7 @@ impl Resolver {
         Ok(known)
     }
 
-    /// The name of a node: the one that users gave it, else that of the host.
+    /// Returns a node's name from its spec, or else its hostname.
     pub async fn node(&mut self, session: &Session, id: &str) -> Result<String> {
         if self.off || id.is_empty() {
             return Ok(id.to_owned());

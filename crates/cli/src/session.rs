@@ -1,4 +1,4 @@
-//! What every command needs: the daemon, and a place to write.
+//! The state that every command needs: the daemon's client and the console.
 
 use crate::client::{Client, escape};
 use crate::console::Console;
@@ -9,29 +9,29 @@ use std::path::PathBuf;
 
 /// One run of a command.
 pub struct Session {
-    /// The daemon.
+    /// The client for the daemon.
     pub client: Client,
-    /// Where results go.
+    /// The command's output.
     pub console: Console,
-    /// Where credentials for registries are.
+    /// The directory that holds the registry credentials.
     pub config: Option<PathBuf>,
 }
 
-/// A path with somebody's words in it: `object("/services", "web", "/logs")`.
+/// Builds an API path with an escaped name from the user: `object("/services", "web", "/logs")`.
 pub fn object(kind: &str, name: &str, rest: &str) -> Result<String> {
     if name.trim().is_empty() {
         return Err(Error::usage(format!(
-            "an empty name or ID given for {}: name what you mean",
+            "an empty name or ID given for {}: specify a name or ID",
             kind.trim_start_matches('/')
         )));
     }
     Ok(format!("{kind}/{}{rest}", escape(name)))
 }
 
-/// `--filter name=value`, any number of times, into what the API takes.
+/// Converts `--filter name=value` flags to API filters.
 pub fn filters(pairs: &[String]) -> Result<Filters> {
     let mut filters = Filters::new();
-    // Docker's client takes an empty one for none.
+    // Docker's client ignores an empty filter.
     for pair in pairs.iter().filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or_else(|| {
             Error::BadFlag(format!(
@@ -49,8 +49,8 @@ pub fn filter_query(filters: &Filters) -> Option<String> {
 }
 
 impl Session {
-    /// Sends the credentials for an image's registry from now on, if there are any or if `always`. Who did not ask for them
-    /// can do without.
+    /// Sends the credentials for an image's registry with later requests, if there are any or if `always` is set.
+    /// Without `always`, a failure to read them is only a warning.
     pub fn use_registry_auth(&self, image: &str, always: bool) -> Result<()> {
         match self.registry_auth(image) {
             Ok(header) if always || header != crate::registry::NONE => {
@@ -60,19 +60,19 @@ impl Session {
             Ok(_) => Ok(()),
             Err(err) => {
                 self.console
-                    .complain(format!("{err}; going on without credentials"));
+                    .line_err(format!("{err}; continuing without credentials"));
                 Ok(())
             }
         }
     }
 
-    /// The credentials for an image's registry, as the daemon takes them.
+    /// Returns the `X-Registry-Auth` value for an image's registry.
     pub(crate) fn registry_auth(&self, image: &str) -> Result<String> {
         let reference = Reference::parse(image).map_err(Error::Usage)?;
         crate::registry::header(self.config.as_deref(), &reference)
     }
 
-    /// Does something for each of several names: says what went well, complains about the rest, and fails when something went wrong.
+    /// Runs `act` for each name and prints its result or error. Fails if any call failed.
     pub async fn each(
         &mut self,
         names: &[String],
@@ -91,7 +91,7 @@ impl Session {
                 ) => return Err(err),
                 Err(err) => {
                     failed = true;
-                    self.console.complain(err.to_string());
+                    self.console.line_err(err.to_string());
                 }
             }
         }

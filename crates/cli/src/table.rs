@@ -1,12 +1,12 @@
-//! Tables with columns as wide as their widest cell, as Docker's are.
+//! Tables whose columns are as wide as their widest cell, as in Docker.
 
-/// No column is narrower.
-const LEAST_WIDTH: usize = 10;
-/// Blanks between columns.
+/// The minimum column width.
+const MIN_WIDTH: usize = 10;
+/// The number of spaces between columns.
 const PADDING: usize = 3;
 
-/// Lines of cells separated by tabs, set in columns. The last cell of a line takes no part in the width of its column, and a
-/// column ends where a line has no such cell, as with Go's tabwriter.
+/// Aligns tab-separated cells in columns. As with Go's tabwriter, the last cell of a line does not affect its column's
+/// width, and a column ends at a line that has no such cell.
 pub fn align(text: &str) -> String {
     let lines: Vec<Vec<&str>> = text
         .lines()
@@ -31,7 +31,7 @@ pub fn align(text: &str) -> String {
                 .max()
                 .unwrap_or(0);
             for widths in &mut widths[line..line + block] {
-                widths[column] = (widest + PADDING).max(LEAST_WIDTH);
+                widths[column] = (widest + PADDING).max(MIN_WIDTH);
             }
         }
     }
@@ -52,7 +52,7 @@ fn width(cell: &str) -> usize {
     cell.chars().count()
 }
 
-/// At most `width` characters, the last of which is an ellipsis when something was cut.
+/// Truncates text to `width` characters, ending in an ellipsis if anything was removed.
 pub fn ellipsis(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
@@ -62,13 +62,13 @@ pub fn ellipsis(text: &str, width: usize) -> String {
     cut
 }
 
-/// The first twelve characters of an id, without its algorithm.
+/// The first twelve characters of an ID, without its algorithm.
 pub fn short_id(id: &str) -> String {
     let id = id.split_once(':').map_or(id, |(_, hex)| hex);
     id.chars().take(12).collect()
 }
 
-/// The first letter large, the others small.
+/// Converts the first letter to upper case and the rest to lower case.
 pub fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| {

@@ -12,7 +12,7 @@ use api_types::swarm::Node;
 use api_types::system::Info;
 use api_types::task::Task;
 
-/// The longest text in the ERROR column, unless everything is wanted.
+/// The maximum width of the ERROR column without `--no-trunc`.
 const ERROR_WIDTH: usize = 30;
 
 const LAYOUT: Layout = Layout {
@@ -32,20 +32,20 @@ const LAYOUT: Layout = Layout {
 /// Flags of both commands.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct PsFlags {
-    /// Only those that match, as id=, name=, node=, label= or desired-state=
+    /// Filter by id=, name=, node=, label= or desired-state=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Show IDs in place of names
+    /// Do not map IDs to names
     #[arg(long)]
     pub no_resolve: bool,
-    /// Do not shorten anything
+    /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
     #[command(flatten)]
     pub(crate) format: Format,
 }
 
-/// The value of a filter: `node=self` means the node that answers.
+/// Resolves a filter's value. `node=self` means the current node.
 pub(crate) async fn node_reference(session: &Session, filter: &str, value: &str) -> Result<String> {
     if filter == "node" {
         node_id(session, value).await
@@ -54,12 +54,12 @@ pub(crate) async fn node_reference(session: &Session, filter: &str, value: &str)
     }
 }
 
-/// The id of a node given by name or id, or of the one that answers for `self`.
+/// Resolves a node's name or ID to its ID. `self` is the current node.
 pub(crate) async fn node_id(session: &Session, name: &str) -> Result<String> {
     if name == "self" {
         let info: Info = session.client.get("/info", &[]).await?;
         if info.swarm.node_id.is_empty() || !info.swarm.control_available {
-            // Lets the daemon say in its own words that it is no manager.
+            // Let the daemon return its own error for a node that is not a manager.
             let _: Vec<Node> = session.client.get("/nodes", &[]).await?;
         }
         return Ok(info.swarm.node_id);
@@ -77,12 +77,12 @@ struct Line {
     task: Task,
 }
 
-/// Whether the cluster gave a task up. One that came later than the one that runs may have been, as after a rollback.
+/// Returns whether the swarm has shut a task down. Such a task may be newer than the running one, as after a rollback.
 fn is_given_up(task: &Task) -> bool {
     matches!(task.desired_state.as_str(), "shutdown" | "remove")
 }
 
-/// Writes the table: slot by slot, the task that holds it first, then newest first, indented.
+/// Prints the table by slot: the slot's current task first, then the others indented, newest first.
 pub(crate) async fn write(session: &mut Session, tasks: Vec<Task>, flags: &PsFlags) -> Result<()> {
     let mut resolver = Resolver::new(flags.no_resolve);
     let mut lines = Vec::new();
@@ -100,7 +100,7 @@ pub(crate) async fn write(session: &mut Session, tasks: Vec<Task>, flags: &PsFla
     let rows = (0..lines.len()).map(|index| {
         let again =
             index > 0 && lines[index - 1].name == lines[index].name && flags.format.is_table();
-        // Scripts take the whole ids.
+        // Scripts need the full IDs.
         task_row(
             &lines[index],
             again,
@@ -124,8 +124,8 @@ pub(crate) async fn slot_name(
     })
 }
 
-/// The number of a task's slot as its container's name has it; none when its node is the slot. The API counts the slots
-/// of jobs from 0, and leaves that 0 out.
+/// Returns a task's slot number as in its container's name, or `None` if its slot is its node. The API numbers job
+/// slots from 0 and omits the 0.
 pub(crate) async fn slot(
     session: &Session,
     resolver: &mut Resolver,
@@ -159,8 +159,9 @@ fn task_row(line: &Line, again: bool, no_trunc: bool, now: Timestamp) -> Row {
         } else {
             &port.host_ip
         };
-        let place = crate::container::place(address, &port.published_port.to_string());
-        format!("{place}->{}/{}", port.target_port, port.protocol)
+        let socket_address =
+            crate::container::socket_address(address, &port.published_port.to_string());
+        format!("{socket_address}->{}/{}", port.target_port, port.protocol)
     });
     row([
         (

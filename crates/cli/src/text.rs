@@ -1,6 +1,6 @@
-//! Text files as people save them, also on Windows.
+//! Decodes text files, including those saved on Windows.
 
-/// Reads UTF-8 with or without a byte-order mark, and UTF-16 with one. What is neither says where.
+/// Decodes UTF-8 with or without a byte-order mark, and UTF-16 with one. The error for other input gives the location.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
         [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest)?,
@@ -10,7 +10,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     };
     match text.find('\0') {
         Some(at) => Err(format!(
-            "line {} has NUL bytes, as UTF-16 without a byte-order mark has: save the file as UTF-8",
+            "line {} has NUL bytes, which suggests UTF-16 without a byte-order mark: save the file as UTF-8",
             line_of(text.as_bytes(), at)
         )),
         None => Ok(text),
@@ -29,11 +29,12 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units = pairs.iter().map(|pair| unit(*pair));
     let text: Option<String> = char::decode_utf16(units).map(Result::ok).collect();
-    text.filter(|_| rest.is_empty())
-        .ok_or_else(|| "it begins as UTF-16 and is none: save the file as UTF-8".to_owned())
+    text.filter(|_| rest.is_empty()).ok_or_else(|| {
+        "it has a UTF-16 byte-order mark but is not valid UTF-16: save the file as UTF-8".to_owned()
+    })
 }
 
-/// The number of the line in which a byte is, from 1.
+/// Returns the 1-based line number of a byte offset.
 fn line_of(bytes: &[u8], at: usize) -> usize {
     let before = bytes.iter().take(at);
     before.filter(|byte| **byte == b'\n').count() + 1
@@ -61,11 +62,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_says_where() {
+    fn invalid_text_is_located() {
         for (bytes, why) in [
             (&b"a\nb\xfc\n"[..], "line 2 is not UTF-8"),
             (b"A\0=\0", "line 1 has NUL bytes"),
-            (b"\xff\xfea", "is none"),
+            (b"\xff\xfea", "is not valid UTF-16"),
         ] {
             let text = decode(bytes).unwrap_err();
             assert!(text.contains(why), "{text}");

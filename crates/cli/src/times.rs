@@ -1,8 +1,8 @@
-//! Points in time as flags give them.
+//! Parses the timestamps in flags.
 
 use api_types::Timestamp;
 
-/// Into what the API takes: seconds since the epoch with nanoseconds. A duration means that long ago.
+/// Converts a time to the API's format: seconds since the epoch with nanoseconds. A duration means that long ago.
 pub fn since(text: &str) -> Result<String, String> {
     point(text, Timestamp::now())
 }

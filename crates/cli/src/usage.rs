@@ -1,11 +1,11 @@
-//! Command lines that cannot be read: what is wrong with them, and the code to exit with.
+//! Error messages and exit codes for invalid command lines.
 
 use crate::program;
 use crate::{BAD_FLAG, FAILURE};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::io::Write;
 
-/// Commands of Docker that come later; naming one is no typing error.
+/// Docker commands that are not implemented yet, and must not be reported as typos.
 const NOT_YET: &[&str] = &[
     "bake",
     "imagetools",
@@ -21,28 +21,28 @@ const NOT_YET: &[&str] = &[
     "ca",
 ];
 
-/// What does nearly the same, for the first things that people type.
+/// Suggests an alternative for the most common missing commands.
 fn instead(command: &str) -> Option<&'static str> {
     Some(match command.rsplit(' ').next()? {
-        "stack" | "compose" => "'starling service create' makes services one by one.",
+        "stack" | "compose" => "'starling service create' creates services one by one.",
         _ => return None,
     })
 }
 
-/// Says what is wrong with a command line, or shows the help that was asked for; the code to exit with.
+/// Prints a command line error or the requested help, and returns the exit code.
 pub fn usage_error(err: &clap::Error) -> i32 {
     let program = program::name();
     if let Some(name) = not_yet(err) {
-        let way = match instead(&name) {
-            Some(way) => program::rename(way),
-            None => format!("Run '{program} --help' to see what is."),
+        let hint = match instead(&name) {
+            Some(hint) => program::rename(hint),
+            None => format!("Run '{program} --help' to list the available commands."),
         };
         let name = program::rename(&name);
-        eprintln!("'{name}' is not available yet. {way}");
+        eprintln!("'{name}' is not available yet. {hint}");
         return FAILURE;
     }
     if let Some(text) = bad_value(err) {
-        eprintln!("{text}\n\nRun the command with --help to see what it takes.");
+        eprintln!("{text}\n\nRun the command with --help to see its usage.");
         return BAD_FLAG;
     }
     print(err);
@@ -53,8 +53,8 @@ pub fn usage_error(err: &clap::Error) -> i32 {
     }
 }
 
-/// Prints help, the version, or what is wrong, under the name by which the program was called. Nobody is left to tell when
-/// this cannot be written.
+/// Prints help, the version or an error, using the name that the binary was invoked as. Write errors are ignored, since
+/// they cannot be reported anywhere.
 fn print(err: &clap::Error) {
     if program::name() == program::STARLING {
         let _ = err.print();
@@ -71,7 +71,8 @@ fn print(err: &clap::Error) {
     };
 }
 
-/// All of a help is ours; before the usage of an error there may be words of the user's.
+/// Renames the binary in a whole help text, but in an error only from the usage on, since the text before may quote the
+/// user.
 fn under_our_name(text: &str, kind: ErrorKind) -> String {
     let ours = match kind {
         ErrorKind::DisplayHelp => 0,
@@ -81,8 +82,8 @@ fn under_our_name(text: &str, kind: ErrorKind) -> String {
     theirs.to_owned() + &program::rename(ours)
 }
 
-/// Whether it is a flag that nobody knows, or one without its value. A value that is none of a few words is none of these:
-/// there Docker's daemon refuses, and its client exits as after any refusal.
+/// Returns whether the error is an unknown flag or a flag without its value. A value outside a fixed set does not
+/// count: Docker's daemon rejects that, and its client exits as for any daemon error.
 fn is_bad_flag(err: &clap::Error) -> bool {
     let text = |kind: ContextKind| match err.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
@@ -96,7 +97,7 @@ fn is_bad_flag(err: &clap::Error) -> bool {
     }
 }
 
-/// What is wrong with the value of a flag, in the words that scripts for Docker look for.
+/// Describes an invalid flag value in the wording that scripts for Docker match.
 fn bad_value(err: &clap::Error) -> Option<String> {
     if err.kind() != ErrorKind::ValueValidation {
         return None;
@@ -115,7 +116,7 @@ fn bad_value(err: &clap::Error) -> Option<String> {
         .then(|| format!("invalid argument {value:?} for \"{flag}\" flag: {why}"))
 }
 
-/// The whole command, such as `starling swarm ca`, when it is one that comes later.
+/// Returns the full command, such as `starling swarm ca`, if it is not implemented yet.
 fn not_yet(err: &clap::Error) -> Option<String> {
     if err.kind() != ErrorKind::InvalidSubcommand {
         return None;
@@ -128,7 +129,7 @@ fn not_yet(err: &clap::Error) -> Option<String> {
     }
 }
 
-/// The command whose subcommand is meant, from "Usage: starling swarm <COMMAND>".
+/// Extracts the parent command from "Usage: starling swarm <COMMAND>".
 fn parent(err: &clap::Error) -> String {
     let usage = match err.get(ContextKind::Usage) {
         Some(ContextValue::StyledStr(usage)) => usage.to_string(),
@@ -150,17 +151,17 @@ mod tests {
     use crate::command;
 
     #[test]
-    fn bad_values_are_told_as_docker_does() {
-        let told = |flag: &str, value: &str| {
+    fn bad_values_are_reported_as_docker_does() {
+        let message = |flag: &str, value: &str| {
             let args = ["starling", "service", "create", flag, value, "a"];
             bad_value(&command().try_get_matches_from(args).unwrap_err()).unwrap()
         };
         assert_eq!(
-            told("--mount", "type=bind"),
+            message("--mount", "type=bind"),
             r#"invalid argument "type=bind" for "--mount" flag: target is required"#
         );
         assert_eq!(
-            told("-l", "=x"),
+            message("-l", "=x"),
             r#"invalid argument "=x" for "--label" flag: invalid label '=x': empty name"#
         );
     }
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_of_docker_is_there_or_comes_later() {
+    fn every_docker_command_exists_or_is_listed_as_missing() {
         let all = command();
         let mut unknown = Vec::new();
         for line in include_str!("../tests/fixtures/docker-commands.txt").lines() {
@@ -220,13 +221,13 @@ mod tests {
         let (create, update) = (help("create"), help("update"));
         assert!(create.contains("(default stop-first)") && create.contains("(default 10s)"));
         assert!(!update.contains("(default stop-first)") && !update.contains("(default 10s)"));
-        assert!(update.contains("(default: as many"));
+        assert!(update.contains("(default: equal to"));
         let image = create.find("<IMAGE>...").unwrap();
         assert!(image < create.find("Options:").unwrap(), "{create}");
     }
 
     #[test]
-    fn what_comes_later_is_named_as_it_was_typed() {
+    fn a_missing_command_is_named_as_typed() {
         let named = |args: &[&str]| {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())

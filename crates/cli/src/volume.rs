@@ -1,4 +1,4 @@
-//! `volume`: the volumes of this host, and the claims of the cluster.
+//! `volume`: manages this host's volumes and the swarm's volume claims.
 
 use crate::claims::{self, WITH_CLAIMS};
 use crate::confirm::confirmed;
@@ -29,7 +29,7 @@ const LAYOUT: Layout = Layout {
 };
 const SIZE_DIGITS: usize = 4;
 
-/// The verbs of volumes.
+/// The subcommands for volumes.
 #[derive(Debug, Clone, Subcommand)]
 pub enum VolumeCommand {
     /// Create a volume
@@ -40,16 +40,16 @@ pub enum VolumeCommand {
     /// List volumes
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show all details of volumes
+    /// Display detailed information on one or more volumes
     Inspect(InspectArgs),
-    /// Remove volumes that no container has
+    /// Remove one or more unused volumes
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Remove all volumes that no container has
+    /// Remove unused local volumes
     Prune(PruneArgs),
-    /// Release the claims of volumes, so that their tasks may start on another host, without the data
+    /// Release volume claims, so that their tasks can start on another host without the data
     #[command(
-        after_help = "On a manager. The volume stays on its host, where 'volume rm' then removes it.\n\nExample:\n  starling volume release data"
+        after_help = "Run this on a manager. The volume stays on its host, where 'volume rm' can then remove it.\n\nExample:\n  starling volume release data"
     )]
     Release(ReleaseArgs),
 }
@@ -57,16 +57,16 @@ pub enum VolumeCommand {
 /// Flags of `volume create`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CreateArgs {
-    /// Its name (default: one that the daemon makes up)
+    /// Name of the volume (default: a generated name)
     #[arg(value_name = "VOLUME")]
     pub name: Option<String>,
-    /// Driver
+    /// Volume driver name
     #[arg(short, long, value_name = "DRIVER", default_value = "local")]
     pub driver: String,
-    /// Labels, as NAME=VALUE
+    /// Set labels (NAME=VALUE)
     #[arg(long, value_name = "LABEL", value_parser = label)]
     pub label: Vec<(String, String)>,
-    /// Options of the driver, as NAME=VALUE
+    /// Set driver-specific options (NAME=VALUE)
     #[arg(short, long, value_name = "OPTION", value_parser = key_value)]
     pub opt: Vec<(String, String)>,
 }
@@ -74,16 +74,16 @@ pub struct CreateArgs {
 /// Flags of `volume ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only those that match, as name=, driver=, label=, scope= or dangling=
+    /// Filter by name=, driver=, label=, scope= or dangling=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}'
     #[arg(long, value_name = "FORMAT")]
     pub format: Option<String>,
-    /// Only display names
+    /// Only display volume names
     #[arg(short, long)]
     pub quiet: bool,
-    /// Only the claims of the cluster, with the fields Name, Host, Status, Service and NodeID
+    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service and NodeID
     #[arg(long)]
     pub cluster: bool,
 }
@@ -104,7 +104,7 @@ pub struct RmArgs {
     /// The volumes
     #[arg(required = true, value_name = "VOLUME")]
     pub names: Vec<String>,
-    /// Do not complain of a volume that is not there
+    /// Do not fail if the volume does not exist
     #[arg(short, long)]
     pub force: bool,
 }
@@ -120,18 +120,18 @@ pub struct ReleaseArgs {
 /// Flags of `volume prune`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PruneArgs {
-    /// Also those that were given a name
+    /// Remove all unused volumes, not just anonymous ones
     #[arg(short, long)]
     pub all: bool,
-    /// Only those that match, as label= or label!=
+    /// Filter by label= or label!=
     #[arg(long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
     match command {
         VolumeCommand::Create(args) => {
@@ -181,7 +181,7 @@ pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<byt
 
 async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     let wanted = filter_query(&filters(&args.filter)?);
-    // What scripts read has this host's volumes and nothing else.
+    // Output for scripts lists only this host's volumes.
     let with_claims = args.cluster || (!args.quiet && args.format.is_none());
     let query: Vec<(&str, &str)> = wanted
         .iter()
@@ -190,9 +190,9 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         .collect();
     let answer: VolumeList = session.client.get("/volumes", &query).await?;
     for warning in answer.warnings.iter().flatten() {
-        session.console.complain(warning);
+        session.console.line_err(warning);
     }
-    // A volume has no id: its name stands for it.
+    // A volume has no ID, so its name is used.
     let names_only = args.quiet
         && args
             .format
@@ -237,7 +237,7 @@ fn volume_row(volume: &Volume) -> Row {
         ("Label", serde_json::json!(labels)),
         ("Links", links.into()),
         ("Size", size.into()),
-        // Of volumes of the cluster only.
+        // These fields only apply to cluster volumes.
         ("Availability", "N/A".into()),
         ("Group", "N/A".into()),
         ("Status", "N/A".into()),

@@ -1,41 +1,42 @@
-//! Waiting for the cluster: looks again and again, outlives a change of leader, and can be interrupted at any time.
+//! Polls the swarm. A wait survives a leader change and can be interrupted at any time.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How often the daemon is asked; Docker's client asks as often.
+/// The polling interval, as in Docker's client.
 pub const POLL: Duration = Duration::from_millis(200);
-/// How long a daemon may fail to answer before we give up: a change of leader takes a few seconds.
+/// How long the daemon may keep failing before the wait gives up. A leader change takes a few seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long one look may take: a daemon that is frozen keeps its connections open and never answers. Plans of large clusters
-/// take some seconds.
-const LOOK_LIMIT: Duration = Duration::from_secs(30);
-/// A daemon that fails for longer is spoken of; restarts and most changes of leader are over by then.
+/// The timeout of one poll, since a frozen daemon keeps its connections open and never responds. Dry runs in large
+/// swarms take a few seconds.
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Failures that last longer are reported. Restarts and most leader changes are over by then.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
-/// Looks until there is a result; none when the user interrupted, which leaves the cluster to go on with what it does.
+/// Polls until there is a result. Returns `None` if the user interrupts, in which case the operation continues in the
+/// swarm.
 pub async fn poll<T>(
     session: &mut Session,
-    mut look: impl AsyncFnMut(&mut Session) -> Result<Option<T>>,
+    mut check: impl AsyncFnMut(&mut Session) -> Result<Option<T>>,
 ) -> Result<Option<T>> {
-    // Looks go on all the time and have lines of their own, which other words would tear apart.
-    session.client.be_silent();
+    // Polls run constantly and draw their own lines, which notices would disrupt.
+    session.client.disable_slow_notices();
     let interrupt = tokio::signal::ctrl_c();
     let reader_gone = session.console.reader_gone();
     tokio::pin!(interrupt, reader_gone);
     let mut failing = Failing::default();
     loop {
         let begun = Instant::now();
-        let looked = tokio::select! {
-            looked = tokio::time::timeout(LOOK_LIMIT, look(session)) => looked,
+        let checked = tokio::select! {
+            checked = tokio::time::timeout(POLL_TIMEOUT, check(session)) => checked,
             _ = &mut interrupt => return Ok(None),
         };
-        match looked.unwrap_or_else(|_| Err(no_answer())) {
+        match checked.unwrap_or_else(|_| Err(no_answer())) {
             Ok(Some(result)) => return Ok(Some(result)),
             Ok(None) => failing = Failing::default(),
-            Err(err) if may_pass(&err) => failing.note(session, begun, err)?,
+            Err(err) if is_transient(&err) => failing.note(session, begun, err)?,
             Err(err) => return Err(err),
         }
         tokio::select! {
@@ -46,24 +47,24 @@ pub async fn poll<T>(
     }
 }
 
-/// A daemon that fails again and again.
+/// Tracks consecutive failures of the daemon.
 #[derive(Default)]
 struct Failing {
     since: Option<Instant>,
-    told: bool,
+    reported: bool,
 }
 
 impl Failing {
-    /// Gives up with the failure after some time, and tells of it before.
+    /// Records a failure. Prints a notice after a short time, and returns the error after a longer one.
     fn note(&mut self, session: &mut Session, begun: Instant, err: Error) -> Result<()> {
         let failing = self.since.get_or_insert(begun).elapsed();
         if failing >= PATIENCE {
             return Err(err);
         }
-        if failing >= NOTICE_AFTER && !self.told {
-            self.told = true;
+        if failing >= NOTICE_AFTER && !self.reported {
+            self.reported = true;
             session.console.notice(&format!(
-                "{err}; trying again for {} seconds",
+                "{err}; retrying for {} seconds",
                 PATIENCE.saturating_sub(failing).as_secs()
             ));
         }
@@ -72,11 +73,14 @@ impl Failing {
 }
 
 fn no_answer() -> Error {
-    Error::Transport(format!("no answer for {} seconds", LOOK_LIMIT.as_secs()))
+    Error::Transport(format!(
+        "no response for {} seconds",
+        POLL_TIMEOUT.as_secs()
+    ))
 }
 
-/// Whether a failure may be one of those that pass: nobody leads, or the daemon restarts.
-fn may_pass(err: &Error) -> bool {
+/// Returns whether an error may be temporary: the swarm has no leader, or the daemon is restarting.
+fn is_transient(err: &Error) -> bool {
     matches!(
         err,
         Error::Api {

@@ -1,4 +1,4 @@
-//! Ctrl-C ends a wait without harm. Alone in its process, which is the one that gets the signal.
+//! Ctrl-C interrupts a wait cleanly. This test has its own process, which receives the signal.
 
 #[path = "commands/daemon/mod.rs"]
 #[allow(dead_code, reason = "one test needs only a part of it")]
@@ -23,8 +23,8 @@ impl Write for Output {
     }
 }
 
-/// Runs a command whose waits see no task, and interrupts it when it has looked some times. Its code, its output and what it
-/// wrote.
+/// Runs a command whose waits see no task, and interrupts it after a few polls. Returns its exit code, its output and
+/// its write requests.
 fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>) {
     let mut looks = 0;
     let daemon = start("interrupt", move |request| {
@@ -36,7 +36,7 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
             }
             () if path.starts_with("/tasks") => {
                 looks += 1;
-                // By now the command has said that it wants the signal.
+                // By now the command has installed its signal handler.
                 if looks == 3 {
                     let pid = std::process::id().to_string();
                     Command::new("kill").args(["-INT", &pid]).status().unwrap();
@@ -69,7 +69,7 @@ const END: &str =
 
 /// One test, since the signal goes to the whole process.
 #[test]
-fn a_wait_is_left_with_a_word_on_how_to_look_again() {
+fn an_interrupted_wait_prints_how_to_check_progress() {
     let (code, text, written) = interrupted(&["service", "scale", "web=1", "db=1"], "[]");
     assert_eq!((code, written.len()), (0, 2), "{text}");
     // One signal ends all waits of the command.

@@ -13,7 +13,7 @@ use api_types::{Filters, Timestamp};
 use clap::Args;
 use serde_json::Value;
 
-/// Characters of a step in a table.
+/// The width of a step's description in a table, in characters.
 const DESCRIPTION_WIDTH: usize = 50;
 const HEADINGS: &[(&str, &str)] = &[
     ("ID", "CACHE ID"),
@@ -38,7 +38,7 @@ const DF: Layout = Layout {
 /// Flags of `builder du`.
 #[derive(Debug, Clone, Args)]
 pub struct DuArgs {
-    /// Do not cut IDs and descriptions
+    /// Do not truncate IDs and descriptions
     #[arg(long, alias = "no-trunc")]
     verbose: bool,
     #[command(flatten)]
@@ -48,22 +48,22 @@ pub struct DuArgs {
 /// Flags of `builder prune`.
 #[derive(Debug, Clone, Args)]
 pub struct PruneArgs {
-    /// All that no running build uses, also the steps whose layers an image has
+    /// Remove all cache that no running build uses, including steps whose layers belong to an image
     #[arg(short, long)]
     all: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
     /// Only what matches, as until=24h, id=ID or type=exec.cachemount
     #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
-    /// Keep so much of what was used last
+    /// Amount of the most recently used cache to keep
     #[arg(long, visible_alias = "keep-storage", value_name = "BYTES", value_parser = parse_bytes)]
     reserved_space: Option<i64>,
-    /// Remove until the cache is no larger than this
+    /// Maximum amount of disk space to keep for cache
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     max_used_space: Option<i64>,
-    /// Remove until so much of the disk is free
+    /// Target amount of free disk space after pruning
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     min_free_space: Option<i64>,
 }
@@ -96,7 +96,7 @@ pub(super) async fn du(session: &mut Session, args: &DuArgs) -> Result<()> {
     ))
 }
 
-/// The last part of `system df -v`.
+/// Renders the build cache section of `system df -v`.
 pub(crate) fn table(records: &[Value]) -> Result<String> {
     let own = size(records.iter().map(own_bytes).sum());
     let table = Format::default().render(&DF, rows(records, true))?;
@@ -107,7 +107,7 @@ fn bytes(record: &Value) -> i64 {
     record["Size"].as_i64().unwrap_or(0)
 }
 
-/// What an image has too is counted there.
+/// Returns the record's size, or 0 if it is shared with an image, where it is already counted.
 pub(crate) fn own_bytes(record: &Value) -> i64 {
     if record["Shared"] == true {
         0
@@ -171,7 +171,7 @@ pub(super) async fn prune(session: &mut Session, args: &PruneArgs) -> Result<()>
     total(session, freed)
 }
 
-/// Says what went, and returns its bytes.
+/// Prunes the cache, prints the removed records and returns the bytes reclaimed.
 pub(crate) async fn remove(
     session: &mut Session,
     all: bool,

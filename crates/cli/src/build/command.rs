@@ -10,26 +10,26 @@ use clap::Subcommand;
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// The verb that stands alone, and behind `image` and `builder`.
+/// The `build` command, which is also a subcommand of `image` and `builder`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// Build an image from a Dockerfile
     Build(Box<BuildArgs>),
 }
 
-/// The verbs of the builder.
+/// The subcommands for the builder.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BuilderCommand {
     /// `build`
     #[command(flatten)]
     Build(Verb),
-    /// Show what is in the build cache
+    /// Show the disk usage of the build cache
     Du(cache::DuArgs),
-    /// Remove from the build cache
+    /// Remove build cache
     Prune(cache::PruneArgs),
 }
 
-/// Runs a verb of the builder.
+/// Runs a `builder` subcommand.
 pub async fn builder(session: &mut Session, command: &BuilderCommand) -> Result<()> {
     match command {
         BuilderCommand::Build(verb) => run(session, verb).await,
@@ -43,7 +43,7 @@ pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> 
     let options = args.options()?;
     let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
     let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);
-    // After a failure no script may take the last build's id for this one's.
+    // If this build fails, a script must not read the previous build's ID.
     if let Some(path) = &args.iidfile
         && path.is_file()
         && !path.is_symlink()
@@ -71,7 +71,7 @@ pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> 
     match id_file {
         Some(_) if built.id.is_empty() => session
             .console
-            .complain("WARNING: no output is an image, so there is no ID for --iidfile"),
+            .line_err("WARNING: no output is an image, so --iidfile is not written"),
         Some(file) => file.write(&built.id)?,
         None => {}
     }
@@ -81,7 +81,7 @@ pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> 
     Ok(())
 }
 
-/// Objects come as base64.
+/// Converts the build's metadata to JSON, decoding objects that the daemon sends as base64.
 fn metadata(built: &Built) -> Value {
     let value = |text: &str| {
         let json = STANDARD

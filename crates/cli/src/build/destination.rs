@@ -1,4 +1,4 @@
-//! Where an output goes on this host. It has its name only when the whole build has succeeded.
+//! The local destination of a build output. The output gets its final name only after the whole build has succeeded.
 
 use super::request::random_id;
 use crate::container::copy::unpack::Target;
@@ -12,7 +12,7 @@ use std::io::{self, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// All are sent as tar archives.
+/// The daemon sends every output as a tar archive.
 pub(super) enum Destination {
     Stdout,
     /// A pipe or a device.
@@ -23,7 +23,7 @@ pub(super) enum Destination {
 
 pub(super) struct Staged {
     path: PathBuf,
-    /// It is made only when the output comes: before, it could become a part of the context.
+    /// Created only when the output arrives, so that it cannot become part of the build context.
     temporary: PathBuf,
 }
 
@@ -60,7 +60,7 @@ impl Staged {
         fs::rename(&self.temporary, &self.path)
     }
 
-    /// A directory that is there keeps its other files.
+    /// Extracts the archive. An existing directory keeps its other files.
     fn unpack(&self) -> io::Result<Vec<PathBuf>> {
         let archive = BufReader::new(File::open(&self.temporary)?);
         fs::remove_file(&self.temporary)?;
@@ -78,7 +78,7 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        // Mostly it is not there.
+        // Usually the file no longer exists.
         let _ = rooted::remove_tree(&self.temporary);
     }
 }
@@ -111,7 +111,7 @@ impl Destination {
 
     fn path(&self) -> &Path {
         match self {
-            Destination::Stdout => Path::new("the standard output"),
+            Destination::Stdout => Path::new("standard output"),
             Destination::Stream(path) => path,
             Destination::File(staged) | Destination::Directory(staged) => &staged.path,
         }
@@ -120,7 +120,7 @@ impl Destination {
     pub(super) async fn receive(&self, input: &mut Input) -> std::result::Result<(), Status> {
         use tokio::io::AsyncWriteExt;
         let failed = |error| Status::unknown(unwritable(self.path())(error).to_string());
-        // As `save`: it holds files that only root may read.
+        // Private, as with `save`: the archive contains files that only root may read.
         let mut file = tokio::fs::File::from_std(self.open(0o600).map_err(failed)?);
         while let Some(BytesMessage { data }) = input.next().await? {
             file.write_all(&data).await.map_err(failed)?;
@@ -128,7 +128,7 @@ impl Destination {
         file.flush().await.map_err(failed)
     }
 
-    /// Writes and publishes a text of our own.
+    /// Writes and publishes text that the client produced.
     pub(super) fn write(&self, text: &str) -> Result<()> {
         let written = self
             .open(0o666)
@@ -137,7 +137,7 @@ impl Destination {
         self.publish().map(drop)
     }
 
-    /// Gives it its name. Returns the devices that were left out of a directory.
+    /// Moves the output to its final path. Returns the device files that were skipped in a directory.
     pub(super) fn publish(&self) -> Result<Vec<PathBuf>> {
         let done = match self {
             Destination::Stdout | Destination::Stream(_) => Ok(Vec::new()),

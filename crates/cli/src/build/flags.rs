@@ -19,28 +19,29 @@ Examples:
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BuildArgs {
-    /// A directory, a tar archive, a URL, a git repository (URL#REF:DIRECTORY), or - for an archive or a Dockerfile on standard input
+    /// Build context: a directory, a tar archive, a URL, a Git repository (URL#REF:DIRECTORY), or - for an archive or a
+    /// Dockerfile on STDIN
     #[arg(value_name = "PATH|URL|-", value_hint = clap::ValueHint::AnyPath)]
     context: String,
-    /// A name for the image, as NAME[:TAG]
+    /// Name and optionally a tag for the image (NAME[:TAG])
     #[arg(short, long, value_name = "IMAGE")]
     tag: Vec<String>,
-    /// The Dockerfile, or - for standard input (default PATH/Dockerfile)
+    /// Name of the Dockerfile, or - for STDIN (default PATH/Dockerfile)
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// A value for ARG; without one, that of this environment
+    /// Set a build-time variable; without a value, use the one from the environment
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = lists::env)]
     build_arg: Vec<String>,
-    /// One more context for FROM and --from: a directory, a URL or docker-image://IMAGE
+    /// Additional build context for FROM and --from: a directory, a URL or docker-image://IMAGE
     #[arg(long, value_name = "NAME=SOURCE", value_parser = lists::key_value)]
     build_context: Vec<(String, String)>,
-    /// The stage to build (default the last)
+    /// Set the target build stage (default: the last stage)
     #[arg(long, value_name = "STAGE")]
     target: Option<String>,
-    /// A label of the image
+    /// Set a label on the image
     #[arg(long, value_name = "NAME=VALUE", value_parser = lists::label)]
     label: Vec<(String, String)>,
-    /// The platform to build for
+    /// Set the target platform for the build
     #[arg(
         long,
         value_name = "OS/ARCH",
@@ -48,43 +49,45 @@ pub struct BuildArgs {
         hide_env = true
     )]
     platform: Vec<String>,
-    /// Ask registries for newer base images
+    /// Always attempt to pull newer base images
     #[arg(long)]
     pull: bool,
-    /// Only check the Dockerfile; warnings are a failure
+    /// Only check the Dockerfile, and fail on warnings
     #[arg(long)]
     check: bool,
-    /// Leave a step that fails as a container, and say how to open it
+    /// Keep the container of a failed step, and print how to open it
     #[arg(long)]
     keep_failed: bool,
-    /// Do every step anew
+    /// Do not use cache when building the image
     #[arg(long, alias = "nocache", help_heading = "Cache")]
     no_cache: bool,
-    /// Do the steps of these stages anew
+    /// Do not use cache for these stages
     #[arg(long, value_name = "STAGE", help_heading = "Cache")]
     no_cache_filter: Vec<String>,
-    /// Use a cache: IMAGE, type=registry,ref=IMAGE or type=local,src=DIRECTORY
+    /// External cache source: IMAGE, type=registry,ref=IMAGE or type=local,src=DIRECTORY
     #[arg(long, value_name = "CACHE", help_heading = "Cache")]
     cache_from: Vec<String>,
-    /// Write a cache: type=inline, type=registry,ref=IMAGE or type=local,dest=DIRECTORY; with mode=max of all stages
+    /// Cache export destination: type=inline, type=registry,ref=IMAGE or type=local,dest=DIRECTORY; mode=max exports
+    /// all stages
     #[arg(long, value_name = "CACHE", help_heading = "Cache")]
     cache_to: Vec<String>,
-    /// In the place of an image here: DIRECTORY, type=local|tar|oci|docker,dest=PATH, type=registry or type=cacheonly
+    /// Output destination instead of a local image: DIRECTORY, type=local|tar|oci|docker,dest=PATH, type=registry or
+    /// type=cacheonly
     #[arg(short, long, value_name = "OUTPUT", help_heading = "Results")]
     output: Vec<String>,
-    /// Send the image to its registry
+    /// Push the image to its registry
     #[arg(long, help_heading = "Results")]
     push: bool,
-    /// Keep the image here, beside other outputs
+    /// Store the image locally in addition to other outputs
     #[arg(long, help_heading = "Results")]
     load: bool,
-    /// Write the image's ID into a file
+    /// Write the image ID to a file
     #[arg(long, value_name = "FILE", help_heading = "Results")]
     pub(super) iidfile: Option<PathBuf>,
-    /// Write what is known of the result into a file, as JSON
+    /// Write the build result metadata to a file as JSON
     #[arg(long, value_name = "FILE", help_heading = "Results")]
     pub(super) metadata_file: Option<PathBuf>,
-    /// How the build is shown: auto, tty, plain, quiet or rawjson
+    /// Set the type of progress output: auto, tty, plain, quiet or rawjson
     #[arg(
         long,
         value_enum,
@@ -95,19 +98,19 @@ pub struct BuildArgs {
         help_heading = "Results"
     )]
     pub(super) progress: Progress,
-    /// Print only the image's ID
+    /// Suppress the build output and print the image ID on success
     #[arg(short, long, help_heading = "Results")]
     pub(super) quiet: bool,
-    /// For --mount=type=secret: id=ID,src=FILE or id=ID,env=VARIABLE
+    /// Secret to expose to --mount=type=secret: id=ID,src=FILE or id=ID,env=VARIABLE
     #[arg(long, value_name = "id=ID,...", help_heading = "For RUN")]
     secret: Vec<String>,
-    /// For --mount=type=ssh: default for your agent, ID=SOCKET or ID=KEY[,KEY]
+    /// SSH agent socket or keys to expose to --mount=type=ssh: default (your agent), ID=SOCKET or ID=KEY[,KEY]
     #[arg(long, value_name = "ID[=PATH]", help_heading = "For RUN")]
     ssh: Vec<String>,
-    /// default, none, host, or a network's name
+    /// Set the networking mode: default, none, host, or a network name
     #[arg(long, value_name = "NETWORK", help_heading = "For RUN")]
     network: Option<String>,
-    /// A line of /etc/hosts
+    /// Add a custom host-to-IP mapping
     #[arg(
         long,
         value_name = "HOST:IP",
@@ -115,71 +118,71 @@ pub struct BuildArgs {
         help_heading = "For RUN"
     )]
     add_host: Vec<String>,
-    /// What the Dockerfile may ask for
+    /// Allow an extra privileged entitlement
     #[arg(long, value_name = "RIGHT", value_delimiter = ',', value_parser = ["network.host", "security.insecure"], help_heading = "For RUN")]
     allow: Vec<String>,
-    /// The size of /dev/shm
+    /// Size of /dev/shm
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, help_heading = "For RUN")]
     shm_size: Option<i64>,
-    /// A limit of its processes
+    /// Set a ulimit
     #[arg(long, value_name = "NAME=SOFT[:HARD]", help_heading = "For RUN")]
     ulimit: Vec<String>,
-    /// The most memory
+    /// Memory limit
     #[arg(short, long, value_name = "BYTES", value_parser = parse_bytes, help_heading = "For RUN")]
     memory: Option<i64>,
-    /// Memory and swap together, -1 for any amount of swap
+    /// Limit for memory plus swap, -1 for unlimited swap
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes_or_unlimited, help_heading = "For RUN")]
     memory_swap: Option<i64>,
-    /// Its weight where processors are scarce
+    /// CPU shares (relative weight)
     #[arg(short, long, value_name = "WEIGHT", help_heading = "For RUN")]
     cpu_shares: Option<i64>,
-    /// The period of --cpu-quota
+    /// Limit the CPU CFS period
     #[arg(long, value_name = "MICROSECONDS", help_heading = "For RUN")]
     cpu_period: Option<i64>,
-    /// Processor time in each period
+    /// Limit the CPU CFS quota
     #[arg(long, value_name = "MICROSECONDS", help_heading = "For RUN")]
     cpu_quota: Option<i64>,
-    /// The processors that it may use
+    /// CPUs in which to allow execution
     #[arg(long, value_name = "LIST", help_heading = "For RUN")]
     cpuset_cpus: Option<String>,
-    /// The memory nodes that it may use
+    /// Memory nodes in which to allow execution
     #[arg(long, value_name = "LIST", help_heading = "For RUN")]
     cpuset_mems: Option<String>,
-    /// The control group above its own
+    /// Set the parent cgroup
     #[arg(long, value_name = "CGROUP", help_heading = "For RUN")]
     cgroup_parent: Option<String>,
-    /// Of the classic builder: no step leaves a container, and only what has changed is sent
+    /// Ignored options of the classic builder: no step leaves a container, and only changed files are sent
     #[arg(long, hide = true, aliases = ["force-rm", "compress", "disable-content-trust"])]
     rm: bool,
-    /// There is one
+    /// Only the default builder exists
     #[arg(long, hide = true, value_parser = ["default"])]
     builder: Option<String>,
-    /// Linux has one
+    /// Linux supports only the default isolation
     #[arg(long, hide = true, value_parser = ["default"])]
     isolation: Option<String>,
-    /// buildx's long way to say --check
+    /// With "check", the same as --check, as in buildx
     #[arg(long, hide = true, value_parser = ["build", "check"])]
     call: Option<String>,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     squash: bool,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     security_opt: Vec<String>,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     annotation: Vec<String>,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     policy: Vec<String>,
-    /// Refused, unless it turns them off
+    /// Not supported, except to disable attestations
     #[arg(long, hide = true, aliases = ["provenance", "sbom"])]
     attest: Vec<String>,
 }
 
 impl BuildArgs {
     pub(super) fn options(&self) -> Result<Options> {
-        self.refuse_what_is_not_built()?;
+        self.reject_unsupported()?;
         let flags = self.clone();
         let number = |number: Option<i64>| number.map(|number| number.to_string());
         let limits = [
@@ -233,7 +236,7 @@ impl BuildArgs {
         })
     }
 
-    fn refuse_what_is_not_built(&self) -> Result<()> {
+    fn reject_unsupported(&self) -> Result<()> {
         let is_off =
             |text: &String| parse::boolean(text) == Some(false) || text.contains("disabled=true");
         let refused = [
@@ -251,11 +254,11 @@ impl BuildArgs {
             ),
             (
                 !self.policy.is_empty(),
-                "--policy is not supported: leave it out",
+                "--policy is not supported: remove the flag",
             ),
             (
                 !self.attest.iter().all(is_off),
-                "attestations are not supported: leave out --attest, --provenance and --sbom",
+                "attestations are not supported: remove --attest, --provenance and --sbom",
             ),
         ];
         let found = refused.into_iter().find(|(given, _)| *given);
@@ -263,14 +266,14 @@ impl BuildArgs {
     }
 }
 
-/// An id alone is a variable if there is one of that name, and a file otherwise.
+/// Parses `--secret`. An ID alone names an environment variable if that is set, and a file otherwise.
 fn secret(text: &str) -> Result<(String, Secret)> {
     let wrong = |why: &str| invalid("--secret", text, why);
     let mut fields = attributes("--secret", text)?;
     let [id, kind, src, source, env] =
         ["id", "type", "src", "source", "env"].map(|key| fields.remove(key));
     if let Some(key) = fields.keys().next() {
-        // Without the text, which may have the secret itself.
+        // Do not quote the flag's value, which may contain the secret.
         return Err(Error::BadFlag(format!(
             "unexpected key {key:?} in --secret: write id=ID,src=FILE or id=ID,env=VARIABLE"
         )));
@@ -281,7 +284,7 @@ fn secret(text: &str) -> Result<(String, Secret)> {
         Some("env") => true,
         Some("file") => env.is_some(),
         None => env.is_some() || (source.is_none() && std::env::var_os(&id).is_some()),
-        Some(_) => return Err(wrong("type= is file or env")),
+        Some(_) => return Err(wrong("type= must be file or env")),
     };
     let name = env.or(source).unwrap_or_else(|| id.clone());
     if !is_variable {
@@ -289,7 +292,7 @@ fn secret(text: &str) -> Result<(String, Secret)> {
     }
     let value = std::env::var_os(&name).ok_or_else(|| {
         Error::usage(format!(
-            "the variable that --secret id={id} names is not set: export it"
+            "the environment variable for --secret id={id} is not set: export it"
         ))
     })?;
     Ok((id, Secret::Value(value.into_vec())))

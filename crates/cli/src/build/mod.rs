@@ -1,4 +1,5 @@
-//! Builds, by the protocol of Docker's buildx: the daemon is asked on one connection, and asks for files and secrets on another.
+//! Builds over the buildx protocol: the client calls the daemon on one connection, and the daemon requests files and
+//! secrets on another.
 
 pub(crate) mod cache;
 mod command;
@@ -26,12 +27,12 @@ use solve::Failure;
 use std::cell::RefCell;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Exit codes after SIGINT and SIGTERM, as shells have them.
+/// The exit codes that shells use after SIGINT and SIGTERM.
 const INTERRUPTED: i32 = 130;
 const TERMINATED: i32 = 143;
 
-/// Builds all at once, on one display; the first that fails ends the others. From here on SIGINT and SIGTERM no longer end the
-/// process by themselves.
+/// Runs all builds concurrently on one display. The first failure cancels the others. After this call, SIGINT and
+/// SIGTERM no longer terminate the process.
 pub async fn build(
     session: &mut Session,
     builds: Vec<Options>,
@@ -58,24 +59,24 @@ pub async fn build(
     let mut display = display.into_inner();
     display.finish(match &done {
         Ok(_) => "FINISHED",
-        Err(Failure::Here(Error::Exit(_))) => "CANCELED",
+        Err(Failure::Client(Error::Exit(_))) => "CANCELED",
         Err(_) => "FAILED",
     });
     let results = builds.iter().zip(done.iter().flatten());
     let checks: Vec<_> = results.filter(|(options, _)| options.check).collect();
     if !checks.is_empty() {
         report::checked(&mut session.console, &checks)?;
-    } else if display.is_for_people() && !display.warnings.is_empty() {
+    } else if display.is_human_readable() && !display.warnings.is_empty() {
         session
             .console
-            .complain(report::warnings(&display.warnings));
+            .line_err(report::warnings(&display.warnings));
     }
     done.map_err(|failure| match failure {
-        Failure::Here(error) => error,
+        Failure::Client(error) => error,
         Failure::Daemon(build, status) => {
-            session
-                .console
-                .complain(display.last_words() + &report::failure(&builds[build].name, &status));
+            session.console.line_err(
+                display.failure_output() + &report::failure(&builds[build].name, &status),
+            );
             Error::Silent
         }
     })

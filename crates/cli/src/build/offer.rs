@@ -1,4 +1,4 @@
-//! What the daemon may ask for during a build: only what the user has named.
+//! The files and secrets that the daemon may request during a build: only those that the user named.
 
 use super::destination::Destination;
 use super::ssh::Agent;
@@ -25,24 +25,24 @@ pub(super) const METHODS: [&str; 8] = [
     names::CHECK_AGENT,
     names::FORWARD_AGENT,
 ];
-/// What the directory with the Dockerfile is called.
+/// The name of the directory that contains the Dockerfile.
 pub(super) const DOCKERFILE: &str = "dockerfile";
-/// What the main context is called. Without a directory it is empty.
+/// The name of the main context, which is empty unless it is a directory.
 pub(super) const CONTEXT: &str = "context";
 
 #[derive(Default)]
 pub(super) struct Offer {
-    /// Contexts, by their paths without links.
+    /// The context directories, with symlinks resolved.
     pub(super) directories: BTreeMap<String, PathBuf>,
-    /// The Dockerfile and its ignore file, without what lies beside them.
+    /// The Dockerfile and its ignore file, without the other files in their directory.
     pub(super) definition: BTreeMap<String, Bytes>,
-    /// Archives: what was read of each already, and the rest.
+    /// The archives to upload: the bytes already read from each, and the file with the rest.
     pub(super) uploads: BTreeMap<String, (Vec<u8>, File)>,
     pub(super) secrets: BTreeMap<String, Bytes>,
     pub(super) agents: BTreeMap<String, Agent>,
-    /// By the numbers of the outputs.
+    /// The destinations by output number.
     pub(super) destinations: BTreeMap<String, Destination>,
-    /// Where credentials are.
+    /// The directory that holds the credentials.
     pub(super) config: Option<PathBuf>,
 }
 
@@ -56,14 +56,15 @@ fn named<'a, T>(all: &'a BTreeMap<String, T>, what: &str, name: &str) -> Result<
 }
 
 impl Offer {
-    /// Under this the daemon keeps what it has fetched. It compares no contents, so no other directory may have it.
+    /// Returns the key under which the daemon caches the transferred files. The daemon does not compare contents, so
+    /// the key must be unique to the directories.
     pub(super) fn shared_key(&self) -> String {
         let machine = std::fs::read("/etc/machine-id").ok();
-        let whose = (machine, nix::unistd::gethostname(), nix::unistd::getuid());
+        let identity = (machine, nix::unistd::gethostname(), nix::unistd::getuid());
         "starling:".to_owned()
             + &hex(digest(
                 &SHA256,
-                format!("{whose:?}{:?}", self.directories).as_bytes(),
+                format!("{identity:?}{:?}", self.directories).as_bytes(),
             )
             .as_ref())
     }
@@ -107,7 +108,7 @@ impl Offer {
             }
             names::CREDENTIALS => {
                 let IdRequest { id } = call.input.only().await?;
-                // A helper may ask its user.
+                // A credential helper may prompt the user.
                 let found = tokio::task::spawn_blocking(move || {
                     crate::registry::for_build(self.config.as_deref(), &id)
                 });

@@ -1,16 +1,16 @@
-//! What to build, as `build` and Compose say it.
+//! Build options, as set by `build` and Compose.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// One build. Texts are written as the values of the flags of `build` are; paths count from the working directory.
+/// One build. Strings use the syntax of the `build` flags, and paths are relative to the working directory.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Stands before its steps where several builds share the display.
+    /// The prefix of this build's steps when several builds share the display.
     pub name: String,
     /// A directory, a tar file, a URL, a git repository, or `-`.
     pub context: String,
-    /// Where the instructions are.
+    /// The source of the Dockerfile.
     pub dockerfile: Dockerfile,
     /// Names of the image.
     pub tags: Vec<String>,
@@ -18,94 +18,94 @@ pub struct Options {
     pub args: BTreeMap<String, String>,
     /// Labels of the image.
     pub labels: BTreeMap<String, String>,
-    /// More contexts by name: a directory, a URL, `docker-image://NAME`, or `service:NAME` for the image of the build
-    /// that is called so, which then comes first.
+    /// Additional contexts by name: a directory, a URL, `docker-image://NAME`, or `service:NAME` for the image of the
+    /// build with that name, which then runs first.
     pub contexts: BTreeMap<String, String>,
-    /// The stage, if not the last.
+    /// The target stage. The default is the last one.
     pub target: Option<String>,
-    /// `linux/amd64`.
+    /// The target platforms, such as `linux/amd64`.
     pub platforms: Vec<String>,
-    /// Every step is done anew.
+    /// Whether to build without the cache.
     pub no_cache: bool,
-    /// Stages that are done anew.
+    /// The stages to build without the cache.
     pub no_cache_filter: Vec<String>,
-    /// Registries are asked for base images that are here.
+    /// Whether to query registries for base images that already exist locally.
     pub pull: bool,
-    /// The image goes to its registries, too.
+    /// Whether to also push the image.
     pub push: bool,
-    /// The image is kept, whatever else the outputs say.
+    /// Whether to store the image locally regardless of the outputs.
     pub load: bool,
-    /// By their ids.
+    /// The secrets by ID.
     pub secrets: BTreeMap<String, Secret>,
-    /// `default`, or `ID=PATH[,PATH]`.
+    /// SSH agents or keys: `default` or `ID=PATH[,PATH]`.
     pub ssh: Vec<String>,
-    /// The network of RUN.
+    /// The network for RUN instructions.
     pub network: Option<String>,
-    /// `HOST=ADDRESS` or `HOST:ADDRESS`.
+    /// Entries for `/etc/hosts`: `HOST=ADDRESS` or `HOST:ADDRESS`.
     pub extra_hosts: Vec<String>,
-    /// In bytes.
+    /// The size of `/dev/shm` in bytes.
     pub shm_size: Option<i64>,
-    /// `NAME=SOFT[:HARD]`.
+    /// Ulimits as `NAME=SOFT[:HARD]`.
     pub ulimits: Vec<String>,
-    /// `network.host`, `security.insecure`.
+    /// The allowed entitlements: `network.host`, `security.insecure`.
     pub allow: Vec<String>,
-    /// An image, or `type=...`.
+    /// Cache sources: an image or `type=...`.
     pub cache_from: Vec<String>,
-    /// An image, or `type=...`.
+    /// Cache destinations: an image or `type=...`.
     pub cache_to: Vec<String>,
-    /// `type=...`; without any the result is an image.
+    /// Outputs as `type=...`. Without any, the result is an image.
     pub outputs: Vec<String>,
-    /// The Dockerfile is only checked.
+    /// Whether to only check the Dockerfile.
     pub check: bool,
-    /// A step that fails is left as a container.
+    /// Whether to keep the container of a failed step.
     pub keep_failed: bool,
-    /// Limits of RUN, as the daemon calls them: `memory`, `cpushares`.
+    /// Resource limits for RUN, under the daemon's names: `memory`, `cpushares`.
     pub limits: BTreeMap<&'static str, String>,
 }
 
-/// Where the instructions are.
+/// The source of the Dockerfile.
 #[derive(Clone, Default)]
 pub enum Dockerfile {
     /// `Dockerfile` in the context.
     #[default]
     Default,
-    /// A file here, or `-`; for a context that is no directory, a path in that.
+    /// A local file or `-`. If the context is not a directory, a path inside the context.
     Path(PathBuf),
-    /// The text itself.
+    /// The Dockerfile's content.
     Inline(String),
 }
 
-/// Where a secret's value is.
+/// The source of a secret's value.
 #[derive(Clone)]
 pub enum Secret {
-    /// In a file.
+    /// A file that contains the value.
     File(PathBuf),
-    /// Here.
+    /// The value itself.
     Value(Vec<u8>),
 }
 
-/// How builds are shown, on the error output.
+/// How build progress is shown on stderr.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Progress {
-    /// tty on a terminal, plain elsewhere
+    /// tty on a terminal, otherwise plain
     #[default]
     Auto,
-    /// Lines that change in place
+    /// Lines that are redrawn in place
     Tty,
     /// Line by line, with all output
     Plain,
     /// Only errors
     #[value(alias = "none")]
     Quiet,
-    /// One JSON object a line
+    /// One JSON object per line
     Rawjson,
 }
 
-/// What a build has made.
+/// The result of a build.
 #[derive(Debug, Clone, Default)]
 pub struct Built {
-    /// The image's id; empty when the result is no image.
+    /// The image ID, or empty if the result is not an image.
     pub id: String,
-    /// All that the daemon says of it.
+    /// The metadata that the daemon returned.
     pub metadata: BTreeMap<String, String>,
 }

@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// A local cache is this one file in its directory.
+/// The single file that holds a local cache in its directory.
 const CACHE_FILE: &str = "starling-cache.tar";
 
 pub(super) fn invalid(flag: &str, text: &str, why: &str) -> Error {
@@ -22,7 +22,7 @@ pub(super) fn invalid(flag: &str, text: &str, why: &str) -> Error {
     ))
 }
 
-/// `KEY=VALUE,...`.
+/// Parses `KEY=VALUE,...`.
 pub(super) fn attributes(flag: &str, text: &str) -> Result<BTreeMap<String, String>> {
     let fields = parse::csv(text).map_err(|why| invalid(flag, text, &why))?;
     let pair = |field: &String| match field.split_once('=') {
@@ -32,7 +32,7 @@ pub(super) fn attributes(flag: &str, text: &str) -> Result<BTreeMap<String, Stri
     fields.iter().map(pair).collect()
 }
 
-/// `type=KIND,KEY=VALUE`; a bare word is the value of `key` for `kind`.
+/// Parses `type=KIND,KEY=VALUE`. A bare word is the value of `key`, with the type `kind`.
 fn entry(flag: &str, text: &str, kind: &str, key: &str) -> Result<Entry> {
     if !text.contains('=') {
         return Ok(Entry {
@@ -47,7 +47,7 @@ fn entry(flag: &str, text: &str, kind: &str, key: &str) -> Result<Entry> {
     Ok(Entry { kind, attrs })
 }
 
-/// What the daemon is to make, and where that goes here.
+/// Parses `--output` into the daemon's exporter and the local destination.
 fn output(text: &str) -> Result<(Entry, Option<Destination>)> {
     let wrong = |why| invalid("--output", text, why);
     let mut entry = entry(
@@ -63,7 +63,7 @@ fn output(text: &str) -> Result<(Entry, Option<Destination>)> {
         .map(|value| parse::boolean(&value));
     let packed = packed
         .unwrap_or(Some(entry.kind != "local"))
-        .ok_or_else(|| wrong("tar= is true or false"))?;
+        .ok_or_else(|| wrong("tar= must be true or false"))?;
     let (kind, destination) = match (entry.kind.as_str(), dest.as_deref()) {
         ("docker", None) => ("moby", None),
         (kind @ ("local" | "tar" | "oci" | "docker"), dest) => {
@@ -78,14 +78,18 @@ fn output(text: &str) -> Result<(Entry, Option<Destination>)> {
                 Some(destination),
             )
         }
-        (_, Some(_)) => return Err(wrong("dest= is for the types local, tar, oci and docker")),
+        (_, Some(_)) => {
+            return Err(wrong(
+                "dest= is only for the types local, tar, oci and docker",
+            ));
+        }
         (kind, None) => (kind, None),
     };
     entry.kind = kind.to_owned();
     Ok((entry, destination))
 }
 
-/// Whether an output takes the standard output, so that nothing else may be written there.
+/// Returns whether an output is written to stdout, in which case nothing else may be.
 pub(super) fn takes_stdout(text: &str) -> bool {
     matches!(output(text), Ok((_, Some(Destination::Stdout))))
 }
@@ -109,7 +113,7 @@ impl Request {
         {
             2.. => {
                 return Err(Error::usage(
-                    "only one output can go to the standard output: give the others dest=FILE",
+                    "only one output can be written to standard output: give the others dest=FILE",
                 ));
             }
             1 if console.terminal => {
@@ -149,14 +153,14 @@ impl Request {
             }
         }
         if tags_unused {
-            console.complain(
-                "WARNING: no output is an image, so nothing gets the tag: add --load to keep one",
+            console.line_err(
+                "WARNING: no output is an image, so the tag is not applied: add --load to store an image",
             );
         }
         Ok(())
     }
 
-    /// After the outputs, whose numbers come first.
+    /// Adds the cache options. Call this after adding the outputs, which are numbered first.
     pub(super) fn caches(&mut self, console: &Console, options: &Options) -> Result<()> {
         let mut cache = CacheOptions::default();
         for text in one_by_one(&options.cache_from) {
@@ -168,9 +172,9 @@ impl Request {
                     .ok_or_else(|| invalid("--cache-from", text, "src=DIRECTORY is missing"))?;
                 let path = Path::new(directory).join(CACHE_FILE);
                 let file = match File::open(&path) {
-                    // As in the first run of a pipeline.
+                    // This is normal in the first run of a pipeline.
                     Err(error) if error.kind() == ErrorKind::NotFound => {
-                        console.complain(format!(
+                        console.line_err(format!(
                             "WARNING: there is no cache {} yet; building without it",
                             path.display()
                         ));
@@ -203,7 +207,7 @@ impl Request {
     }
 }
 
-/// Bare names of images may be a list.
+/// Splits comma-separated lists of bare image names.
 fn one_by_one(caches: &[String]) -> impl Iterator<Item = &str> {
     let all = caches
         .iter()

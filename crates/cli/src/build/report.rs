@@ -1,4 +1,4 @@
-//! What is said after a build: warnings, and why it failed.
+//! The report after a build: its warnings, and why it failed.
 
 use super::display::printable;
 use super::{Built, Options};
@@ -26,7 +26,7 @@ pub(super) fn warnings(warnings: &[VertexWarning]) -> String {
     format!("\n {}:{}", count(warnings.len()), lines.collect::<String>())
 }
 
-/// Writes what `--check` has found; a warning is a failure.
+/// Prints the findings of `--check`. Any warning is a failure.
 pub(super) fn checked(console: &mut Console, checks: &[(&Options, &Built)]) -> Result<()> {
     let mut found = Vec::new();
     for (options, built) in checks {
@@ -35,7 +35,7 @@ pub(super) fn checked(console: &mut Console, checks: &[(&Options, &Built)]) -> R
             .get("result.json")
             .and_then(|json| serde_json::from_str(json).ok());
         let result: Value = result
-            .ok_or_else(|| Error::Failed("the daemon has not checked the Dockerfile".to_owned()))?;
+            .ok_or_else(|| Error::Failed("the daemon did not check the Dockerfile".to_owned()))?;
         let colon = if options.name.is_empty() { "" } else { ": " };
         for warning in result["warnings"].as_array().into_iter().flatten() {
             let [rule, url, detail] = ["ruleName", "url", "detail"]
@@ -61,7 +61,7 @@ pub(super) fn failure(name: &str, status: &Status) -> String {
     text
 }
 
-/// The lines of the Dockerfile that an error is about.
+/// Returns the Dockerfile lines that an error refers to.
 fn source(status: &Status) -> Option<String> {
     let details = RpcStatus::decode(status.details()).ok()?.details;
     let detail = details
@@ -73,11 +73,11 @@ fn source(status: &Status) -> Option<String> {
 
 fn excerpt(info: &Value, ranges: &Value) -> Option<String> {
     let file = STANDARD.decode(info["data"].as_str()?).ok()?;
-    let places = ranges
+    let positions = ranges
         .as_array()?
         .iter()
         .flat_map(|range| [&range["start"], &range["end"]]);
-    let lines = places.filter_map(|place| usize::try_from(place["line"].as_u64()?).ok());
+    let lines = positions.filter_map(|position| usize::try_from(position["line"].as_u64()?).ok());
     let (start, end) = (lines.clone().min()?, lines.max()?);
     let text = Lines { start, end }.excerpt(info["filename"].as_str()?, &file);
     Some(

@@ -1,4 +1,5 @@
-//! From options to what the daemon is asked, and what it may ask for. Whatever is wrong with them is found before it is called.
+//! Converts build options into the request to the daemon and the files it may fetch. Invalid options are rejected
+//! before the daemon is called.
 
 use super::offer::{Offer, hex};
 use super::ssh::Agent;
@@ -11,21 +12,21 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::fs::File;
 use std::io::{self, Read};
 
-/// Bytes of a secret, as in BuildKit.
+/// The maximum size of a secret in bytes, as in BuildKit.
 const MAX_SECRET: u64 = 500 << 10;
 
 #[derive(Default)]
 pub(super) struct Request {
     pub(super) solve: SolveRequest,
     pub(super) offer: Offer,
-    /// Attributes that are to name the image of another build, with its place in the list.
+    /// The attributes to set to the image of another build, each with that build's index.
     pub(super) needs: Vec<(String, usize)>,
 }
 
 pub(super) fn random_id() -> Result<String> {
     let mut bytes = [0; 12];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| Error::Failed("the system gives no random numbers".to_owned()))?;
+    filled.map_err(|_| Error::Failed("cannot generate random numbers".to_owned()))?;
     Ok(hex(&bytes))
 }
 
@@ -68,8 +69,8 @@ impl Request {
             Some(Ok(file)) => file.proxies(&session.client.host().to_string()),
             Some(Err(error)) => {
                 self.offer.config = None;
-                return session.console.complain(format!(
-                    "{error}; going on without its proxies and credentials"
+                return session.console.line_err(format!(
+                    "{error}; continuing without its proxies and credentials"
                 ));
             }
             None => return,
@@ -167,7 +168,7 @@ impl Request {
     }
 }
 
-/// As `HOST=ADDRESS`.
+/// Normalizes a host mapping to `HOST=ADDRESS`.
 fn extra_host(text: &str) -> Result<String> {
     let (name, address) = text.split_once([':', '=']).unwrap_or_default();
     crate::parse::lists::host(text).map_err(Error::BadFlag)?;

@@ -1,4 +1,4 @@
-//! The calls of builds.
+//! The gRPC calls that run builds.
 
 use super::display::Display;
 use super::request::Request;
@@ -15,22 +15,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long progress may be silent after the answer: that of a build which was refused never ends.
+/// How long to wait for more progress after the response. The progress stream of a rejected build never ends.
 const LAST_PROGRESS: Duration = Duration::from_secs(2);
 
 pub(super) enum Failure {
-    Here(Error),
-    /// Which build, and what the daemon says.
+    Client(Error),
+    /// The build's index and the daemon's error.
     Daemon(usize, Status),
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Failure::Here(error)
+        Failure::Client(error)
     }
 }
 
-/// Refuses builds that wait for one another.
+/// Rejects builds that depend on each other in a cycle.
 pub(super) fn check_order(requests: &[Request], builds: &[Options]) -> Result<(), Error> {
     let mut left: Vec<usize> = (0..requests.len()).collect();
     while let Some(free) = left.iter().position(|at| {
@@ -45,13 +45,13 @@ pub(super) fn check_order(requests: &[Request], builds: &[Options]) -> Result<()
     match names.is_empty() {
         true => Ok(()),
         false => Err(Error::usage(format!(
-            "the builds of {} wait for one another: break the circle of their contexts",
+            "the builds of {} depend on each other: remove the cycle from their contexts",
             names.join(", ")
         ))),
     }
 }
 
-/// Begins each build as soon as those are done whose images it needs.
+/// Starts each build as soon as the images it needs are built.
 pub(super) async fn all(
     client: &Client,
     requests: Vec<Request>,
@@ -74,7 +74,7 @@ pub(super) async fn all(
         });
         for (at, mut request) in ready {
             for (key, other) in &request.needs {
-                // By its id: the name may be another image's by now, or be pulled.
+                // Refer to the image by ID: its name may have moved to another image, or be pulled.
                 let image = results[*other]
                     .iter()
                     .map(|built| (key.clone(), format!("docker-image://{}", built.id)));
@@ -119,12 +119,12 @@ async fn one(
         .await;
     let answer = loop {
         tokio::select! {
-            Ok(Some(news)) = progress.next() => display.borrow_mut().show(at, news),
+            Ok(Some(update)) = progress.next() => display.borrow_mut().show(at, update),
             answer = &mut answer => break answer,
         }
     };
-    while let Ok(Ok(Some(news))) = tokio::time::timeout(LAST_PROGRESS, progress.next()).await {
-        display.borrow_mut().show(at, news);
+    while let Ok(Ok(Some(update))) = tokio::time::timeout(LAST_PROGRESS, progress.next()).await {
+        display.borrow_mut().show(at, update);
     }
     let metadata = answer
         .map_err(|status| Failure::Daemon(at, status))?
@@ -132,7 +132,7 @@ async fn one(
     for destination in offer.destinations.values() {
         for device in destination.publish()? {
             display.borrow_mut().warn(format!(
-                "the device {} was left out of the output",
+                "the device {} was omitted from the output",
                 device.display()
             ));
         }

@@ -1,4 +1,4 @@
-//! Where contexts and the Dockerfile come from.
+//! The sources of build contexts and the Dockerfile.
 
 use super::offer::{CONTEXT, DOCKERFILE};
 use super::request::{Request, read_at_most};
@@ -12,9 +12,9 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 const DEFAULT_NAME: &str = "Dockerfile";
-/// Bytes of a Dockerfile or an ignore file: more is another file, named by mistake.
+/// The maximum size of a Dockerfile or ignore file in bytes. A larger file was named by mistake.
 const MAX_DEFINITION: u64 = 16 << 20;
-/// Bytes that tell an archive: one header of tar.
+/// The number of bytes needed to recognize an archive: one tar header.
 const HEAD: u64 = 512;
 
 fn is_remote(text: &str) -> bool {
@@ -25,7 +25,7 @@ fn is_remote(text: &str) -> bool {
             && !Path::new(text).exists())
 }
 
-/// Tar, gzip, bzip2, xz or zstd.
+/// Returns whether the bytes start a tar, gzip, bzip2, xz or zstd file.
 fn is_archive(head: &[u8]) -> bool {
     let marks: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd"];
     marks.iter().any(|mark| head.starts_with(mark)) || head.get(257..262) == Some(b"ustar")
@@ -88,7 +88,7 @@ impl Request {
         Ok(())
     }
 
-    /// An archive; or, on standard input, a Dockerfile whose context is empty.
+    /// Reads an archive, or from stdin a Dockerfile with an empty context.
     fn stream(&mut self, options: &Options) -> Result<()> {
         let context = options.context.as_str();
         let file = open(Path::new(context)).map_err(unusable(context))?;
@@ -104,7 +104,7 @@ impl Request {
         }
         if context != "-" {
             return Err(Error::usage(format!(
-                "unable to prepare context: {context:?} is neither a directory nor a tar archive; a Dockerfile is named with -f"
+                "unable to prepare context: {context:?} is neither a directory nor a tar archive; use -f to specify a Dockerfile"
             )));
         }
         if !matches!(options.dockerfile, Dockerfile::Default) {
@@ -138,10 +138,11 @@ impl Request {
         Ok(())
     }
 
-    /// The daemon gets nothing from outside the context, so an ignore file behind a link goes as the Dockerfile's own.
+    /// The daemon cannot read outside the context, so a symlinked ignore file is sent as the Dockerfile's own ignore
+    /// file.
     fn linked_ignore_file(&mut self, context: &Path) -> Result<()> {
         let (path, files) = (context.join(".dockerignore"), &mut self.offer.definition);
-        // Two are the Dockerfile and its own.
+        // With two files, the Dockerfile already has its own ignore file.
         if let [name] = &Vec::from_iter(files.keys().cloned())[..]
             && path.is_symlink()
             && path.is_file()
@@ -176,21 +177,21 @@ impl Request {
                 reference.to_string().trim_end_matches(":latest")
             );
             if let Some(other) = value.strip_prefix("service:") {
-                let place = all.iter().position(|one| one.name == other);
-                let place = place.ok_or_else(|| {
+                let index = all.iter().position(|one| one.name == other);
+                let index = index.ok_or_else(|| {
                     Error::usage(format!(
-                        "the context {name} is the image of {other}, which is not built along"
+                        "the context {name} is the image of {other}, which is not part of this build"
                     ))
                 })?;
-                match all[place].tags.first() {
-                    // A check makes no image: that of an earlier build stands in.
+                match all[index].tags.first() {
+                    // A check builds no image, so use the one from an earlier build.
                     Some(tag) if options.check => self.set(key, format!("docker-image://{tag}")),
-                    _ => self.needs.push((key, place)),
+                    _ => self.needs.push((key, index)),
                 }
             } else if is_remote(value) {
                 self.set(key, value);
             } else {
-                // No name of a context begins with `_`.
+                // A context name cannot start with `_`.
                 let mark = if name == CONTEXT || name == DOCKERFILE {
                     "_"
                 } else {

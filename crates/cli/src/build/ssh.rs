@@ -1,4 +1,4 @@
-//! `--ssh`: an agent that steps may use. Keys never leave this host.
+//! `--ssh`: an SSH agent that build steps may use. Keys never leave this host.
 
 use crate::error::{Error, Result};
 use buildkit::Status;
@@ -11,17 +11,17 @@ use std::process::{Child, Command, Stdio};
 use tokio::io::AsyncWriteExt;
 
 const SOCKET: &str = "SSH_AUTH_SOCK";
-/// Ends an agent when our end of a pipe is closed, and so also when we are killed.
+/// A script that stops the agent when the client's end of a pipe closes, which also happens if the client is killed.
 const KEEPER: &str = r#"echo "$SSH_AUTH_SOCK"; read -r line; kill "$SSH_AGENT_PID""#;
 
 pub(super) struct Agent {
     socket: PathBuf,
-    /// Of an agent that was started for files with keys.
+    /// The process that keeps alive an agent started for key files.
     keeper: Option<Child>,
 }
 
 impl Agent {
-    /// Reads `ID`, `ID=SOCKET` or `ID=KEY[,KEY]`.
+    /// Parses `ID`, `ID=SOCKET` or `ID=KEY[,KEY]`.
     pub(super) fn parse(text: &str) -> Result<(String, Agent)> {
         let (id, paths) = text.split_once('=').unwrap_or((text, ""));
         let paths: Vec<PathBuf> = match (paths, std::env::var_os(SOCKET)) {
@@ -48,7 +48,7 @@ impl Agent {
             },
             (_, true) => {
                 return Err(Error::usage(format!(
-                    "--ssh {id}: name one socket, or only keys"
+                    "--ssh {id}: specify either one socket or only keys"
                 )));
             }
             (keys, false) => Agent::start(keys).map_err(Error::file(format!(
@@ -65,12 +65,12 @@ impl Agent {
             .stdout(Stdio::piped())
             .process_group(0)
             .spawn()?;
-        let said = keeper
+        let printed = keeper
             .stdout
             .take()
             .and_then(|out| BufReader::new(out).lines().next()?.ok());
         let agent = Agent {
-            socket: said.unwrap_or_default().into(),
+            socket: printed.unwrap_or_default().into(),
             keeper: Some(keeper),
         };
         let added = Command::new("ssh-add")

@@ -1,39 +1,39 @@
-//! The frames of streams without a terminal: eight bytes of header (stream, three zeros, length as big-endian u32), then the bytes.
+//! The framing of non-TTY streams: an 8-byte header (stream, three zeros, big-endian u32 length), then the payload.
 
 use crate::error::{Error, Result};
 
 const HEADER_BYTES: usize = 8;
-/// Longer frames are a sign that this is no framed stream; real ones are lines of 16 KiB.
+/// A longer frame means that the stream is not framed. Real frames are lines of up to 16 KiB.
 const MAX_FRAME_BYTES: usize = 64 << 20;
 
-/// Which output it was.
+/// The stream that a frame belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
-    /// Standard output (and what Docker calls standard input here).
+    /// Standard output. Docker's stdin stream type is mapped to this too.
     Out,
     /// Standard error.
     Err,
-    /// The daemon could not go on.
+    /// An error from the daemon.
     System,
 }
 
 /// One piece of output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// Whose.
+    /// The stream that the bytes belong to.
     pub stream: Stream,
-    /// What.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
-/// Puts frames together from the pieces that come over the network.
+/// Reassembles frames from the chunks that arrive over the network.
 #[derive(Default)]
 pub struct FrameDecoder {
     buffer: Vec<u8>,
 }
 
 impl FrameDecoder {
-    /// Whole frames in what has come so far.
+    /// Adds bytes and returns the frames that are now complete.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<Frame>> {
         self.buffer.extend_from_slice(bytes);
         let mut frames = Vec::new();
@@ -71,8 +71,8 @@ impl FrameDecoder {
         Ok(frames)
     }
 
-    /// Whether a frame is half there.
-    pub fn is_torn(&self) -> bool {
+    /// Returns whether an incomplete frame is buffered.
+    pub fn has_partial_frame(&self) -> bool {
         !self.buffer.is_empty()
     }
 }
@@ -112,7 +112,7 @@ mod tests {
                     bytes: b"oh\n".to_vec()
                 }
             );
-            assert!(!decoder.is_torn());
+            assert!(!decoder.has_partial_frame());
         }
     }
 
@@ -125,6 +125,8 @@ mod tests {
                 .is_err()
         );
         let mut decoder = FrameDecoder::default();
-        assert!(decoder.push(&framed(1, "abc")[..9]).unwrap().is_empty() && decoder.is_torn());
+        assert!(
+            decoder.push(&framed(1, "abc")[..9]).unwrap().is_empty() && decoder.has_partial_frame()
+        );
     }
 }

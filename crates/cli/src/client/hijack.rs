@@ -1,4 +1,4 @@
-//! Requests that are more than JSON for JSON: connections that are kept, headers as answers, and other hosts' engines.
+//! Requests other than plain JSON calls: hijacked connections, HEAD requests, and calls to the engines of other hosts.
 
 use super::{Body, Client, Query, empty, refusal, request, transport};
 use crate::error::{Error, Result};
@@ -9,11 +9,11 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 
-/// A connection that has left HTTP: a process's input goes in, its output comes out.
+/// A connection upgraded from HTTP that carries a process's input and output.
 pub type Hijacked = TokioIo<Upgraded>;
 
 impl Client {
-    /// A client of the same daemon that puts `prefix` before each path.
+    /// Returns a client for the same daemon that prepends `prefix` to each path.
     pub fn under(&self, prefix: impl Into<String>) -> Client {
         Client {
             prefix: prefix.into(),
@@ -22,7 +22,7 @@ impl Client {
         }
     }
 
-    /// Sends a POST on a connection of its own, and keeps that.
+    /// Sends a POST on a new connection and returns the upgraded connection.
     pub async fn hijack(
         &self,
         path: &str,
@@ -48,7 +48,7 @@ impl Client {
         self.upgrade(request, "tcp").await
     }
 
-    /// A connection for HTTP/2. These paths have no version.
+    /// Opens an HTTP/2 connection. These paths have no API version prefix.
     pub(crate) async fn http2(
         &self,
         path: &str,
@@ -75,13 +75,13 @@ impl Client {
                 .map(TokioIo::new)
                 .map_err(transport),
             status if status.is_success() => Err(Error::Failed(format!(
-                "unable to upgrade to {protocol}, received {status}: a proxy before the daemon must pass the header Upgrade on"
+                "unable to upgrade to {protocol}, received {status}: a proxy in front of the daemon must forward the Upgrade header"
             ))),
             _ => Err(refusal(response).await),
         }
     }
 
-    /// What a HEAD answers.
+    /// Sends a HEAD and returns the response headers.
     pub async fn head(&self, path: &str, query: Query<'_>) -> Result<HeaderMap> {
         let uri = self.uri(path, query).await?;
         let response = self.send(request(Method::HEAD, &uri, empty())?).await?;
@@ -91,8 +91,8 @@ impl Client {
         Ok(response.into_parts().0.headers)
     }
 
-    /// A POST without a body, whose answer says nothing. That it is so already is no failure.
-    pub async fn order(&self, path: &str, query: Query<'_>) -> Result<()> {
+    /// Sends a POST without a body and discards the response. 304 Not Modified counts as success.
+    pub async fn post_action(&self, path: &str, query: Query<'_>) -> Result<()> {
         match self.post(path, query, None::<&()>).await {
             Ok(_) | Err(Error::Api { status: 304, .. }) => Ok(()),
             Err(err) => Err(err),

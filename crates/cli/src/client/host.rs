@@ -11,14 +11,14 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
-/// Where our own daemon listens when nothing else is said.
+/// The default socket of Starling's daemon.
 const DEFAULT_SOCKET: &str = "/run/starling.sock";
-/// Where Docker's clients look, and our daemon may listen too.
+/// The default socket of Docker's clients, on which Starling's daemon may also listen.
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
-/// Time for another host to take a connection, as in Docker's client: the kernel alone would try for minutes.
+/// The connect timeout, as in Docker's client. The kernel alone would retry for minutes.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What of the environment matters, so that tests need not change the process's own.
+/// The relevant environment variables, so that tests need not change those of the process.
 #[derive(Debug, Clone, Default)]
 pub struct Environment {
     /// `STARLING_HOST`.
@@ -37,12 +37,12 @@ pub struct Environment {
     pub cert_path: Option<PathBuf>,
     /// `DOCKER_API_VERSION`.
     pub api_version: Option<String>,
-    /// `DOCKER_CONFIG`, else `.docker` at home: where `docker login` leaves credentials.
+    /// `DOCKER_CONFIG` or `~/.docker`, where `docker login` stores credentials.
     pub config: Option<PathBuf>,
 }
 
 impl Environment {
-    /// The process's own; empty variables count as not set.
+    /// Reads the process's environment. Empty variables count as unset.
     pub fn from_process() -> Self {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         Environment {
@@ -61,20 +61,20 @@ impl Environment {
     }
 }
 
-/// Bytes to and from a daemon. After a shutdown it can still be read.
+/// A byte stream to a daemon. It can still be read after a shutdown.
 pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// A daemon, and the way there.
+/// A daemon's address and transport.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
-    way: Way,
+    transport: Transport,
     /// The context that names it.
     pub(crate) context: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Way {
+enum Transport {
     Unix(PathBuf),
     Tcp {
         name: String,
@@ -85,58 +85,58 @@ enum Way {
 }
 
 impl Host {
-    fn by(way: Way) -> Host {
+    fn by(transport: Transport) -> Host {
         let context = DEFAULT_CONTEXT.to_owned();
-        Host { way, context }
+        Host { transport, context }
     }
 
-    /// The socket that is there.
+    /// Returns the local daemon, at the first default socket that exists.
     pub(crate) fn local() -> Host {
         let mut sockets = [DEFAULT_SOCKET, DOCKER_SOCKET].into_iter();
         let there = sockets.find(|path| Path::new(path).exists());
-        Host::by(Way::Unix(there.unwrap_or(DEFAULT_SOCKET).into()))
+        Host::by(Transport::Unix(there.unwrap_or(DEFAULT_SOCKET).into()))
     }
 
-    /// Reads `unix:///path`, `/path`, `tcp://host:port`, `host:port` or `ssh://user@host`.
+    /// Parses `unix:///path`, `/path`, `tcp://host:port`, `host:port` or `ssh://user@host`.
     pub fn parse(text: &str) -> Result<Self> {
         Host::with_tls(text, None)
     }
 
-    /// As [`Host::parse`]; `tls` is for TCP.
+    /// Like [`Host::parse`], but uses `tls` for TCP.
     pub(crate) fn with_tls(text: &str, tls: Option<Tls>) -> Result<Self> {
         let wrong = |why: &str| Error::Host(format!("unable to parse docker host `{text}`: {why}"));
-        let way = match text.split_once("://") {
+        let transport = match text.split_once("://") {
             Some(("unix", "")) => return Err(wrong("it has no path")),
-            Some(("unix", path)) => Way::Unix(path.into()),
-            None if text.starts_with('/') => Way::Unix(text.into()),
+            Some(("unix", path)) => Transport::Unix(path.into()),
+            None if text.starts_with('/') => Transport::Unix(text.into()),
             Some(("tcp", _)) | None if text.contains(':') => {
                 let (name, port) =
                     notation::address::tcp(text, tls.is_some()).map_err(Error::Host)?;
-                Way::Tcp {
+                Transport::Tcp {
                     name: name.to_owned(),
                     port,
                     tls,
                 }
             }
-            Some(("ssh", rest)) => Way::Ssh(Ssh::parse(rest)?),
+            Some(("ssh", rest)) => Transport::Ssh(Ssh::parse(rest)?),
             _ => {
                 return Err(wrong(
                     "write unix:///run/starling.sock, tcp://HOST:PORT or ssh://USER@HOST",
                 ));
             }
         };
-        Ok(Host::by(way))
+        Ok(Host::by(transport))
     }
 
-    /// How connections are secured, if by TLS.
+    /// Returns the TLS settings, if TLS is used.
     pub(crate) fn tls(&self) -> Option<&Tls> {
-        match &self.way {
-            Way::Tcp { tls, .. } => tls.as_ref(),
-            Way::Unix(_) | Way::Ssh(_) => None,
+        match &self.transport {
+            Transport::Tcp { tls, .. } => tls.as_ref(),
+            Transport::Unix(_) | Transport::Ssh(_) => None,
         }
     }
 
-    /// A new connection.
+    /// Opens a new connection.
     pub(crate) async fn connect(&self) -> Result<Box<dyn Connection>> {
         let failed = |source: io::Error| {
             let host = self.to_string();
@@ -145,10 +145,10 @@ impl Host {
                 _ => Error::Connect { host, source },
             }
         };
-        match &self.way {
-            Way::Unix(path) => Ok(Box::new(UnixStream::connect(path).await.map_err(failed)?)),
-            Way::Ssh(ssh) => Ok(Box::new(ssh.connect()?)),
-            Way::Tcp { name, port, tls } => {
+        match &self.transport {
+            Transport::Unix(path) => Ok(Box::new(UnixStream::connect(path).await.map_err(failed)?)),
+            Transport::Ssh(ssh) => Ok(Box::new(ssh.connect()?)),
+            Transport::Tcp { name, port, tls } => {
                 let name = name.trim_matches(['[', ']']);
                 let connecting = async {
                     let tcp = TcpStream::connect((name, *port)).await.map_err(failed)?;
@@ -167,10 +167,10 @@ impl Host {
 
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        match &self.way {
-            Way::Unix(path) => write!(f, "unix://{}", path.display()),
-            Way::Tcp { name, port, .. } => write!(f, "tcp://{name}:{port}"),
-            Way::Ssh(ssh) => write!(f, "ssh://{}", ssh.address),
+        match &self.transport {
+            Transport::Unix(path) => write!(f, "unix://{}", path.display()),
+            Transport::Tcp { name, port, .. } => write!(f, "tcp://{name}:{port}"),
+            Transport::Ssh(ssh) => write!(f, "ssh://{}", ssh.address),
         }
     }
 }

@@ -14,7 +14,7 @@ pub use host::{Environment, Host};
 pub(crate) use tls::Tls;
 pub use url::escape;
 
-use crate::console::Tell;
+use crate::console::Notify;
 use crate::error::{Error, Result};
 use api_types::{API_VERSION, ErrorResponse};
 use bytes::Bytes;
@@ -31,9 +31,9 @@ use slow::Slow;
 use std::cell::{Cell, RefCell};
 use std::io;
 
-/// The most that is read of an answer that is no stream; the largest real ones are lists of some ten thousand tasks.
+/// The maximum size of a response that is not a stream. The largest real ones list tens of thousands of tasks.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
-/// What a daemon without the header speaks.
+/// The API version of a daemon that sends no version header.
 const OLDEST_VERSION: &str = "1.24";
 /// How much of a file is sent at a time.
 const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
@@ -43,23 +43,23 @@ type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// Query parameters.
 pub type Query<'a> = &'a [(&'a str, &'a str)];
 
-/// A client of one daemon. It keeps one connection open for plain requests.
+/// A client for one daemon. It keeps one connection open for plain requests.
 pub struct Client {
     host: Host,
-    /// What both sides speak; unknown until the first request.
+    /// The negotiated API version, which is unknown until the first request.
     version: RefCell<Option<String>>,
     fixed_version: Option<String>,
     idle: RefCell<Option<SendRequest<Body>>>,
     registry_auth: RefCell<Option<HeaderValue>>,
-    /// The credentials are for questions about images, not for services to keep.
-    only_to_look: Cell<bool>,
+    /// Whether the credentials are only for image lookups, and must not be stored with services.
+    lookup_only: Cell<bool>,
     slow: Slow,
-    /// What stands before each path.
+    /// The prefix of each path.
     prefix: String,
 }
 
 impl Client {
-    /// A client that connects when it has to. `fixed_version` turns the negotiation off.
+    /// Creates a client that connects lazily. `fixed_version` disables version negotiation.
     pub fn new(host: Host, fixed_version: Option<String>) -> Self {
         Client {
             host,
@@ -67,35 +67,34 @@ impl Client {
             fixed_version,
             idle: RefCell::new(None),
             registry_auth: RefCell::new(None),
-            only_to_look: Cell::new(false),
+            lookup_only: Cell::new(false),
             slow: Slow::default(),
             prefix: String::new(),
         }
     }
 
-    /// Says with `tell` what the daemon does when a plain request takes long, sooner when somebody sits before it.
-    pub fn tell_when_slow(&self, tell: Tell, somebody_sits: bool) {
-        self.slow.set(Some(tell), somebody_sits);
+    /// Calls `notify` with a status message when a plain request is slow. An interactive user is notified sooner.
+    pub fn notify_when_slow(&self, notify: Notify, is_interactive: bool) {
+        self.slow.set(Some(notify), is_interactive);
     }
 
-    /// Where the daemon is.
+    /// Returns the daemon's address.
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// Says nothing more of slow requests.
-    pub fn be_silent(&self) {
+    /// Disables the notices about slow requests.
+    pub fn disable_slow_notices(&self) {
         self.slow.set(None, false);
     }
 
-    /// Sends these credentials, the value of `X-Registry-Auth`, with every request from now on for which the daemon may ask a
-    /// registry.
+    /// Sends this `X-Registry-Auth` value with every later request for which the daemon may contact a registry.
     pub fn use_registry_auth(&self, value: &str) -> Result<()> {
         let mut value = HeaderValue::from_str(value)
             .map_err(|_| Error::usage("the credentials for the registry cannot be sent"))?;
         value.set_sensitive(true);
         *self.registry_auth.borrow_mut() = Some(value);
-        self.only_to_look.set(false);
+        self.lookup_only.set(false);
         Ok(())
     }
 
@@ -104,22 +103,23 @@ impl Client {
         self.registry_auth.borrow().is_some()
     }
 
-    /// Sends no credentials any more: the next image may be of another registry.
+    /// Stops sending credentials, since the next image may be in another registry.
     pub fn forget_registry_auth(&self) {
         self.registry_auth.take();
     }
 
-    /// As [`Client::use_registry_auth`], only for questions about images; not in the place of credentials for more.
-    pub fn use_registry_auth_to_look(&self, value: &str) -> Result<()> {
+    /// Like [`Client::use_registry_auth`], but only for image lookups. Does not replace credentials that are already
+    /// set.
+    pub fn use_registry_auth_for_lookup(&self, value: &str) -> Result<()> {
         if self.registry_auth.borrow().is_none() {
             self.use_registry_auth(value)?;
-            self.only_to_look.set(true);
+            self.lookup_only.set(true);
         }
         Ok(())
     }
 
     fn add_credentials(&self, path: &str, request: &mut Request<Body>) {
-        let paths: &[&str] = match self.only_to_look.get() {
+        let paths: &[&str] = match self.lookup_only.get() {
             true => &["/distribution/"],
             false => &["/distribution/", "/services/", "/images/"],
         };
@@ -136,7 +136,7 @@ impl Client {
         }
     }
 
-    /// The version of the API that both sides speak.
+    /// Returns the negotiated API version.
     pub async fn version(&self) -> Result<String> {
         if let Some(version) = self
             .fixed_version
@@ -165,23 +165,23 @@ impl Client {
         Ok(version)
     }
 
-    /// Whether the version that both sides speak is at least `wanted`.
-    pub async fn speaks(&self, wanted: &str) -> Result<bool> {
+    /// Returns whether the negotiated API version is at least `wanted`.
+    pub async fn supports_version(&self, wanted: &str) -> Result<bool> {
         Ok(!older(&self.version().await?, wanted))
     }
 
-    /// What a GET answers.
+    /// Sends a GET and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
         let bytes = self.get_bytes(path, query).await?;
         read_json(path, &bytes)
     }
 
-    /// What a GET answers, as it came.
+    /// Sends a GET and returns the raw response body.
     pub async fn get_bytes(&self, path: &str, query: Query<'_>) -> Result<Bytes> {
         self.call(Method::GET, path, query, None).await
     }
 
-    /// Sends a value, or nothing, with POST.
+    /// Sends a POST with an optional JSON body.
     pub async fn post(
         &self,
         path: &str,
@@ -196,7 +196,7 @@ impl Client {
             .await
     }
 
-    /// As [`Client::post`], and reads the answer.
+    /// Like [`Client::post`], but decodes the JSON response.
     pub async fn post_json<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -207,12 +207,12 @@ impl Client {
         read_json(path, &bytes)
     }
 
-    /// Removes something.
+    /// Sends a DELETE.
     pub async fn delete(&self, path: &str, query: Query<'_>) -> Result<Bytes> {
         self.call(Method::DELETE, path, query, None).await
     }
 
-    /// Opens an answer that does not end soon, on a connection of its own.
+    /// Opens a streaming response on a new connection.
     pub async fn stream(&self, method: Method, path: &str, query: Query<'_>) -> Result<Download> {
         let uri = self.uri(path, query).await?;
         let mut request = request(method, &uri, empty())?;
@@ -220,7 +220,7 @@ impl Client {
         self.open(request).await
     }
 
-    /// Sends a file (or whatever comes), and opens the answer.
+    /// Uploads an archive with POST and returns the streaming response.
     pub async fn upload(
         &self,
         path: &str,
@@ -230,7 +230,7 @@ impl Client {
         self.send_archive(Method::POST, path, query, content).await
     }
 
-    /// As [`Client::upload`], with any method.
+    /// Like [`Client::upload`], but with any method.
     pub async fn send_archive(
         &self,
         method: Method,
@@ -309,8 +309,8 @@ impl Client {
         ))
     }
 
-    /// Sends on the connection that is open, or on a new one. When the old one was closed, a question is repeated on a new one;
-    /// an order only if it has not left, so that nothing is done twice.
+    /// Sends a request on the idle connection, or on a new one. If the idle connection was closed, a GET is retried on
+    /// a new one. Other requests are retried only if they were not sent, so that nothing happens twice.
     async fn send(&self, request: Request<Body>) -> Result<Response<Incoming>> {
         let idle = self.idle.borrow_mut().take();
         let mut request = request;
@@ -345,7 +345,7 @@ impl Client {
     async fn connect(&self) -> Result<SendRequest<Body>> {
         let stream = self.host.connect().await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(transport)?;
-        // The task ends with the connection; its errors come out of the requests too.
+        // The task exits with the connection. Its errors are also returned by the requests.
         tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }
@@ -359,19 +359,19 @@ impl Client {
     }
 }
 
-/// An answer that comes bit by bit.
+/// A streaming response.
 pub struct Download {
     body: Incoming,
-    /// What came before it.
+    /// The response headers.
     pub headers: http::HeaderMap,
-    /// Whether the daemon says that the stream has frames.
+    /// Whether the daemon reported a multiplexed stream.
     pub multiplexed: bool,
     /// Dropping the sender would close the connection.
     _connection: SendRequest<Body>,
 }
 
 impl Download {
-    /// The next bytes; none at the end.
+    /// Returns the next chunk, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         while let Some(frame) = self.body.frame().await {
             if let Ok(data) = frame.map_err(transport)?.into_data() {
@@ -382,14 +382,14 @@ impl Download {
     }
 }
 
-/// Cuts a stream of JSON values into its lines.
+/// Splits a stream of JSON values into lines.
 #[derive(Default)]
 pub struct Lines {
     rest: Vec<u8>,
 }
 
 impl Lines {
-    /// Whole lines in what has come so far.
+    /// Adds bytes and returns the lines that are now complete.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
         self.rest.extend_from_slice(bytes);
         let mut lines = Vec::new();
@@ -402,7 +402,7 @@ impl Lines {
         lines
     }
 
-    /// What is left at the end, a last line without line feed.
+    /// Returns the last line if it has no line feed.
     pub fn finish(self) -> Option<Vec<u8>> {
         (!self.rest.iter().all(u8::is_ascii_whitespace)).then_some(self.rest)
     }
@@ -433,7 +433,7 @@ fn request(method: Method, uri: &str, body: Body) -> Result<Request<Body>> {
         .header(http::header::USER_AGENT, agent);
     request
         .body(body)
-        .map_err(|err| Error::Usage(format!("cannot ask for {uri}: {err}")))
+        .map_err(|err| Error::Usage(format!("cannot request {uri}: {err}")))
 }
 
 fn transport(err: hyper::Error) -> Error {
@@ -456,7 +456,7 @@ async fn refusal(response: Response<Incoming>) -> Error {
 fn refusal_text(status: StatusCode, body: &[u8]) -> String {
     match api_types::from_json::<ErrorResponse>(body) {
         Ok(error) if !error.message.is_empty() => error.message.trim_end().to_owned(),
-        _ if body.is_empty() => format!("{status}, without further words"),
+        _ if body.is_empty() => format!("{status}, with no error message"),
         _ => String::from_utf8_lossy(body).trim().to_owned(),
     }
 }
@@ -507,7 +507,7 @@ mod tests {
         );
         assert_eq!(
             refusal_text(StatusCode::BAD_GATEWAY, b""),
-            "502 Bad Gateway, without further words"
+            "502 Bad Gateway, with no error message"
         );
         assert_eq!(refusal_text(StatusCode::BAD_GATEWAY, b"oops\n"), "oops");
     }

@@ -1,31 +1,31 @@
-//! Words about a request that takes its time, so that nobody sits before a silent command.
+//! Notices about slow requests, so that a command never appears to hang.
 
 use super::Query;
-use crate::console::Tell;
+use crate::console::Notify;
 use crate::plan::DRY_RUN;
 use std::cell::RefCell;
 use std::future::Future;
 use std::time::Duration;
 
-/// A request that takes longer is spoken of. Most take some milliseconds, and people begin to wonder after a second.
+/// The delay before a notice on a terminal. Most requests take milliseconds, and users notice a wait after a second.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
-/// The same where nobody sits, as in the log of a pipeline, which needs no word about what takes a few seconds.
+/// The delay before a notice without a terminal, as in a CI log, where a few seconds need no explanation.
 const NOTICE_IN_LOGS_AFTER: Duration = Duration::from_secs(10);
 
-/// Where such words go, if anywhere.
+/// The callback for notices and its delay, if they are enabled.
 #[derive(Default)]
-pub(super) struct Slow(RefCell<Option<(Tell, Duration)>>);
+pub(super) struct Slow(RefCell<Option<(Notify, Duration)>>);
 
 impl Slow {
-    pub(super) fn set(&self, tell: Option<Tell>, somebody_sits: bool) {
-        let after = match somebody_sits {
+    pub(super) fn set(&self, notify: Option<Notify>, is_interactive: bool) {
+        let after = match is_interactive {
             true => NOTICE_AFTER,
             false => NOTICE_IN_LOGS_AFTER,
         };
-        *self.0.borrow_mut() = tell.map(|tell| (tell, after));
+        *self.0.borrow_mut() = notify.map(|notify| (notify, after));
     }
 
-    /// Waits for `work`, and says what it is when it takes long.
+    /// Awaits `work`, and reports `what` if it is slow.
     pub(super) async fn watch<T>(&self, what: &str, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         let after = self.0.borrow().as_ref().map(|(_, after)| *after);
@@ -33,22 +33,22 @@ impl Slow {
             if let Ok(done) = tokio::time::timeout(after, &mut work).await {
                 return done;
             }
-            if let Some((tell, _)) = self.0.borrow().as_ref() {
-                tell(what);
+            if let Some((notify, _)) = self.0.borrow().as_ref() {
+                notify(what);
             }
         }
         work.await
     }
 }
 
-/// What the daemon does all the time.
+/// Returns the notice that describes what the daemon is doing.
 pub(super) fn what(path: &str, query: Query<'_>) -> &'static str {
     match path {
-        "/swarm/join" => "Waiting for the cluster to let this host in...",
-        "/swarm/doctor" => "Waiting while all hosts try their ways to one another...",
-        "/swarm/leave" => "Waiting until this host has left and its tasks have ended...",
-        _ if path.starts_with("/distribution/") => "Asking the registry about the image...",
-        _ if query.contains(&DRY_RUN) => "Working out what would happen...",
+        "/swarm/join" => "Waiting for the swarm to admit this node...",
+        "/swarm/doctor" => "Testing connectivity between all hosts...",
+        "/swarm/leave" => "Waiting until this host has left and its tasks have stopped...",
+        _ if path.starts_with("/distribution/") => "Looking up the image in the registry...",
+        _ if query.contains(&DRY_RUN) => "Computing the dry run...",
         _ => "Waiting for the daemon...",
     }
 }
@@ -58,11 +58,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_wait_has_its_words() {
-        assert!(what("/swarm/join", &[]).contains("let this host in"));
+    fn each_slow_request_has_a_notice() {
+        assert!(what("/swarm/join", &[]).contains("admit this node"));
         assert!(what("/distribution/a/json", &[]).contains("registry"));
         let update = "/services/a/update";
-        assert!(what(update, &[("version", "1"), DRY_RUN]).contains("would happen"));
+        assert!(what(update, &[("version", "1"), DRY_RUN]).contains("dry run"));
         assert!(what(update, &[("version", "1")]).contains("the daemon"));
     }
 }

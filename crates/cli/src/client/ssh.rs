@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
-/// Runs whichever client the other host has. By `sh`, since the user's shell there may be of any kind.
+/// Runs whichever client the remote host has. Uses `sh`, since the user's login shell could be any shell.
 const REMOTE_CLIENT: &str = r#"sh -c 'exec "$(command -v starling || echo docker)" "$@"' sh"#;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(super) struct Ssh {
 
 impl Ssh {
     pub(super) fn parse(address: &str) -> Result<Ssh> {
-        // Without the address, which may have a password in it.
+        // Do not quote the address, which may contain a password.
         let wrong = || {
             Error::Host("unable to parse the docker host: write ssh://[USER@]HOST[:PORT][/SOCKET], without a password".into())
         };
@@ -47,11 +47,11 @@ impl Ssh {
         })
     }
 
-    /// `ssh` ends with the connection, and says itself what goes wrong.
+    /// Spawns `ssh`, which exits with the connection and prints its own errors.
     pub(super) fn connect(&self) -> Result<UnixStream> {
         self.spawn().map_err(|err| {
             Error::Host(format!(
-                "ssh:// needs the program ssh, which cannot be run: {err}"
+                "ssh:// requires the ssh command, which cannot be run: {err}"
             ))
         })
     }

@@ -14,22 +14,22 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Whom the client believes, and what it shows.
+/// The CA that the client trusts, and the certificate that it presents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tls {
-    /// Who has signed the daemon's certificate; without one, an authority that this host trusts.
+    /// The CA that signed the daemon's certificate. The default is the system's trusted CAs.
     pub(crate) authority: Option<PathBuf>,
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) key: Option<PathBuf>,
-    /// Any daemon is believed.
+    /// Whether to accept the daemon's certificate without verification.
     pub(crate) skips_verify: bool,
 }
 
 impl Tls {
-    /// Docker's names for the authority, the certificate and the key in a directory.
+    /// Docker's file names for the CA, the certificate and the key.
     pub(crate) const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 
-    /// With those files that `directory` has.
+    /// Uses the TLS files that exist in `directory`.
     pub(crate) fn found_in(directory: &Path) -> Tls {
         let [authority, certificate, key] =
             Tls::FILES.map(|name| Some(directory.join(name)).filter(|path| path.exists()));
@@ -41,7 +41,7 @@ impl Tls {
         }
     }
 
-    /// Its files, each with its name of [`Tls::FILES`].
+    /// Returns the configured files, each with its name from [`Tls::FILES`].
     pub(crate) fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = Tls::FILES
             .into_iter()
@@ -50,8 +50,11 @@ impl Tls {
     }
 
     pub(super) async fn secure(&self, tcp: TcpStream, name: &str) -> Result<TlsStream<TcpStream>> {
-        let failed =
-            |why: String| Error::Host(format!("cannot speak TLS with the daemon at {name}: {why}"));
+        let failed = |why: String| {
+            Error::Host(format!(
+                "cannot establish TLS with the daemon at {name}: {why}"
+            ))
+        };
         let server =
             ServerName::try_from(name.to_owned()).map_err(|err| failed(err.to_string()))?;
         let connector = TlsConnector::from(Arc::new(self.config()?));
@@ -69,7 +72,7 @@ impl Tls {
             ))
         };
         let provider = rustls::crypto::ring::default_provider();
-        let anybody = Anybody(provider.signature_verification_algorithms);
+        let no_verification = NoVerification(provider.signature_verification_algorithms);
         let builder = ClientConfig::builder_with_provider(provider.into());
         let builder = builder
             .with_safe_default_protocol_versions()
@@ -77,7 +80,7 @@ impl Tls {
         let builder = if self.skips_verify {
             builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(anybody))
+                .with_custom_certificate_verifier(Arc::new(no_verification))
         } else {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(match &self.authority {
@@ -95,13 +98,13 @@ impl Tls {
             }
             (None, None) => Ok(builder.with_no_client_auth()),
             _ => Err(Error::usage(
-                "a certificate for TLS and its key go together: name both",
+                "a TLS certificate and its key must be specified together",
             )),
         }
     }
 }
 
-/// At least one. What the parser says is left out: it may quote a key.
+/// Reads at least one PEM item. The parser's error is omitted because it may quote a key.
 fn pem<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
     let wrong = |why: String| Error::Host(format!("cannot read {}: {why}", path.display()));
     let bytes = std::fs::read(path).map_err(|err| wrong(err.to_string()))?;
@@ -111,10 +114,10 @@ fn pem<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
         .collect();
     found
         .filter(|found| !found.is_empty())
-        .ok_or_else(|| wrong(format!("it has no {what} in PEM")))
+        .ok_or_else(|| wrong(format!("it contains no {what} in PEM format")))
 }
 
-/// In TLS 1.3 a client hears only with its first request that it was not let in.
+/// In TLS 1.3, a client learns that its certificate was rejected only on its first request.
 pub(super) fn refusal(err: &(dyn std::error::Error + 'static)) -> Option<Error> {
     let mut causes = std::iter::successors(Some(err), |err| err.source());
     let cause = causes.find_map(|err| err.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
@@ -122,17 +125,17 @@ pub(super) fn refusal(err: &(dyn std::error::Error + 'static)) -> Option<Error> 
         return None;
     };
     Some(Error::Host(format!(
-        "the daemon does not let this client in ({alert:?}): show a certificate of its authority with --tlscert and --tlskey"
+        "the daemon rejected this client ({alert:?}): present a certificate signed by its CA with --tlscert and --tlskey"
     )))
 }
 
-/// For `--tls` without `--tlsverify`.
+/// Accepts any certificate, for `--tls` without `--tlsverify`.
 #[derive(Debug)]
-struct Anybody(WebPkiSupportedAlgorithms);
+struct NoVerification(WebPkiSupportedAlgorithms);
 
 type Verdict<T> = std::result::Result<T, rustls::Error>;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

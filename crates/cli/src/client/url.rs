@@ -1,6 +1,6 @@
-//! Text in addresses.
+//! URL escaping.
 
-/// Escapes what may not stand in a path; slashes stay, since names of images have them.
+/// Escapes text for a URL path. Slashes are kept, since image names contain them.
 pub fn escape(text: &str) -> String {
     escaped(text, b"-._~/:@")
 }

@@ -1,11 +1,11 @@
-//! `up` in the foreground: logs until all containers have ended, or the user has had enough.
+//! `up` in the foreground: shows logs until all containers have exited or the user interrupts.
 
+use super::context::{ProjectContext, one_of_each};
 use super::converge::Convergence;
 use super::follow::{Exit, Follower, Range, daemon_time};
 use super::printer::{LineFlags, Printer};
-use super::site::{Site, one_of_each};
 use super::{Grace, watch};
-use crate::container::{exit, look};
+use crate::container::{exit, inspect_container};
 use crate::error::{Error, Result};
 use crate::session::Session;
 use clap::Args;
@@ -14,49 +14,50 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// As shells report Ctrl-C.
+/// The exit code that shells use for Ctrl-C.
 const INTERRUPTED: i32 = 130;
-/// So long logs are shown after a failed start, whose reason is often in them. Those of the others have no end.
-const LAST_LOOK: Duration = Duration::from_millis(300);
+/// How long logs are shown after a failed start, since they often contain the reason. The logs of the other containers
+/// never end.
+const FAILURE_LOG_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "In the foreground")]
 pub(super) struct AttachFlags {
-    /// Stop all containers when one ends
+    /// Stop all containers if any container exits
     #[arg(long, conflicts_with = "abort_on_container_failure")]
     abort_on_container_exit: bool,
-    /// Stop all containers when one fails
+    /// Stop all containers if any container exits with a failure
     #[arg(long)]
     abort_on_container_failure: bool,
-    /// As --abort-on-container-exit, and exit with the code of this service
+    /// Return the exit code of this service; implies --abort-on-container-exit
     #[arg(long, value_name = "SERVICE")]
     pub(super) exit_code_from: Option<String>,
-    /// Show the logs of these services only
+    /// Attach only to these services
     #[arg(long, value_name = "SERVICE", conflicts_with = "attach_dependencies")]
     attach: Vec<String>,
-    /// Show no logs of these services
+    /// Do not attach to these services
     #[arg(long, value_name = "SERVICE")]
     no_attach: Vec<String>,
-    /// Show the logs of the services that the named ones depend on, too
+    /// Also attach to the dependencies of the named services
     #[arg(long)]
     attach_dependencies: bool,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(long)]
     timestamps: bool,
     #[command(flatten)]
     lines: LineFlags,
-    /// Copy, restart or rebuild when files change, as develop.watch says
+    /// Sync, restart or rebuild services when files change, as configured in develop.watch
     #[arg(short, long)]
     watch: bool,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     menu: bool,
 }
 
 impl AttachFlags {
-    pub(super) fn check(&self, site: &Site, stays: bool) -> Result<()> {
+    pub(super) fn check(&self, ctx: &ProjectContext, stays: bool) -> Result<()> {
         if self.menu {
-            return Err(Error::usage("--menu is not built; leave it out"));
+            return Err(Error::usage("--menu is not supported: remove the flag"));
         }
         let aborts = self.abort_on_container_exit
             || self.abort_on_container_failure
@@ -69,9 +70,9 @@ impl AttachFlags {
         let hidden = self
             .no_attach
             .iter()
-            .filter(|it| !site.project.disabled.contains_key(*it));
+            .filter(|it| !ctx.project.disabled.contains_key(*it));
         for name in self.attach.iter().chain(&self.exit_code_from).chain(hidden) {
-            site.project.service(name)?;
+            ctx.project.service(name)?;
         }
         Ok(())
     }
@@ -83,19 +84,19 @@ impl AttachFlags {
             && (self.attach.contains(name) || self.attach.is_empty() && by_default)
     }
 
-    fn aborts(&self, site: &Site, exit: &Exit) -> bool {
+    fn aborts(&self, ctx: &ProjectContext, exit: &Exit) -> bool {
         let on_any = self.abort_on_container_exit
             || self.exit_code_from.is_some() && !self.abort_on_container_failure;
         match exit.code {
-            _ if site.stopped.borrow_mut().remove(&exit.id) => false,
+            _ if ctx.stopped.borrow_mut().remove(&exit.id) => false,
             _ if self.exit_code_from.as_ref() == Some(&exit.service) => true,
-            0 => on_any && !is_one_shot(&site.project, &exit.service),
+            0 => on_any && !is_one_shot(&ctx.project, &exit.service),
             _ => on_any || self.abort_on_container_failure,
         }
     }
 }
 
-/// Ctrl-C, and the request of a supervisor.
+/// Listens for SIGINT (Ctrl-C) and SIGTERM (from a process manager).
 pub(super) struct Interrupts(Signal, Signal);
 
 impl Interrupts {
@@ -107,7 +108,7 @@ impl Interrupts {
         ))
     }
 
-    /// Gives `work` up at one of them.
+    /// Awaits `work`, unless a signal arrives first.
     pub(super) async fn unless<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
@@ -118,7 +119,7 @@ impl Interrupts {
     }
 }
 
-/// Does `start` and stays with the containers.
+/// Runs `start` and stays attached to the containers.
 pub(super) async fn stay(
     session: &mut Session,
     convergence: &Convergence<'_>,
@@ -127,13 +128,13 @@ pub(super) async fn stay(
     mut interrupts: Interrupts,
     start: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let site = convergence.site;
-    site.progress.line_by_line();
+    let ctx = convergence.ctx;
+    ctx.progress.line_by_line();
     let watcher = flags
         .watch
-        .then(|| watch::Watcher::new(site, convergence.up.images.quiet_build, true))
+        .then(|| watch::Watcher::new(ctx, convergence.up.images.quiet_build, true))
         .transpose()?;
-    let shown = site
+    let shown = ctx
         .project
         .services
         .iter()
@@ -143,34 +144,34 @@ pub(super) async fn stay(
         .iter()
         .filter_map(|name| convergence.plan.steps.get(name))
         .flatten();
-    let printer = Printer::new(site, &mut session.console, &flags.lines, flags.timestamps);
+    let printer = Printer::new(ctx, &mut session.console, &flags.lines, flags.timestamps);
     let names: Vec<String> = steps.map(|step| printer.enlist(&step.name)).collect();
     printer.line(&format!("Attaching to {}", names.join(", ")))?;
     let range = Range {
-        since: Some(daemon_time(site).await?),
+        since: Some(daemon_time(ctx).await?),
         follow: true,
         ..Range::default()
     };
-    // What the named services only need may end without ending anything.
+    // A mere dependency of the named services may exit without stopping the others.
     let awaited: Vec<String> = match named {
-        [] => site.project.services.keys().cloned().collect(),
-        _ => [&shown[..], &convergence.up.wishes.named].concat(),
+        [] => ctx.project.services.keys().cloned().collect(),
+        _ => [&shown[..], &convergence.up.options.named].concat(),
     };
-    let mut follower = Follower::open(site, &printer, range, shown).await?;
+    let mut follower = Follower::open(ctx, &printer, range, shown).await?;
 
     let work = async {
         start.await?;
         match watcher {
             Some(watcher) => Box::pin(watcher.run()).await,
             None => {
-                site.await_end(|it| awaited.iter().any(|name| name == it.service()))
+                ctx.await_end(|it| awaited.iter().any(|name| name == it.service()))
                     .await
             }
         }
     };
     let mut culprit = None;
     let mut aborts = |exit: &Exit| {
-        if culprit.is_none() && awaited.contains(&exit.service) && flags.aborts(site, exit) {
+        if culprit.is_none() && awaited.contains(&exit.service) && flags.aborts(ctx, exit) {
             culprit = Some((exit.service.clone(), exit.code));
         }
         culprit.is_some()
@@ -181,24 +182,24 @@ pub(super) async fn stay(
     };
     let ended = interrupts.unless(whole).await;
     match (&ended, &culprit) {
-        (Err(Error::Exit(_)), _) => site
+        (Err(Error::Exit(_)), _) => ctx
             .progress
             .note("Gracefully stopping... (press Ctrl+C again to force)"),
-        (_, Some((service, code))) => site.progress.note(format!(
+        (_, Some((service, code))) => ctx.progress.note(format!(
             "Aborting on container exit... (service {service:?}, code {code})"
         )),
         (Ok(()), None) => return interrupts.unless(follower.finish()).await,
         (Err(_), None) => {
             let _ = tokio::time::timeout(
-                LAST_LOOK,
+                FAILURE_LOG_TIME,
                 follower.during(std::future::pending(), |_| false),
             )
             .await;
             return ended;
         }
     }
-    let mut stopping = pin!(stop(site, convergence.up.grace, &mut interrupts));
-    // Ctrl-C also ends who reads our output through a pipe; the containers are stopped all the same.
+    let mut stopping = pin!(stop(ctx, convergence.up.grace, &mut interrupts));
+    // Ctrl-C also kills a process that reads the output through a pipe. Stop the containers regardless.
     let mut stopped = None;
     let watched = async {
         stopped = Some((&mut stopping).await);
@@ -214,35 +215,39 @@ pub(super) async fn stay(
     Interrupts::listen()?.unless(follower.finish()).await?;
     ended?;
     exit(match (culprit, &flags.exit_code_from) {
-        // Its other replicas have only been stopped.
+        // The service's other replicas were only stopped.
         (Some((service, code)), Some(named)) if service == *named => code,
-        (_, Some(named)) => code_of(site, named).await?,
+        (_, Some(named)) => code_of(ctx, named).await?,
         (culprit, None) => culprit.map_or(0, |it| it.1),
     })
 }
 
-async fn stop(site: &Site, grace: Grace, interrupts: &mut Interrupts) -> Result<()> {
-    let mut containers = site.containers().await?;
-    containers.retain(|it| site.has(it));
+async fn stop(ctx: &ProjectContext, grace: Grace, interrupts: &mut Interrupts) -> Result<()> {
+    let mut containers = ctx.containers().await?;
+    containers.retain(|it| ctx.has(it));
     let gently = async {
-        site.stop_all(&containers, grace).await?;
-        // Their start may have been under way.
+        ctx.stop_all(&containers, grace).await?;
+        // These containers may have been starting.
         let late = containers.iter().filter(|it| !it.is_up());
-        site.all(late.map(|it| async move { site.order(&it.peer(), "/stop", &[("t", "0")]).await }))
-            .await
+        ctx.all(
+            late.map(|it| async move { ctx.post_action(&it.peer(), "/stop", &[("t", "0")]).await }),
+        )
+        .await
     };
     match interrupts.unless(gently).await {
-        Err(Error::Exit(_)) => site.kill_all(containers.iter(), "SIGKILL").await,
+        Err(Error::Exit(_)) => ctx.kill_all(containers.iter(), "SIGKILL").await,
         done => done.map(drop),
     }
 }
 
-/// That of the service which was named for it. One that never ran has not succeeded.
-async fn code_of(site: &Site, service: &str) -> Result<i32> {
-    let containers = site.containers().await?;
+/// Returns the exit code of the `--exit-code-from` service. A service that never ran is a failure.
+async fn code_of(ctx: &ProjectContext, service: &str) -> Result<i32> {
+    let containers = ctx.containers().await?;
     let ended = one_of_each(&containers, service).find(|it| it.summary.state == "exited");
     let ended = ended.ok_or_else(|| Error::Failed(format!("service {service:?} has not run")))?;
-    let state = look(&site.client, &ended.summary.id).await?.state;
+    let state = inspect_container(&ctx.client, &ended.summary.id)
+        .await?
+        .state;
     Ok(state
         .and_then(|it| i32::try_from(it.exit_code).ok())
         .unwrap_or(1))

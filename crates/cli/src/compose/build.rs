@@ -1,7 +1,7 @@
-//! `compose build`, and the key `build` as options of the builder.
+//! `compose build`, and the conversion of the `build` key to build options.
 
+use super::context::ProjectContext;
 use super::progress::Style;
-use super::site::Site;
 use super::{ComposeArgs, Services};
 use crate::build::{Dockerfile, Options, Progress, Secret};
 use crate::error::{Error, Result};
@@ -17,58 +17,58 @@ use std::path::Path;
 pub(super) struct BuildArgs {
     #[command(flatten)]
     services: Services,
-    /// Also those of the services that these depend on
+    /// Also build dependencies
     #[arg(long)]
     with_dependencies: bool,
     #[command(flatten)]
     flags: BuildFlags,
-    /// As before the command's name
+    /// Same as --progress before the subcommand
     #[arg(long, hide = true)]
     progress: Option<Style>,
-    /// Builds run side by side and leave no containers anyway
+    /// Ignored: builds always run in parallel and leave no containers
     #[arg(long = "parallel", aliases = ["force-rm"], hide = true)]
     _always: bool,
-    /// There is one
+    /// Only the default builder exists
     #[arg(long = "builder", hide = true, value_parser = ["default"])]
     _builder: Option<String>,
-    /// Attestations are not built
+    /// Attestations are not supported
     #[arg(long = "provenance", alias = "sbom", hide = true, value_parser = ["false"])]
     _attestation: Option<String>,
-    /// Refused
+    /// Not supported
     #[arg(long, hide = true)]
     print: bool,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct BuildFlags {
-    /// Values for ARG, as NAME=VALUE; a name alone takes the value of this shell
+    /// Set build-time variables (NAME=VALUE); a name alone uses the value from the environment
     #[arg(long, value_name = "VARIABLE")]
     build_arg: Vec<String>,
-    /// Do every step anew
+    /// Do not use cache when building the images
     #[arg(long)]
     no_cache: bool,
-    /// Ask registries for newer base images
+    /// Always attempt to pull newer base images
     #[arg(long)]
     pull: bool,
-    /// Send the images to their registries
+    /// Push the images to their registries
     #[arg(long)]
     push: bool,
     /// Show only errors
     #[arg(short, long)]
     quiet: bool,
-    /// An SSH agent or keys for RUN --mount=type=ssh: default, or ID=PATH
+    /// SSH agent or keys for RUN --mount=type=ssh: default or ID=PATH
     #[arg(long, value_name = "AGENT")]
     ssh: Vec<String>,
-    /// The most memory of each RUN
+    /// Memory limit for each RUN instruction
     #[arg(short, long, value_name = "BYTES", value_parser = crate::units::parse_bytes)]
     memory: Option<i64>,
     /// Only check the Dockerfiles
     #[arg(long)]
     check: bool,
-    /// Leave a step that fails as a container
+    /// Keep the container of a failed step
     #[arg(long)]
     keep_failed: bool,
-    /// Of several platforms, only the one that runs here is needed.
+    /// Whether the image is built to run on this host, so that only one of several platforms is needed.
     #[arg(skip)]
     is_to_run: bool,
 }
@@ -76,26 +76,26 @@ pub(super) struct BuildFlags {
 pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildArgs) -> Result<()> {
     if args.print {
         return Err(Error::usage(
-            "--print is not built: there is no bake; 'compose config' shows what is built",
+            "--print is not supported, because bake is not; 'compose config' shows what is built",
         ));
     }
-    let mut site = Site::of_file(session, all, &args.services.names).await?;
-    site.project
+    let mut ctx = ProjectContext::of_file(session, all, &args.services.names).await?;
+    ctx.project
         .select(&args.services.names, args.with_dependencies)?;
     if let Some(style) = args.progress {
-        site.progress.style.set(style);
+        ctx.progress.style.set(style);
     }
-    let built = site
+    let built = ctx
         .project
         .services
         .iter()
         .filter(|(_, it)| it.build.is_some());
     let names: Vec<String> = built.map(|(name, _)| name.clone()).collect();
     if names.is_empty() {
-        site.progress.warn("No services to build");
+        ctx.progress.warn("No services to build");
         return Ok(());
     }
-    args.flags.build(&site, Some(session), names).await
+    args.flags.build(&ctx, Some(session), names).await
 }
 
 impl BuildFlags {
@@ -107,14 +107,14 @@ impl BuildFlags {
         }
     }
 
-    /// Builds these services and those that they have as contexts. Without a session nothing goes to the standard output.
+    /// Builds these services and those that they use as contexts. Without a session, nothing is written to stdout.
     pub(super) async fn build(
         &self,
-        site: &Site,
+        ctx: &ProjectContext,
         session: Option<&mut Session>,
         mut names: Vec<String>,
     ) -> Result<()> {
-        let (project, mut builds, mut warnings) = (&site.project, BTreeMap::new(), Vec::new());
+        let (project, mut builds, mut warnings) = (&ctx.project, BTreeMap::new(), Vec::new());
         while let Some(name) = names.pop() {
             if builds.contains_key(&name) {
                 continue;
@@ -123,11 +123,11 @@ impl BuildFlags {
             let Some((service, build)) = service.and_then(|it| Some((it, it.build.clone()?)))
             else {
                 return Err(Error::usage(format!(
-                    "service {name:?} is named as a context, but has no build"
+                    "service {name:?} is used as a build context, but has no build section"
                 )));
             };
             let remarks = &mut Remarks::new(format!("services.{name}.build"), &mut warnings);
-            let options = self.options(site, &name, service, build, remarks)?;
+            let options = self.options(ctx, &name, service, build, remarks)?;
             names.extend(
                 options
                     .contexts
@@ -139,8 +139,8 @@ impl BuildFlags {
         }
         warnings
             .iter()
-            .for_each(|warning| site.progress.warn(warning));
-        let progress = match site.progress.style.get() {
+            .for_each(|warning| ctx.progress.warn(warning));
+        let progress = match ctx.progress.style.get() {
             _ if self.quiet => Progress::Quiet,
             Style::Auto => Progress::Auto,
             Style::Tty => Progress::Tty,
@@ -149,21 +149,16 @@ impl BuildFlags {
             Style::Quiet => Progress::Quiet,
         };
         let (names, builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
-        crate::build::build(
-            session.unwrap_or(&mut site.session(false)),
-            builds,
-            progress,
-        )
-        .await?;
+        crate::build::build(session.unwrap_or(&mut ctx.session(false)), builds, progress).await?;
         for name in names.iter().filter(|_| !self.quiet && !self.check) {
-            site.progress.say("Image", &project.image_of(name), "Built");
+            ctx.progress.say("Image", &project.image_of(name), "Built");
         }
         Ok(())
     }
 
     fn options(
         &self,
-        site: &Site,
+        ctx: &ProjectContext,
         name: &str,
         service: &Service,
         build: Build,
@@ -175,7 +170,7 @@ impl BuildFlags {
             extra_hosts, isolation, labels, network, no_cache, no_cache_filter, mut platforms, privileged, provenance, pull,
             sbom, secrets, shm_size, ssh, tags, target, ulimits,
         } = build;
-        let project = &site.project;
+        let project = &ctx.project;
         remarks.ignore(
             "isolation",
             &!matches!(isolation.as_str(), "" | "default"),
@@ -185,7 +180,7 @@ impl BuildFlags {
             remarks.ignore(
                 key,
                 &!matches!(value.as_str(), "" | "false"),
-                "attestations are not built",
+                "attestations are not supported",
             );
         }
         for arg in &self.build_arg {
@@ -195,7 +190,7 @@ impl BuildFlags {
             };
         }
         if platforms.is_empty() || self.is_to_run && platforms.len() > 1 {
-            platforms = site
+            platforms = ctx
                 .platform(service)
                 .map(str::to_owned)
                 .into_iter()
@@ -217,7 +212,8 @@ impl BuildFlags {
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)))
                 .collect(),
-            // Without the service's name and our version: equal builds make one image, also after an upgrade.
+            // Omit the service name and Starling's version, so that identical builds produce one image, even after an
+            // upgrade.
             labels: labels
                 .into_iter()
                 .chain([(labels::PROJECT.to_owned(), project.name.clone())])
@@ -273,12 +269,12 @@ fn secret(project: &Project, used: FileUse, remarks: &mut Remarks<'_>) -> Result
     if !uid.is_empty() || !gid.is_empty() || mode.is_some() {
         remarks.warn(
             &key,
-            "uid, gid and mode are ignored: give them to RUN --mount=type=secret",
+            "uid, gid and mode are ignored: set them in RUN --mount=type=secret",
         );
     }
     let secret_or_config = project.secrets.get(&source).filter(|it| !it.external);
     let secret_or_config = secret_or_config
-        .ok_or_else(|| remarks.error(&key, "a build takes secrets from file or environment"))?;
+        .ok_or_else(|| remarks.error(&key, "a build secret must come from file or environment"))?;
     Ok((
         if target.is_empty() { source } else { target },
         Secret::Value(project.content_of(&key, secret_or_config, &Disk)?),

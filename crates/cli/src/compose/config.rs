@@ -1,4 +1,4 @@
-//! `compose config`: the project as it was understood.
+//! `compose config`: prints the resolved project.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -16,7 +16,7 @@ use crate::session::Session;
 /// Flags of `compose config`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Config {
-    /// Only these services and what they depend on
+    /// Show only these services and their dependencies
     #[arg(value_name = "SERVICE")]
     names: Vec<String>,
     /// Format the output
@@ -25,7 +25,7 @@ pub(crate) struct Config {
     /// Save to a file
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Only check the files
+    /// Only validate the configuration, and print nothing
     #[arg(short, long)]
     quiet: bool,
     /// Print the names of the services
@@ -49,10 +49,10 @@ pub(crate) struct Config {
     /// Print the hashes of services ("a,b" or "*")
     #[arg(long, group = "what", value_name = "SERVICES")]
     hash: Option<String>,
-    /// Print the variables that are set
+    /// Print the environment used for interpolation
     #[arg(long, group = "what")]
     environment: bool,
-    /// Print the variables that the files name, with their defaults
+    /// Print the variables that the files use, with their defaults
     #[arg(long, group = "what")]
     variables: bool,
     /// Pin images to their digests
@@ -61,21 +61,21 @@ pub(crate) struct Config {
     /// Print an override file that pins images to their digests
     #[arg(long, group = "what", conflicts_with_all = UNFINISHED)]
     lock_image_digests: bool,
-    /// Do not check that the parts fit together
+    /// Do not check the model for consistency
     #[arg(long)]
     no_consistency: bool,
-    /// Leave relative paths as they are
+    /// Do not resolve relative paths
     #[arg(long)]
     no_path_resolution: bool,
-    /// Only merge the files: no defaults, no profiles, and env_file is not read
+    /// Only merge the files: do not apply defaults or profiles, or read env_file
     #[arg(long, visible_alias = "no-env-resolution", conflicts_with = "names")]
     no_normalize: bool,
-    /// The same, and leave variables as they are
+    /// Like --no-normalize, and do not interpolate variables
     #[arg(long, conflicts_with = "names")]
     no_interpolate: bool,
 }
 
-/// The flags with which there is no project, only merged files.
+/// The flags that print the merged files instead of a resolved project.
 const UNFINISHED: [&str; 2] = ["no_normalize", "no_interpolate"];
 
 pub(crate) async fn run(session: &mut Session, source: &Source, args: &Config) -> Result<()> {
@@ -84,7 +84,7 @@ pub(crate) async fn run(session: &mut Session, source: &Source, args: &Config) -
         _ if args.quiet => Ok(()),
         None => session.console.write(text.as_bytes()),
         Some(path) => {
-            // It holds what `.env` holds.
+            // The output contains the values from `.env`.
             let file = std::fs::File::options()
                 .write(true)
                 .create(true)
@@ -213,7 +213,7 @@ async fn pin_images(session: &Session, project: &mut Project) -> Result<()> {
             .map_err(Error::Usage)?
             .with_default_tag();
         if image.digest.is_none() {
-            let (found, _) = crate::service::spec::look_with_rights(session, &image).await;
+            let (found, _) = crate::service::spec::lookup_with_credentials(session, &image).await;
             session.client.forget_registry_auth();
             let found = found.map_err(|why| {
                 Error::Failed(format!("cannot find the digest of {image}: {why}"))

@@ -1,7 +1,7 @@
-//! What is done to one container, with its hooks and its files.
+//! Operations on one container, including its hooks and files.
 
 use super::Grace;
-use super::site::{Site, if_there};
+use super::context::{ProjectContext, ignore_not_found};
 use crate::client::Query;
 use crate::container::exec::{ExecFlags, exec};
 use crate::container::flags::EnvFlags;
@@ -15,14 +15,19 @@ use std::io::{self, Cursor};
 use std::path::Path;
 
 pub(super) const CONTAINER: &str = "Container";
-/// Lines of its log that are shown when a container fails; the reason is at the end.
+/// The number of log lines shown when a container fails. The reason is usually at the end.
 const LAST_LINES: &str = "20";
 
-impl Site {
-    /// A POST without a body. Its failure names the container, since many are under way.
-    pub(super) async fn order(&self, peer: &Peer, verb: &str, query: Query<'_>) -> Result<()> {
+impl ProjectContext {
+    /// Sends a POST without a body. An error names the container, since many requests run concurrently.
+    pub(super) async fn post_action(
+        &self,
+        peer: &Peer,
+        verb: &str,
+        query: Query<'_>,
+    ) -> Result<()> {
         let done = self
-            .in_turn(self.client.order(&path(&peer.id, verb)?, query))
+            .limited(self.client.post_action(&path(&peer.id, verb)?, query))
             .await;
         done.map_err(about(&peer.name))
     }
@@ -36,7 +41,7 @@ impl Site {
             .find(|it| !it.is_empty())
     }
 
-    /// With its secrets and configs, or not at all.
+    /// Creates a container with its secrets and configs, and removes it again if they cannot be copied.
     pub(super) async fn create(
         &self,
         template: &Template,
@@ -47,7 +52,7 @@ impl Site {
             .create_bare(name, self.platform(&template.service), request)
             .await?;
         for file in &template.files {
-            if let Err(err) = self.in_turn(self.put(&peer, request, file)).await {
+            if let Err(err) = self.limited(self.put(&peer, request, file)).await {
                 self.delete(&peer, true).await?;
                 return Err(about(&format!("{} of {name}", file.key))(err));
             }
@@ -63,7 +68,7 @@ impl Site {
     ) -> Result<Peer> {
         let query = given([("name", Some(name)), ("platform", platform)]);
         let made = self
-            .in_turn(
+            .limited(
                 self.client
                     .post_json("/containers/create", &query, Some(request)),
             )
@@ -96,7 +101,7 @@ impl Site {
 
     pub(super) async fn start(&self, service: &str, peer: &Peer) -> Result<()> {
         let work = async {
-            self.order(peer, "/start", &[]).await?;
+            self.post_action(peer, "/start", &[]).await?;
             self.hooks(service, peer, "post_start", |it| &it.post_start)
                 .await
         };
@@ -109,7 +114,7 @@ impl Site {
         if !container.is_up() {
             return Ok(());
         }
-        let work = async { if_there(self.end(container, "/stop", grace).await).map(drop) };
+        let work = async { ignore_not_found(self.end(container, "/stop", grace).await).map(drop) };
         self.progress
             .during(CONTAINER, container.name(), ["Stopping", "Stopped"], work)
             .await
@@ -131,7 +136,7 @@ impl Site {
     async fn end(&self, container: &Existing, verb: &str, grace: Grace) -> Result<()> {
         let peer = container.peer();
         self.stopped.borrow_mut().insert(peer.id.clone());
-        // A broken hook must not make a container unstoppable.
+        // A failing hook must not prevent the container from stopping.
         if container.summary.state == "running"
             && container.is_replica()
             && let Err(err) = self
@@ -141,11 +146,11 @@ impl Site {
             self.progress.warn(err);
         }
         let seconds = grace.timeout.map(|it| it.to_string());
-        self.order(&peer, verb, &given([("t", seconds.as_deref())]))
+        self.post_action(&peer, verb, &given([("t", seconds.as_deref())]))
             .await
     }
 
-    /// Stops it first.
+    /// Stops and removes a container.
     pub(super) async fn remove(
         &self,
         container: &Existing,
@@ -163,10 +168,10 @@ impl Site {
     pub(super) async fn delete(&self, peer: &Peer, volumes: bool) -> Result<()> {
         let query = given([("force", on(true)), ("v", on(volumes))]);
         match self
-            .in_turn(self.client.delete(&path(&peer.id, "")?, &query))
+            .limited(self.client.delete(&path(&peer.id, "")?, &query))
             .await
         {
-            // It has removed itself, or is at it.
+            // The container was auto-removed, or its removal is in progress.
             Ok(_)
             | Err(Error::Api {
                 status: 404 | 409, ..
@@ -227,7 +232,7 @@ impl Site {
         }
     }
 
-    /// Runs those of a service's `pre_start` that are for each replica, and with `is_first` the others, too.
+    /// Runs a service's per-replica `pre_start` hooks, and with `is_first` also the other ones.
     pub(super) async fn prepare(
         &self,
         service: &str,
@@ -259,16 +264,16 @@ impl Site {
 
     async fn run_to_end(&self, peer: &Peer) -> Result<i32> {
         let waiting = Waiting::begin(&self.client, &peer.id, "next-exit").await?;
-        self.order(peer, "/start", &[]).await?;
-        let code = self.in_time(waiting.code()).await?;
+        self.post_action(peer, "/start", &[]).await?;
+        let code = self.with_deadline(waiting.code()).await?;
         if code != 0 {
-            self.show_last_words(peer, false).await;
+            self.show_log_tail(peer, false).await;
         }
         Ok(code)
     }
 
-    /// Of one that is about to be removed. That it has no log is no further failure.
-    pub(super) async fn show_last_words(&self, peer: &Peer, tty: bool) {
+    /// Prints the last log lines of a container that is about to be removed. A missing log is ignored.
+    pub(super) async fn show_log_tail(&self, peer: &Peer, tty: bool) {
         let query = [("stdout", "1"), ("stderr", "1"), ("tail", LAST_LINES)];
         if let Ok(logs) = path(&peer.id, "/logs")
             && let Ok(bytes) = self.client.get_bytes(&logs, &query).await
@@ -278,7 +283,8 @@ impl Site {
     }
 }
 
-/// The directory that a copy goes to, and the path from there: the root may be read-only where a mount is not.
+/// Splits a target into the mount to copy into and the path within it, since the root may be read-only where a mount is
+/// not.
 pub(super) fn within_mount<'a, 'b>(
     mounts: impl Iterator<Item = &'a str>,
     target: &'b Path,

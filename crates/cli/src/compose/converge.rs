@@ -1,7 +1,7 @@
-//! Carries a plan out. A container is stopped only when its replacement is made and all that this needs is ready.
+//! Executes a plan. A container is stopped only after its replacement is created and its dependencies are ready.
 
 use super::containers::{CONTAINER, about};
-use super::site::{Site, aside, if_there, peers};
+use super::context::{ProjectContext, ignore_not_found, peers, temporary_name};
 use super::up::Up;
 use crate::error::{Error, Result};
 use crate::session::object;
@@ -13,54 +13,54 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// With this annotation a container waits for the aliases and ports of another until it is told to take over.
+/// The annotation that makes a container wait for another's aliases and ports until it is told to take over.
 const SUCCEEDS: &str = "starling.succeeds";
-/// So long a container runs on after its successor has taken over: clients may remember its address for 3 s.
+/// How long a container keeps running after its successor has taken over. Clients may cache its address for 3 s.
 const DRAIN: Duration = Duration::from_secs(3);
-/// So long one without a health check must run before it counts as ready, unless `monitor` says otherwise; as in a swarm.
+/// How long a container without a health check must run to count as ready, unless `monitor` is set. Same as in a swarm.
 const DEFAULT_MONITOR: Duration = Duration::from_secs(5);
 const CREATING: [&str; 2] = ["Creating", "Created"];
 
 pub(super) struct Convergence<'a> {
-    pub(super) site: &'a Site,
+    pub(super) ctx: &'a ProjectContext,
     pub(super) up: &'a Up,
     pub(super) templates: Templates,
     pub(super) found: Found,
     pub(super) plan: Plan,
 }
 
-/// The part of one service.
+/// The work for one service.
 struct Work<'a> {
     whole: &'a Convergence<'a>,
-    site: &'a Site,
+    ctx: &'a ProjectContext,
     template: &'a Template,
     peers: &'a Peers,
 }
 
 impl Convergence<'_> {
-    /// The containers that all services have then.
+    /// Executes the plan and returns the resulting containers of all services.
     pub(super) async fn run(&self) -> Result<Peers> {
-        let (site, plan, grace) = (self.site, &self.plan, self.up.grace);
-        site.all(
+        let (ctx, plan, grace) = (self.ctx, &self.plan, self.up.grace);
+        ctx.all(
             plan.removals
                 .iter()
-                .map(|(it, _)| site.remove(it, grace, false)),
+                .map(|(it, _)| ctx.remove(it, grace, false)),
         )
         .await?;
-        site.all(plan.stops.iter().map(|(it, _)| site.stop(it, grace)))
+        ctx.all(plan.stops.iter().map(|(it, _)| ctx.stop(it, grace)))
             .await?;
-        self.make_shared().await?;
+        self.create_shared().await?;
         let stopped = || {
             plan.stops
                 .iter()
                 .map(|(it, _)| it)
                 .filter(|it| it.is_replica())
         };
-        let again = async |it: &Existing| site.start(it.service(), &it.peer()).await;
-        site.all(stopped().filter(|it| !site.has(it)).map(&again))
+        let again = async |it: &Existing| ctx.start(it.service(), &it.peer()).await;
+        ctx.all(stopped().filter(|it| !ctx.has(it)).map(&again))
             .await?;
 
-        let made = self.make_new().await?;
+        let made = self.create_new_containers().await?;
         let known = RefCell::new(peers(&self.found.containers));
         let service = async |name: &str| {
             if let Some(template) = self.templates.get(name) {
@@ -70,21 +70,21 @@ impl Convergence<'_> {
             } else if stopped().any(|it| it.service() == name) {
                 // The service of a one-off has no steps.
                 let peers = known.borrow().clone();
-                site.await_dependencies(site.project.service(name)?, &peers)
+                ctx.await_dependencies(ctx.project.service(name)?, &peers)
                     .await?;
-                site.all(stopped().filter(|it| it.service() == name).map(&again))
+                ctx.all(stopped().filter(|it| it.service() == name).map(&again))
                     .await?;
             }
             Ok(())
         };
-        site.upwards(service).await?;
+        ctx.upwards(service).await?;
         Ok(known.into_inner())
     }
 
     fn work<'a>(&'a self, template: &'a Template, peers: &'a Peers) -> Work<'a> {
         Work {
             whole: self,
-            site: self.site,
+            ctx: self.ctx,
             template,
             peers,
         }
@@ -97,10 +97,10 @@ impl Convergence<'_> {
             .map_or(&[], Vec::as_slice)
     }
 
-    async fn make_shared(&self) -> Result<()> {
-        let Site {
+    async fn create_shared(&self) -> Result<()> {
+        let ProjectContext {
             client, progress, ..
-        } = self.site;
+        } = self.ctx;
         let networks = self.plan.networks.iter().map(|step| {
             let name = &step.request.name;
             progress.during("Network", name, CREATING, async move {
@@ -111,7 +111,7 @@ impl Convergence<'_> {
                     .post("/networks/create", &[], Some(&step.request))
                     .await
                 {
-                    // Another command of this project was quicker.
+                    // A concurrent command for this project created it first.
                     Err(Error::Api {
                         status: 409,
                         message,
@@ -128,12 +128,12 @@ impl Convergence<'_> {
                 client.post("/volumes/create", &[], Some(request)),
             )
         });
-        let (networks, volumes) = tokio::join!(self.site.all(networks), self.site.all(volumes));
+        let (networks, volumes) = tokio::join!(self.ctx.all(networks), self.ctx.all(volumes));
         networks.and(volumes).map(drop)
     }
 
-    /// What replaces nothing and names nobody waits for nobody. By name.
-    async fn make_new(&self) -> Result<BTreeMap<String, Peer>> {
+    /// Creates the containers that neither replace nor refer to another, and so need not wait. Returns them by name.
+    async fn create_new_containers(&self) -> Result<BTreeMap<String, Peer>> {
         let nobody = &Peers::new();
         let free = self
             .templates
@@ -146,7 +146,7 @@ impl Convergence<'_> {
                 .filter(|step| step.action == Action::Create);
             new.map(move |step| async move { self.work(template, nobody).make(step).await })
         });
-        let made = self.site.all(each).await?;
+        let made = self.ctx.all(each).await?;
         Ok(made
             .into_iter()
             .map(|peer| (peer.name.clone(), peer))
@@ -157,9 +157,10 @@ impl Convergence<'_> {
 impl Work<'_> {
     async fn run(&self, made: &BTreeMap<String, Peer>) -> Result<Vec<Peer>> {
         let (service, steps) = (&self.template.service, self.whole.steps(self.template));
-        // Also for those that stay: their migration may be new, and its failure is this command's.
-        if !self.whole.up.wishes.no_start && !steps.is_empty() {
-            self.site.await_dependencies(service, self.peers).await?;
+        // Wait even if the containers are unchanged: their migration may be new, and its failure must fail this
+        // command.
+        if !self.whole.up.options.no_start && !steps.is_empty() {
+            self.ctx.await_dependencies(service, self.peers).await?;
         }
         let replaces = |step: &Step| matches!(step.action, Action::Recreate | Action::Relieve);
         let update = service.deploy.update_config.as_ref();
@@ -169,7 +170,8 @@ impl Work<'_> {
         let at_once = at_once
             .and_then(|it| usize::try_from(it).ok())
             .unwrap_or(usize::MAX);
-        // What prepares the whole service runs with its first container, before the others, unless one of them stays up.
+        // Service-wide `pre_start` hooks run with the first container, before the others, unless a container keeps
+        // running.
         let stays_up = |step: &Step| {
             matches!(
                 step.action,
@@ -181,7 +183,7 @@ impl Work<'_> {
         while !left.is_empty() {
             let (batch, rest) = left.split_at(if prepares { 1 } else { at_once.min(left.len()) });
             all.extend(
-                self.site
+                self.ctx
                     .all(
                         batch
                             .iter()
@@ -200,7 +202,7 @@ impl Work<'_> {
     }
 
     async fn step(&self, step: &Step, made: Option<&Peer>, prepares: bool) -> Result<Peer> {
-        let site = self.site;
+        let ctx = self.ctx;
         let peer = match (&step.old, step.action, made) {
             (None, _, Some(made)) => made.clone(),
             (None, _, None) => self.make(step).await?,
@@ -214,27 +216,27 @@ impl Work<'_> {
             (Some(old), ..) => self.rename(old.peer(), step).await?,
         };
         match (step.action, &step.old) {
-            (Action::Keep, Some(old)) => site.progress.say(
+            (Action::Keep, Some(old)) => ctx.progress.say(
                 CONTAINER,
                 &peer.name,
                 &crate::table::capitalized(&old.summary.state),
             ),
-            (Action::Restart, Some(old)) => site.restart(old, self.whole.up.grace).await?,
-            (Action::Unpause, _) => site.freeze(&peer, false).await?,
-            _ if self.whole.up.wishes.no_start => {}
+            (Action::Restart, Some(old)) => ctx.restart(old, self.whole.up.grace).await?,
+            (Action::Unpause, _) => ctx.freeze(&peer, false).await?,
+            _ if self.whole.up.options.no_start => {}
             _ => self.start(&peer, prepares).await?,
         }
         Ok(peer)
     }
 
     async fn start(&self, peer: &Peer, prepares: bool) -> Result<()> {
-        self.site
+        self.ctx
             .prepare(&self.template.name, peer, prepares, self.peers)
             .await?;
-        self.site.start(&self.template.name, peer).await
+        self.ctx.start(&self.template.name, peer).await
     }
 
-    /// A replacement has a name of its own until the old one is gone.
+    /// Creates a container. A replacement has a temporary name until the old container is removed.
     async fn make(&self, step: &Step) -> Result<Peer> {
         let mut request = self.template.replica(step.number, self.peers)?;
         let image = self.whole.found.images.get(&request.config.image);
@@ -243,14 +245,14 @@ impl Work<'_> {
             .labels
             .extend(image.map(|it| (labels::IMAGE.to_owned(), it.id.clone())));
         let Some(old) = step.old.as_ref().map(|it| &it.summary) else {
-            let made = self.site.create(self.template, &step.name, &request);
+            let made = self.ctx.create(self.template, &step.name, &request);
             return self
-                .site
+                .ctx
                 .progress
                 .during(CONTAINER, &step.name, CREATING, made)
                 .await;
         };
-        self.site.progress.say(
+        self.ctx.progress.say(
             CONTAINER,
             &step.name,
             &format!("Recreate ({})", step.reasons.join("; ")),
@@ -268,59 +270,65 @@ impl Work<'_> {
                 .annotations
                 .insert(SUCCEEDS.to_owned(), old.id.clone());
         }
-        self.site
-            .create(self.template, &aside(&old.id, &step.name), &request)
+        self.ctx
+            .create(
+                self.template,
+                &temporary_name(&old.id, &step.name),
+                &request,
+            )
             .await
     }
 
-    fn is_in_the_way(&self, old: &Existing) -> bool {
+    fn is_stopped_first(&self, old: &Existing) -> bool {
         let mut stops = self.whole.plan.stops.iter();
         stops.any(|(it, _)| it.summary.id == old.summary.id)
     }
 
     fn may_return_to(&self, old: &Existing) -> bool {
-        let is_there = |id| self.peers.values().flatten().any(|peer| peer.id == id);
+        let exists = |id| self.peers.values().flatten().any(|peer| peer.id == id);
         old.summary.state == "running"
-            && !self.whole.up.wishes.no_start
-            && !self.is_in_the_way(old)
-            && old.shares().all(is_there)
-            // There, others' links follow a container that is renamed, and would end with it.
+            && !self.whole.up.options.no_start
+            && !self.is_stopped_first(old)
+            && old.shares().all(exists)
+            // On the default bridge, other containers' links follow a renamed container and would break when it is
+            // removed.
             && !old.is_on("bridge")
     }
 
-    /// The old one stops first, but goes only when the new one has started. If that cannot, the old one runs again.
+    /// Stops the old container first, but removes it only after the new one has started. If the start fails, restarts
+    /// the old one.
     async fn exchange(&self, step: &Step, old: &Existing, prepares: bool) -> Result<Peer> {
-        let (site, service) = (self.site, &self.template.name);
+        let (ctx, service) = (self.ctx, &self.template.name);
         let new = self.make(step).await?;
-        site.stop(old, self.whole.up.grace).await?;
-        site.order(
+        ctx.stop(old, self.whole.up.grace).await?;
+        ctx.post_action(
             &old.peer(),
             "/rename",
-            &[("name", &aside(&new.id, &step.name))],
+            &[("name", &temporary_name(&new.id, &step.name))],
         )
         .await?;
         let new = self.rename(new, step).await?;
-        site.progress.say(CONTAINER, &step.name, "Recreated");
+        ctx.progress.say(CONTAINER, &step.name, "Recreated");
         let started = self.start(&new, prepares).await;
-        // A `post_start` that fails leaves it running.
+        // A failed `post_start` hook leaves the new container running.
         if let Err(err) = &started
-            && site
+            && ctx
                 .until(&new, |state| Some(Ok(state.status == "created")))
                 .await?
         {
-            site.delete(&new, true).await?;
+            ctx.delete(&new, true).await?;
             let back = async {
-                site.order(&old.peer(), "/rename", &[("name", old.name())])
+                ctx.post_action(&old.peer(), "/rename", &[("name", old.name())])
                     .await?;
-                site.order(&old.peer(), "/start", &[]).await?;
-                // They are those of the new version, and may not fit.
-                if let Err(err) = site
+                ctx.post_action(&old.peer(), "/start", &[]).await?;
+                // The hooks are those of the new version, and may not work in the old container.
+                if let Err(err) = ctx
                     .hooks(service, &old.peer(), "post_start", |it| &it.post_start)
                     .await
                 {
-                    site.progress.warn(err);
+                    ctx.progress.warn(err);
                 }
-                // Its namespaces have ended with its run.
+                // The old container's namespaces were destroyed when it stopped.
                 let inside = self.whole.found.containers.iter().filter(|it| {
                     let template = self.whole.templates.get(it.service());
                     it.is_up()
@@ -328,33 +336,36 @@ impl Work<'_> {
                         && template
                             .is_some_and(|it| namespaces(&it.service).any(|it| it == service))
                 });
-                site.all(inside.map(|it| site.restart(it, self.whole.up.grace)))
+                ctx.all(inside.map(|it| ctx.restart(it, self.whole.up.grace)))
                     .await
                     .map(drop)
             };
             return Err(Error::Failed(match back.await {
-                Ok(()) => format!("{} is not replaced and runs again: {err}", old.name()),
-                Err(other) => format!("{err}\nThe old one does not start again: {other}"),
+                Ok(()) => format!(
+                    "{} was not replaced and is running again: {err}",
+                    old.name()
+                ),
+                Err(other) => format!("{err}\nThe old container could not be restarted: {other}"),
             }));
         }
-        site.delete(&old.peer(), false).await?;
+        ctx.delete(&old.peer(), false).await?;
         started.map(|()| new)
     }
 
     async fn replace(&self, step: &Step, old: &Existing, new: Peer) -> Result<Peer> {
-        if !self.is_in_the_way(old) {
-            self.site.stop(old, self.whole.up.grace).await?;
+        if !self.is_stopped_first(old) {
+            self.ctx.stop(old, self.whole.up.grace).await?;
         }
-        self.site.delete(&old.peer(), false).await?;
+        self.ctx.delete(&old.peer(), false).await?;
         let new = self.rename(new, step).await?;
-        self.site.progress.say(CONTAINER, &step.name, "Recreated");
+        self.ctx.progress.say(CONTAINER, &step.name, "Recreated");
         Ok(new)
     }
 
     async fn rename(&self, peer: Peer, step: &Step) -> Result<Peer> {
         if peer.name != step.name {
-            self.site
-                .order(&peer, "/rename", &[("name", &step.name)])
+            self.ctx
+                .post_action(&peer, "/rename", &[("name", &step.name)])
                 .await?;
         }
         Ok(Peer {
@@ -372,7 +383,7 @@ impl Work<'_> {
             if step.successor.is_none() {
                 self.start(&new, prepares).await?;
             }
-            self.site
+            self.ctx
                 .progress
                 .during(
                     CONTAINER,
@@ -383,31 +394,31 @@ impl Work<'_> {
                 .await
         };
         if let Err(err) = proved.await {
-            self.site
-                .show_last_words(&new, self.template.service.tty)
+            self.ctx
+                .show_log_tail(&new, self.template.service.tty)
                 .await;
-            self.site.delete(&new, true).await?;
+            self.ctx.delete(&new, true).await?;
             return Err(Error::Failed(format!(
-                "{} is not replaced and runs on: {err}",
+                "{} was not replaced and keeps running: {err}",
                 old.name()
             )));
         }
         self.replace(step, old, new).await
     }
 
-    /// When the new one ends meanwhile, the daemon leads clients to the old one again.
+    /// Moves traffic to the new container. If that exits meanwhile, the daemon routes clients to the old one again.
     async fn take_over(&self, new: &Peer) -> Result<()> {
         let update = self.template.service.deploy.update_config.as_ref();
         let monitor = update.map(|it| Duration::from_nanos(it.monitor.unsigned_abs()));
         let mut monitor = monitor.filter(|it| !it.is_zero());
-        if !self.site.await_health(new).await? {
-            self.site
+        if !self.ctx.await_health(new).await? {
+            self.ctx
                 .observe_for(new, monitor.take().unwrap_or(DEFAULT_MONITOR))
                 .await?;
         }
-        // Docker's daemon has no such call: there it has had its names from its start.
-        if_there(self.site.order(new, "/take-over", &[]).await)?;
-        self.site
+        // Docker's daemon has no such route: there, the container has had its aliases since it started.
+        ignore_not_found(self.ctx.post_action(new, "/take-over", &[]).await)?;
+        self.ctx
             .observe_for(new, monitor.unwrap_or_default().max(DRAIN))
             .await
     }

@@ -1,6 +1,6 @@
 //! `down` and `rm`.
 
-use super::site::Site;
+use super::context::ProjectContext;
 use super::{ComposeArgs, Grace, Services};
 use crate::confirm::confirmed;
 use crate::error::{Error, Result};
@@ -11,20 +11,20 @@ use clap::Args;
 use compose::containers::{Existing, labels};
 use std::collections::BTreeSet;
 
-/// The daemon's label of a volume that nobody has named.
+/// The label that the daemon sets on anonymous volumes.
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct DownArgs {
     #[command(flatten)]
     services: Services,
-    /// Also remove the file's volumes and the anonymous ones, with their data
+    /// Also remove the volumes declared in the Compose file and anonymous volumes, with their data
     #[arg(short, long)]
     volumes: bool,
-    /// Also remove images: those that were built without a name of their own, or all
+    /// Also remove images: "local" for built images without a custom name, or "all"
     #[arg(long, value_name = "WHICH", value_parser = ["local", "all"])]
     rmi: Option<String>,
-    /// Also remove containers of 'run', and of services that the file does not have
+    /// Also remove containers created by 'run', and those of services not defined in the Compose file
     #[arg(long)]
     remove_orphans: bool,
     #[command(flatten)]
@@ -35,10 +35,10 @@ pub(super) struct DownArgs {
 pub(super) struct RmArgs {
     #[command(flatten)]
     services: Services,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Stop those that run, and remove them, too
+    /// Stop running containers and remove them too
     #[arg(short, long)]
     stop: bool,
     /// Also remove their anonymous volumes
@@ -48,21 +48,21 @@ pub(super) struct RmArgs {
 
 pub(super) async fn down(session: &mut Session, all: &ComposeArgs, args: &DownArgs) -> Result<()> {
     let names = &args.services.names;
-    let (mut site, containers) = Site::to_change(session, all, names).await?;
+    let (mut ctx, containers) = ProjectContext::to_change(session, all, names).await?;
     if !all.all_resources {
-        site.drop_unused();
+        ctx.drop_unused();
     }
-    let with_orphans = args.remove_orphans || site.is_set("COMPOSE_REMOVE_ORPHANS");
+    let with_orphans = args.remove_orphans || ctx.is_set("COMPOSE_REMOVE_ORPHANS");
     let (going, staying): (Vec<_>, Vec<_>) = containers.into_iter().partition(|it| {
-        match site.project.services.contains_key(it.service()) {
+        match ctx.project.services.contains_key(it.service()) {
             true => with_orphans || it.label(labels::ONE_OFF) != "True",
-            false => with_orphans && it.is_orphan(&site.project),
+            false => with_orphans && it.is_orphan(&ctx.project),
         }
     });
-    let orphans = staying.iter().filter(|it| it.is_orphan(&site.project));
-    site.warn_of_orphans(&Vec::from_iter(orphans.map(|it| it.name().to_owned())));
-    let mut rest = leftovers(&site, args, &going).await?;
-    // The daemon would let it go, and a container that has only stopped could not start again.
+    let orphans = staying.iter().filter(|it| it.is_orphan(&ctx.project));
+    ctx.warn_of_orphans(&Vec::from_iter(orphans.map(|it| it.name().to_owned())));
+    let mut rest = leftovers(&ctx, args, &going).await?;
+    // The daemon would remove the network, and a stopped container could then not start again.
     rest.retain(|(kind, name)| {
         *kind != "Network" || names.is_empty() || !staying.iter().any(|it| it.is_on(name))
     });
@@ -75,38 +75,39 @@ pub(super) async fn down(session: &mut Session, all: &ComposeArgs, args: &DownAr
         });
     }
     if going.is_empty() && rest.is_empty() {
-        site.progress.warn(format!(
+        ctx.progress.warn(format!(
             "No resource found to remove for project {:?}.",
-            site.project.name
+            ctx.project.name
         ));
     }
-    site.remove_all(&going, args.grace, args.volumes).await?;
-    site.all(
+    ctx.remove_all(&going, args.grace, args.volumes).await?;
+    ctx.all(
         rest.iter()
-            .map(|(kind, name)| site.remove_unused(kind, name)),
+            .map(|(kind, name)| ctx.remove_unused(kind, name)),
     )
     .await
     .map(drop)
 }
 
-/// The networks, volumes and images that go behind the containers. Of the first two, only what the project has made.
+/// Returns the networks, volumes and images to remove after the containers. Networks and volumes are included only if
+/// the project created them.
 async fn leftovers(
-    site: &Site,
+    ctx: &ProjectContext,
     args: &DownArgs,
     going: &[Existing],
 ) -> Result<BTreeSet<(&'static str, String)>> {
-    let (project, filters) = (&site.project, site.filters().to_json());
+    let (project, filters) = (&ctx.project, ctx.filters().to_json());
     let (query, has_file) = ([("filters", filters.as_str())], !project.files.is_empty());
     let is_whole = args.services.names.is_empty();
     let mut all = BTreeSet::new();
-    for Network { name, .. } in site.client.get::<Vec<Network>>("/networks", &query).await? {
+    for Network { name, .. } in ctx.client.get::<Vec<Network>>("/networks", &query).await? {
         let declared = project.networks.values().find(|it| it.name == name);
         if declared.map_or(is_whole && project.disabled.is_empty(), |it| !it.external) {
             all.insert(("Network", name));
         }
     }
     if args.volumes {
-        let found: VolumeList = site.client.get("/volumes", &query).await?;
+        let found: VolumeList = ctx.client.get("/volumes", &query).await?;
         for volume in found.volumes.iter().flatten() {
             let name = volume.name.clone();
             let goes = match has_file {
@@ -122,9 +123,9 @@ async fn leftovers(
                             .any(|it| it.name == name)
                 }
             };
-            match site.other_owner(volume).filter(|_| goes) {
-                Some(other) => site.progress.warn(format!(
-                    "volume {name} was made in {other} and stays: 'volume rm {name}' removes it"
+            match ctx.other_owner(volume).filter(|_| goes) {
+                Some(other) => ctx.progress.warn(format!(
+                    "volume {name} was created in {other} and is kept: 'volume rm {name}' removes it"
                 )),
                 None => all.extend(goes.then_some(("Volume", name))),
             }
@@ -140,16 +141,17 @@ async fn leftovers(
             .filter(|_| which == "all" && !has_file)
             .map(|it| it.summary.image.clone());
         let names = services.map(|(name, _)| project.image_of(name)).chain(used);
-        let found = site.images_named(names).await?;
+        let found = ctx.images_named(names).await?;
         all.extend(found.into_keys().map(|name| ("Image", name)));
     }
     Ok(all)
 }
 
 pub(super) async fn remove(session: &mut Session, all: &ComposeArgs, args: &RmArgs) -> Result<()> {
-    let (site, mut containers) = Site::to_change(session, all, &args.services.names).await?;
+    let (ctx, mut containers) =
+        ProjectContext::to_change(session, all, &args.services.names).await?;
     containers.retain(|it| {
-        site.project.services.contains_key(it.service())
+        ctx.project.services.contains_key(it.service())
             && (!it.is_up() || args.stop && it.is_replica())
     });
     if containers.is_empty() {
@@ -162,11 +164,11 @@ pub(super) async fn remove(session: &mut Session, all: &ComposeArgs, args: &RmAr
     } else if !confirmed(session, &warning)? {
         return Ok(());
     }
-    site.remove_all(&containers, Grace::default(), args.volumes)
+    ctx.remove_all(&containers, Grace::default(), args.volumes)
         .await
 }
 
-impl Site {
+impl ProjectContext {
     async fn remove_all(&self, containers: &[Existing], grace: Grace, volumes: bool) -> Result<()> {
         let service = async |name: &str| {
             let own = containers.iter().filter(|it| it.service() == name);
@@ -192,8 +194,9 @@ impl Site {
         Ok(())
     }
 
-    /// Anonymous volumes that containers had from their predecessors, by name, so that the daemon has left them. Where another
-    /// tool passed them on, only the file tells them from one that the user has declared.
+    /// Returns the anonymous volumes that containers inherited by name from their predecessors, which the daemon
+    /// therefore did not remove. If another tool passed them on, only the Compose file distinguishes them from declared
+    /// volumes.
     async fn inherited_volumes(&self, containers: &[Existing]) -> Result<Vec<String>> {
         let labelled = containers
             .iter()
@@ -219,11 +222,11 @@ impl Site {
         Ok(found.into_keys().collect())
     }
 
-    /// A `Network`, `Volume` or `Image`, unless somebody else has it.
+    /// Removes a `Network`, `Volume` or `Image`, unless it is still in use.
     async fn remove_unused(&self, kind: &str, name: &str) -> Result<()> {
         self.progress.say(kind, name, "Removing");
         let path = object(&format!("/{}s", kind.to_lowercase()), name, "")?;
-        match self.in_turn(self.client.delete(&path, &[])).await {
+        match self.limited(self.client.delete(&path, &[])).await {
             Ok(_) | Err(Error::Api { status: 404, .. }) => self.progress.say(kind, name, "Removed"),
             Err(Error::Api {
                 status: 403 | 409, ..

@@ -1,6 +1,6 @@
 //! Events of containers, and `compose events`.
 
-use super::site::Site;
+use super::context::ProjectContext;
 use super::{ComposeArgs, Services};
 use crate::client::{Client, Download, Lines};
 use crate::console::while_read;
@@ -14,25 +14,25 @@ use compose::containers::labels;
 use http::Method;
 use std::collections::VecDeque;
 
-/// As `2026-11-21 10:00:00.000000`.
+/// The width of a timestamp such as `2026-11-21 10:00:00.000000`.
 const TIME_WIDTH: usize = 26;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct EventsArgs {
     #[command(flatten)]
     services: Services,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
-    /// Begin here: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     since: Option<String>,
-    /// End here
+    /// Show entries before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     until: Option<String>,
 }
 
-/// None is lost when a wait for one is given up.
+/// An event stream. Waiting is cancel-safe: no event is lost.
 pub(super) struct Events {
     stream: Download,
     lines: Lines,
@@ -76,11 +76,11 @@ impl Events {
         }
     }
 
-    /// Of a stream that has no end.
+    /// Returns the next event of a stream that is not expected to end.
     pub(super) async fn more(&mut self) -> Result<Event> {
         self.next()
             .await?
-            .ok_or_else(|| Error::Transport("its events have ended".to_owned()))
+            .ok_or_else(|| Error::Transport("the event stream ended".to_owned()))
     }
 }
 
@@ -90,10 +90,10 @@ pub(super) async fn show(
     args: &EventsArgs,
 ) -> Result<()> {
     let names = &args.services.names;
-    let (site, _) = Site::of_containers(session, all, names).await?;
+    let (ctx, _) = ProjectContext::of_containers(session, all, names).await?;
     let mut events = Events::open(
-        &site.client,
-        site.filters(),
+        &ctx.client,
+        ctx.filters(),
         args.since.as_deref(),
         args.until.as_deref(),
     )

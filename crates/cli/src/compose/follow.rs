@@ -1,11 +1,11 @@
-//! `logs`, and following containers through their starts and ends.
+//! `logs`, and following containers as they start and exit.
 
+use super::context::ProjectContext;
 use super::events::Events;
 use super::printer::{LineFlags, Printer};
-use super::site::Site;
 use super::{ComposeArgs, Services};
 use crate::console::while_read;
-use crate::container::{given, look, on, path};
+use crate::container::{given, inspect_container, on, path};
 use crate::error::{Error, Result};
 use crate::session::Session;
 use api_types::events::Event;
@@ -20,7 +20,7 @@ use http::Method;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// No event tells a stop from the first half of a restart; the start follows within this time.
+/// Events do not distinguish a stop from the first half of a restart. In a restart, the start follows within this time.
 const RESTART_GAP: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Args)]
@@ -29,7 +29,7 @@ pub(super) struct LogsArgs {
     services: Services,
     #[command(flatten)]
     range: Range,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
     #[command(flatten)]
@@ -38,34 +38,34 @@ pub(super) struct LogsArgs {
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Range {
-    /// Go on as they write, also with containers that start later, until all have ended
+    /// Follow log output, including containers that start later, until all have exited
     #[arg(short, long)]
     pub(super) follow: bool,
-    /// Begin here: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub(super) since: Option<String>,
-    /// End here
+    /// Show entries before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub(super) until: Option<String>,
-    /// Only so many lines from the end of each log
+    /// Number of lines to show from the end of each log
     #[arg(short = 'n', long, value_name = "N")]
     pub(super) tail: Option<String>,
-    /// Only the container of this number
+    /// Index of the container, if the service has multiple replicas
     #[arg(long, value_name = "N")]
     pub(super) index: Option<u64>,
 }
 
 pub(super) async fn logs(session: &mut Session, all: &ComposeArgs, args: &LogsArgs) -> Result<()> {
-    let (mut site, _) = Site::of_containers(session, all, &args.services.names).await?;
-    site.project.select(&args.services.names, false)?;
+    let (mut ctx, _) = ProjectContext::of_containers(session, all, &args.services.names).await?;
+    ctx.project.select(&args.services.names, false)?;
     let reader_gone = session.console.reader_gone();
-    let printer = Printer::new(&site, &mut session.console, &args.lines, args.timestamps);
-    let shown = site.project.services.keys().cloned().collect();
-    let mut follower = Follower::open(&site, &printer, args.range.clone(), shown).await?;
+    let printer = Printer::new(&ctx, &mut session.console, &args.lines, args.timestamps);
+    let shown = ctx.project.services.keys().cloned().collect();
+    let mut follower = Follower::open(&ctx, &printer, args.range.clone(), shown).await?;
     let work = async {
         if args.range.follow && args.range.until.is_none() {
             follower
-                .during(site.await_end(|it| site.has(it)), |_| false)
+                .during(ctx.await_end(|it| ctx.has(it)), |_| false)
                 .await?;
             follower.catch_up(|_| false).await?;
         }
@@ -74,24 +74,24 @@ pub(super) async fn logs(session: &mut Session, all: &ComposeArgs, args: &LogsAr
     while_read(reader_gone, work).await
 }
 
-/// A container has ended.
+/// The exit of a container.
 pub(super) struct Exit {
     pub(super) id: String,
     pub(super) service: String,
     pub(super) code: i32,
 }
 
-/// Shows logs while one of its functions is awaited.
+/// Prints logs while one of its methods is awaited.
 pub(super) struct Follower<'a, 'b> {
-    site: &'a Site,
+    ctx: &'a ProjectContext,
     printer: &'a Printer<'b>,
     range: Range,
     /// The services whose logs are shown.
     shown: Vec<String>,
     events: Events,
-    /// From when on events are still to be seen.
+    /// The time from which events have not been processed yet.
     unseen: String,
-    /// By the id of the container.
+    /// The logs by container ID.
     logs: BTreeMap<String, Log>,
     readers: FuturesUnordered<LocalBoxFuture<'a, (String, Result<Option<i64>>)>>,
 }
@@ -99,26 +99,26 @@ pub(super) struct Follower<'a, 'b> {
 #[derive(Default)]
 struct Log {
     name: String,
-    /// Where its next reader begins.
+    /// The time at which the next reader starts.
     since: Option<String>,
     is_read: bool,
-    /// It has started again since its reader began.
+    /// Whether the container has restarted since its reader started.
     again: bool,
-    /// To be told behind its last line.
+    /// The exit codes to print after the last log line.
     codes: Vec<i32>,
 }
 
 impl<'a, 'b> Follower<'a, 'b> {
     pub(super) async fn open(
-        site: &'a Site,
+        ctx: &'a ProjectContext,
         printer: &'a Printer<'b>,
         range: Range,
         shown: Vec<String>,
     ) -> Result<Self> {
-        let unseen = daemon_time(site).await?;
-        let events = Events::open(&site.client, site.filters(), Some(&unseen), None).await?;
+        let unseen = daemon_time(ctx).await?;
+        let events = Events::open(&ctx.client, ctx.filters(), Some(&unseen), None).await?;
         let mut follower = Follower {
-            site,
+            ctx,
             printer,
             range,
             shown,
@@ -127,7 +127,7 @@ impl<'a, 'b> Follower<'a, 'b> {
             logs: BTreeMap::new(),
             readers: FuturesUnordered::new(),
         };
-        for container in site.containers().await? {
+        for container in ctx.containers().await? {
             let (id, range) = (&container.summary.id, follower.range.clone());
             if follower.shows(&container.summary.labels) {
                 let log = Log {
@@ -163,14 +163,14 @@ impl<'a, 'b> Follower<'a, 'b> {
     fn read(&mut self, id: &str, range: Range) {
         let log = self.logs.entry(id.to_owned()).or_default();
         log.is_read = true;
-        let (site, printer, id, name) = (self.site, self.printer, id.to_owned(), log.name.clone());
+        let (ctx, printer, id, name) = (self.ctx, self.printer, id.to_owned(), log.name.clone());
         self.readers.push(Box::pin(async move {
-            let last = read(site, printer, &id, &name, &range).await;
+            let last = read(ctx, printer, &id, &name, &range).await;
             (id, last)
         }));
     }
 
-    /// Until `work` is done, or `aborts` says so of an end.
+    /// Follows logs until `work` completes or `aborts` returns true for an exit.
     pub(super) async fn during(
         &mut self,
         work: impl Future<Output = Result<()>>,
@@ -190,17 +190,17 @@ impl<'a, 'b> Follower<'a, 'b> {
         }
     }
 
-    /// Takes all that has happened until now: the stream of events may be behind an answer of the daemon.
+    /// Processes all events up to now, since the event stream may lag behind the daemon's responses.
     pub(super) async fn catch_up(&mut self, mut ended: impl FnMut(&Exit) -> bool) -> Result<()> {
-        let (site, now) = (self.site, daemon_time(self.site).await?);
+        let (ctx, now) = (self.ctx, daemon_time(self.ctx).await?);
         let mut past =
-            Events::open(&site.client, site.filters(), Some(&self.unseen), Some(&now)).await?;
+            Events::open(&ctx.client, ctx.filters(), Some(&self.unseen), Some(&now)).await?;
         while let Some(event) = past.next().await? {
             if let Some(exit) = self.take(event)? {
                 ended(&exit);
             }
         }
-        self.events = Events::open(&site.client, site.filters(), Some(&self.unseen), None).await?;
+        self.events = Events::open(&ctx.client, ctx.filters(), Some(&self.unseen), None).await?;
         Ok(())
     }
 
@@ -227,7 +227,7 @@ impl<'a, 'b> Follower<'a, 'b> {
         }
         let service = get(labels::SERVICE).to_owned();
         let counts =
-            get(labels::ONE_OFF) == "False" && self.site.project.services.contains_key(&service);
+            get(labels::ONE_OFF) == "False" && self.ctx.project.services.contains_key(&service);
         Ok(code
             .filter(|_| counts)
             .map(|code| Exit { id, service, code }))
@@ -238,7 +238,7 @@ impl<'a, 'b> Follower<'a, 'b> {
         log.is_read = false;
         match last {
             Ok(Some(time)) => log.since = Some(after(time)),
-            // It was removed meanwhile.
+            // The container was removed meanwhile.
             Ok(None)
             | Err(Error::Api {
                 status: 404 | 409, ..
@@ -247,7 +247,7 @@ impl<'a, 'b> Follower<'a, 'b> {
                 status: 501,
                 message,
             }) => self
-                .site
+                .ctx
                 .progress
                 .warn(format!("no logs of {}: {message}", log.name)),
             Err(err) => return Err(err),
@@ -279,13 +279,13 @@ impl<'a, 'b> Follower<'a, 'b> {
 }
 
 async fn read(
-    site: &Site,
+    ctx: &ProjectContext,
     printer: &Printer<'_>,
     id: &str,
     name: &str,
     range: &Range,
 ) -> Result<Option<i64>> {
-    let tty = look(&site.client, id)
+    let tty = inspect_container(&ctx.client, id)
         .await?
         .config
         .is_some_and(|it| it.tty);
@@ -298,30 +298,30 @@ async fn read(
         ("until", range.until.as_deref()),
         ("tail", range.tail.as_deref()),
     ]);
-    let log = site
+    let log = ctx
         .client
         .stream(Method::GET, &path(id, "/logs")?, &query)
         .await?;
     printer.show(name, log, tty).await
 }
 
-/// The next point in time, as queries take it.
+/// Returns the next nanosecond in the format of query parameters.
 fn after(nanos: i64) -> String {
     let time = Timestamp::from_unix_nanos(nanos.saturating_add(1));
     format!("{}.{:09}", time.unix_seconds(), time.subsec_nanos())
 }
 
-/// Its clock may differ from ours.
-pub(super) async fn daemon_time(site: &Site) -> Result<String> {
-    let info: Info = site.client.get("/info", &[]).await?;
+/// Returns the daemon's time, which may differ from the client's.
+pub(super) async fn daemon_time(ctx: &ProjectContext) -> Result<String> {
+    let info: Info = ctx.client.get("/info", &[]).await?;
     Ok(after(
         notation::time::parse_nanos(&info.system_time)
             .unwrap_or_else(|| Timestamp::now().unix_nanos()),
     ))
 }
 
-impl Site {
-    /// Until none of these replicas runs, or is about to in the place of another.
+impl ProjectContext {
+    /// Waits until none of these replicas is running or about to replace another.
     pub(super) async fn await_end(&self, counts: impl Fn(&Existing) -> bool) -> Result<()> {
         let lives = |it: &Existing| {
             it.is_up() || it.summary.state == "created" && !it.label(labels::REPLACE).is_empty()

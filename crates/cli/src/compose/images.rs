@@ -1,8 +1,8 @@
-//! The images of services: which are pulled and which built; `pull` and `push`.
+//! Decides which service images are pulled and which are built, and implements `pull` and `push`.
 
 use super::build::BuildFlags;
+use super::context::ProjectContext;
 use super::progress::Style;
-use super::site::Site;
 use super::{ComposeArgs, Services};
 use crate::error::{Error, Result};
 use crate::image::{self, ImageCommand};
@@ -18,19 +18,19 @@ use std::fmt;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ImageFlags {
-    /// Build images even if they are there
+    /// Build images even if they exist
     #[arg(long, conflicts_with = "no_build")]
     pub(super) build: bool,
-    /// Build no image, even if it is missing
+    /// Do not build an image, even if it is missing
     #[arg(long)]
     pub(super) no_build: bool,
-    /// When to pull images (default: as pull_policy says)
+    /// When to pull images (default: the service's pull_policy)
     #[arg(long, value_name = "WHEN", value_parser = ["always", "missing", "never", "build", "policy"])]
     pub(super) pull: Option<String>,
-    /// Say nothing of pulls
+    /// Suppress the pull output
     #[arg(long)]
     pub(super) quiet_pull: bool,
-    /// Say nothing of builds
+    /// Suppress the build output
     #[arg(long)]
     pub(super) quiet_build: bool,
 }
@@ -39,10 +39,10 @@ pub(super) struct ImageFlags {
 pub(super) struct Transfer {
     #[command(flatten)]
     services: Services,
-    /// Also those of the services that these depend on
+    /// Also include the images of dependencies
     #[arg(long)]
     include_deps: bool,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -51,13 +51,13 @@ pub(super) struct Transfer {
 pub(super) struct PullArgs {
     #[command(flatten)]
     transfer: Transfer,
-    /// Leave out the images that can be built
+    /// Ignore images that can be built
     #[arg(long)]
     ignore_buildable: bool,
-    /// Pull what can be pulled, and do not fail
+    /// Pull what can be pulled, and ignore failures
     #[arg(long)]
     ignore_pull_failures: bool,
-    /// In the place of pull_policy
+    /// Override pull_policy
     #[arg(long, value_name = "WHEN", value_parser = ["missing", "always"])]
     policy: Option<String>,
 }
@@ -66,7 +66,7 @@ pub(super) struct PullArgs {
 pub(super) struct PushArgs {
     #[command(flatten)]
     transfer: Transfer,
-    /// Push what can be pushed, and do not fail
+    /// Push what can be pushed, and ignore failures
     #[arg(long)]
     ignore_push_failures: bool,
 }
@@ -78,11 +78,11 @@ struct Use<'a> {
     builder: Option<&'a String>,
 }
 
-/// An image that is to be got.
+/// An image that must be pulled or built.
 pub(super) struct Need {
     image: String,
     platform: Option<String>,
-    is_there: bool,
+    exists: bool,
     pulls: bool,
     /// The service that builds it, unless a pull succeeds.
     builder: Option<String>,
@@ -91,7 +91,7 @@ pub(super) struct Need {
 impl fmt::Display for Need {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.pulls { "pull" } else { "build" };
-        let why = if self.is_there {
+        let why = if self.exists {
             "if it changes, its containers are recreated"
         } else {
             "it is missing"
@@ -105,7 +105,7 @@ impl fmt::Display for Need {
     }
 }
 
-impl Site {
+impl ProjectContext {
     fn uses(&self) -> BTreeMap<String, Use<'_>> {
         let project = &self.project;
         let mut all = BTreeMap::new();
@@ -140,12 +140,12 @@ impl Site {
         all
     }
 
-    /// Those of the project's that are there.
+    /// Returns the project's images that exist locally.
     pub(super) async fn images(&self) -> Result<BTreeMap<String, Image>> {
         self.images_named(self.uses().into_keys()).await
     }
 
-    /// Those of these that are there.
+    /// Returns the named images that exist locally.
     pub(super) async fn images_named(
         &self,
         names: impl IntoIterator<Item = String>,
@@ -162,7 +162,7 @@ impl Site {
             platform: platform.map(str::to_owned),
             ..Default::default()
         };
-        let work = self.in_turn(async {
+        let work = self.limited(async {
             image::run(&mut self.session(true), &ImageCommand::Pull(args)).await
         });
         match quiet {
@@ -175,7 +175,7 @@ impl Site {
         }
     }
 
-    /// A failure that ends nothing is a warning.
+    /// Turns a failure into a warning if it is `forgiven`. Returns whether the operation succeeded.
     fn forgive(&self, done: Result<()>, forgiven: bool) -> Result<bool> {
         match done {
             Err(err) if forgiven => {
@@ -217,13 +217,17 @@ fn is_for(image: &Image, platform: Option<&str>) -> bool {
 }
 
 impl ImageFlags {
-    pub(super) fn needs(&self, site: &Site, there: &BTreeMap<String, Image>) -> Result<Vec<Need>> {
+    pub(super) fn needs(
+        &self,
+        ctx: &ProjectContext,
+        there: &BTreeMap<String, Image>,
+    ) -> Result<Vec<Need>> {
         let mut needs = Vec::new();
-        for (image, Use { service, builder }) in site.uses() {
-            let platform = site.platform(service);
+        for (image, Use { service, builder }) in ctx.uses() {
+            let platform = ctx.platform(service);
             let found = there.get(&image).filter(|it| is_for(it, platform));
             let policy = policy(self.pull.as_deref(), service).unwrap_or(PullPolicy::Missing);
-            // A name that was made up for a build means something else in a registry.
+            // A name generated for a build would refer to an unrelated image in a registry.
             let has_registry = builder.is_none() || !service.image.is_empty();
             let must_build = builder.is_some() && (self.build || policy == PullPolicy::Build);
             let pulls = has_registry
@@ -241,51 +245,51 @@ impl ImageFlags {
                 needs.push(Need {
                     image,
                     platform: platform.map(str::to_owned),
-                    is_there: found.is_some(),
+                    exists: found.is_some(),
                     pulls,
                     builder,
                 });
             } else if found.is_none() {
                 return Err(Error::Failed(format!(
-                    "No such image: {image}; it is to be neither pulled nor built, so bring it here first"
+                    "No such image: {image}; pulling and building are disabled for it, so load or pull it first"
                 )));
             }
         }
         Ok(needs)
     }
 
-    pub(super) async fn provide(&self, site: &Site, needs: Vec<Need>) -> Result<()> {
+    pub(super) async fn provide(&self, ctx: &ProjectContext, needs: Vec<Need>) -> Result<()> {
         let each = needs.into_iter().map(|need| async move {
-            let pull = site.pull(&need.image, need.platform.as_deref(), self.quiet_pull);
-            let is_pulled = need.pulls && site.forgive(pull.await, need.builder.is_some())?;
+            let pull = ctx.pull(&need.image, need.platform.as_deref(), self.quiet_pull);
+            let is_pulled = need.pulls && ctx.forgive(pull.await, need.builder.is_some())?;
             Ok(need.builder.filter(|_| !is_pulled))
         });
-        let builds: Vec<String> = site.all(each).await?.into_iter().flatten().collect();
+        let builds: Vec<String> = ctx.all(each).await?.into_iter().flatten().collect();
         if builds.is_empty() {
             return Ok(());
         }
         BuildFlags::to_run(self.quiet_build)
-            .build(site, None, builds)
+            .build(ctx, None, builds)
             .await
     }
 }
 
 impl Transfer {
-    async fn site(&self, session: &Session, all: &ComposeArgs) -> Result<Site> {
-        let mut site = Site::of_file(session, all, &self.services.names).await?;
-        site.project
+    async fn ctx(&self, session: &Session, all: &ComposeArgs) -> Result<ProjectContext> {
+        let mut ctx = ProjectContext::of_file(session, all, &self.services.names).await?;
+        ctx.project
             .select(&self.services.names, self.include_deps)?;
         if self.quiet {
-            site.progress.style.set(Style::Quiet);
+            ctx.progress.style.set(Style::Quiet);
         }
-        Ok(site)
+        Ok(ctx)
     }
 }
 
 pub(super) async fn pull(session: &Session, all: &ComposeArgs, args: &PullArgs) -> Result<()> {
-    let site = &args.transfer.site(session, all).await?;
-    let there = &site.images().await?;
-    let each = site
+    let ctx = &args.transfer.ctx(session, all).await?;
+    let there = &ctx.images().await?;
+    let each = ctx
         .uses()
         .into_iter()
         .map(|(image, Use { service, builder })| async move {
@@ -298,30 +302,30 @@ pub(super) async fn pull(session: &Session, all: &ComposeArgs, args: &PullArgs) 
                 _ if builder.is_some() && (service.image.is_empty() || args.ignore_buildable) => {
                     "it is built"
                 }
-                (Some(PullPolicy::Never | PullPolicy::Build), _) => "its pull_policy says so",
-                (Some(PullPolicy::Missing), Some(_)) if !is_latest => "it is here",
+                (Some(PullPolicy::Never | PullPolicy::Build), _) => "disabled by its pull_policy",
+                (Some(PullPolicy::Missing), Some(_)) if !is_latest => "it is already present",
                 (Some(PullPolicy::Every(nanos)), Some(found)) if !is_older(found, nanos) => {
                     "it is recent"
                 }
                 _ => {
-                    let pulled = site.pull(&image, site.platform(service), false).await;
-                    return site.forgive(pulled, args.ignore_pull_failures || builder.is_some());
+                    let pulled = ctx.pull(&image, ctx.platform(service), false).await;
+                    return ctx.forgive(pulled, args.ignore_pull_failures || builder.is_some());
                 }
             };
-            site.progress
+            ctx.progress
                 .say("Image", &image, &format!("Skipped ({skipped})"));
             Ok(false)
         });
-    site.all(each).await.map(drop)
+    ctx.all(each).await.map(drop)
 }
 
 pub(super) async fn push(session: &Session, all: &ComposeArgs, args: &PushArgs) -> Result<()> {
-    let site = &args.transfer.site(session, all).await?;
+    let ctx = &args.transfer.ctx(session, all).await?;
     let mut images = BTreeSet::new();
-    for (name, service) in &site.project.services {
+    for (name, service) in &ctx.project.services {
         match service.build.as_ref().filter(|_| !service.image.is_empty()) {
             Some(build) => images.extend(build.tags.iter().chain([&service.image])),
-            None => site
+            None => ctx
                 .progress
                 .say("Service", name, "Skipped (it needs both build and image)"),
         }
@@ -331,13 +335,13 @@ pub(super) async fn push(session: &Session, all: &ComposeArgs, args: &PushArgs) 
             image: image.clone(),
             ..Default::default()
         });
-        let work = site.in_turn(async { image::run(&mut site.session(true), &command).await });
-        site.forgive(
-            site.progress
+        let work = ctx.limited(async { image::run(&mut ctx.session(true), &command).await });
+        ctx.forgive(
+            ctx.progress
                 .during("Image", image, ["Pushing", "Pushed"], work)
                 .await,
             args.ignore_push_failures,
         )
     });
-    site.all(each).await.map(drop)
+    ctx.all(each).await.map(drop)
 }

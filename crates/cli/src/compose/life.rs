@@ -1,9 +1,9 @@
 //! `start`, `stop`, `restart`, `kill`, `pause`, `unpause` and `wait`.
 
 use super::containers::CONTAINER;
+use super::context::{ProjectContext, one_of_each, peers, replicas};
 use super::down::{DownArgs, down};
 use super::ready::WaitFlags;
-use super::site::{Site, one_of_each, peers, replicas};
 use super::{ComposeArgs, Grace, Services};
 use crate::container::{Waiting, exit};
 use crate::error::{Error, Result};
@@ -32,7 +32,7 @@ pub(super) struct StopArgs {
 pub(super) struct RestartArgs {
     #[command(flatten)]
     stop: StopArgs,
-    /// Leave out the services that depend on these with restart: true
+    /// Do not restart services that depend on these with restart: true
     #[arg(long)]
     no_deps: bool,
 }
@@ -41,10 +41,10 @@ pub(super) struct RestartArgs {
 pub(super) struct KillArgs {
     #[command(flatten)]
     services: Services,
-    /// The signal
+    /// Signal to send to the containers
     #[arg(short, long, default_value = "SIGKILL")]
     signal: String,
-    /// Also to containers of services that the file does not have
+    /// Also signal containers of services not defined in the Compose file
     #[arg(long)]
     remove_orphans: bool,
 }
@@ -54,26 +54,26 @@ pub(super) struct WaitArgs {
     /// The services
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
-    /// Then take the project down
+    /// Take the project down afterwards
     #[arg(long)]
     down_project: bool,
 }
 
 pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs) -> Result<()> {
     let names = &args.services.names;
-    let (mut site, containers) = Site::of_containers(session, all, names).await?;
-    site.check_directory(&containers)?;
-    site.project.select(names, true)?;
-    let (site, peers) = (&site, &peers(&containers));
+    let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
+    ctx.check_directory(&containers)?;
+    ctx.project.select(names, true)?;
+    let (ctx, peers) = (&ctx, &peers(&containers));
     if let Some(name) = names.iter().find(|name| !peers.contains_key(*name)) {
         return Err(Error::Failed(format!(
-            "service {name:?} has no container to start: 'up' makes one"
+            "service {name:?} has no container to start: 'up' creates one"
         )));
     }
     if peers.is_empty() {
         return Err(Error::Failed(format!(
-            "project {:?} has no container to start: 'up' makes them",
-            site.project.name
+            "project {:?} has no container to start: 'up' creates them",
+            ctx.project.name
         )));
     }
     let service = async |name: &str| {
@@ -81,27 +81,27 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
             one_of_each(&containers, name).partition(|it| it.is_up());
         let down: Vec<Peer> = down.into_iter().map(Existing::peer).collect();
         if !down.is_empty() {
-            site.await_dependencies(site.project.service(name)?, peers)
+            ctx.await_dependencies(ctx.project.service(name)?, peers)
                 .await?;
         }
         for (index, peer) in down.iter().enumerate() {
-            site.prepare(name, peer, index == 0 && up.is_empty(), peers)
+            ctx.prepare(name, peer, index == 0 && up.is_empty(), peers)
                 .await?;
         }
-        site.all(down.iter().map(|peer| site.start(name, peer)))
+        ctx.all(down.iter().map(|peer| ctx.start(name, peer)))
             .await
             .map(drop)
     };
     args.wait
-        .after(site, async {
-            site.upwards(service).await.map(|()| peers.clone())
+        .after(ctx, async {
+            ctx.upwards(service).await.map(|()| peers.clone())
         })
         .await
 }
 
 pub(super) async fn stop(session: &Session, all: &ComposeArgs, args: &StopArgs) -> Result<()> {
-    let (site, containers) = Site::to_change(session, all, &args.services.names).await?;
-    site.stop_all(&containers, args.grace).await
+    let (ctx, containers) = ProjectContext::to_change(session, all, &args.services.names).await?;
+    ctx.stop_all(&containers, args.grace).await
 }
 
 pub(super) async fn restart(
@@ -110,19 +110,19 @@ pub(super) async fn restart(
     args: &RestartArgs,
 ) -> Result<()> {
     let names = &args.stop.services.names;
-    let (mut site, containers) = Site::of_containers(session, all, names).await?;
-    site.check_directory(&containers)?;
-    site.select_with_dependents(names, |how| how.restart && !args.no_deps)?;
-    site.restart_all(&containers, args.stop.grace).await
+    let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
+    ctx.check_directory(&containers)?;
+    ctx.select_with_dependents(names, |how| how.restart && !args.no_deps)?;
+    ctx.restart_all(&containers, args.stop.grace).await
 }
 
 pub(super) async fn kill(session: &Session, all: &ComposeArgs, args: &KillArgs) -> Result<()> {
-    let (site, containers) = Site::to_change(session, all, &args.services.names).await?;
+    let (ctx, containers) = ProjectContext::to_change(session, all, &args.services.names).await?;
     let is_meant = |it: &&Existing| {
-        site.project.services.contains_key(it.service())
-            || args.remove_orphans && it.is_orphan(&site.project)
+        ctx.project.services.contains_key(it.service())
+            || args.remove_orphans && it.is_orphan(&ctx.project)
     };
-    site.kill_all(containers.iter().filter(is_meant), &args.signal)
+    ctx.kill_all(containers.iter().filter(is_meant), &args.signal)
         .await
 }
 
@@ -132,28 +132,28 @@ pub(super) async fn pause(
     services: &Services,
     frozen: bool,
 ) -> Result<()> {
-    let (site, containers) = Site::to_change(session, all, &services.names).await?;
+    let (ctx, containers) = ProjectContext::to_change(session, all, &services.names).await?;
     let state = if frozen { "running" } else { "paused" };
     let meant = containers
         .iter()
-        .filter(|it| site.has(it) && it.summary.state == state);
+        .filter(|it| ctx.has(it) && it.summary.state == state);
     let meant: Vec<Peer> = meant.map(Existing::peer).collect();
-    site.all(meant.iter().map(|peer| site.freeze(peer, frozen)))
+    ctx.all(meant.iter().map(|peer| ctx.freeze(peer, frozen)))
         .await
         .map(drop)
 }
 
 pub(super) async fn wait(session: &mut Session, all: &ComposeArgs, args: &WaitArgs) -> Result<()> {
-    let (site, mut containers) = Site::to_change(session, all, &args.services).await?;
-    // One that was quicker than this command counts, too.
-    containers.retain(|it| site.has(it) && it.summary.state != "created");
+    let (ctx, mut containers) = ProjectContext::to_change(session, all, &args.services).await?;
+    // Include containers that exited before this command started.
+    containers.retain(|it| ctx.has(it) && it.summary.state != "created");
     if containers.is_empty() {
         return Err(Error::Failed(format!(
             "no containers for project {:?}",
-            site.project.name
+            ctx.project.name
         )));
     }
-    let client = &site.client;
+    let client = &ctx.client;
     let each = containers.iter().map(|it| &it.summary.id).map(|id| {
         Box::pin(async move {
             Waiting::begin(client, id, "not-running")
@@ -178,8 +178,8 @@ pub(super) async fn wait(session: &mut Session, all: &ComposeArgs, args: &WaitAr
     exit(worst)
 }
 
-impl Site {
-    /// Leaves these services enabled, and those that depend on them in such a way.
+impl ProjectContext {
+    /// Selects these services, and those with a dependency on them for which `follows` is true.
     pub(super) fn select_with_dependents(
         &mut self,
         names: &[String],
@@ -224,8 +224,11 @@ impl Site {
         let each = containers.filter(|it| it.is_up()).map(|it| {
             self.progress
                 .during(CONTAINER, it.name(), ["Killing", "Killed"], async move {
-                    match self.order(&it.peer(), "/kill", &[("signal", signal)]).await {
-                        // It has just ended.
+                    match self
+                        .post_action(&it.peer(), "/kill", &[("signal", signal)])
+                        .await
+                    {
+                        // The container has just exited.
                         Err(Error::Api {
                             status: 404 | 409, ..
                         }) => Ok(()),
@@ -242,7 +245,7 @@ impl Site {
         } else {
             ("/unpause", "Unpaused")
         };
-        self.order(peer, verb, &[]).await?;
+        self.post_action(peer, verb, &[]).await?;
         self.progress.say(CONTAINER, &peer.name, done);
         Ok(())
     }

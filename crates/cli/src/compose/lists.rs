@@ -1,6 +1,6 @@
 //! `ps`, `top`, `images` and `ls`.
 
-use super::site::{Site, list};
+use super::context::{ProjectContext, list};
 use super::{ComposeArgs, Services};
 use crate::container::{container_row, path};
 use crate::error::{Error, Result};
@@ -50,22 +50,22 @@ const SIZE_DIGITS: usize = 3;
 pub(super) struct PsArgs {
     #[command(flatten)]
     named: Services,
-    /// Also those that have stopped, and those of 'run'
+    /// Also show stopped containers and those created by 'run'
     #[arg(short, long)]
     all: bool,
-    /// Only those in this state
+    /// Filter by state
     #[arg(long, value_parser = ["created", "running", "paused", "restarting", "removing", "exited", "dead"])]
     status: Vec<String>,
-    /// Only those that match, as status=
+    /// Filter by status=
     #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
-    /// Only the names of their services
+    /// Only display service names
     #[arg(long)]
     services: bool,
-    /// Also those of services that the file does not have (default true)
+    /// Include containers of services not defined in the Compose file (default true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     orphans: Option<bool>,
-    /// Do not shorten anything
+    /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
     #[command(flatten)]
@@ -73,11 +73,11 @@ pub(super) struct PsArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-struct Shape {
+struct OutputFormat {
     /// Format the output
     #[arg(long, default_value = "table", value_parser = ["table", "json"])]
     format: String,
-    /// Only IDs or names
+    /// Only display IDs or names
     #[arg(short, long)]
     quiet: bool,
 }
@@ -87,45 +87,46 @@ pub(super) struct ImagesArgs {
     #[command(flatten)]
     services: Services,
     #[command(flatten)]
-    shape: Shape,
+    shape: OutputFormat,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct LsArgs {
-    /// Also those that have stopped
+    /// Also show stopped projects
     #[arg(short, long)]
     all: bool,
-    /// Only those that match, as name=PART; ^ and $ tie it to the ends
+    /// Filter by name=PART; ^ and $ anchor the match
     #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
-    shape: Shape,
+    shape: OutputFormat,
 }
 
 impl Services {
-    /// By name; without names, orphans are among them.
+    /// Returns the containers sorted by name. If no service is named, orphans are included.
     pub(super) async fn containers(
         &self,
         session: &Session,
         all: &ComposeArgs,
-    ) -> Result<(Site, Vec<Existing>)> {
-        let (site, mut containers) = Site::of_containers(session, all, &self.names).await?;
+    ) -> Result<(ProjectContext, Vec<Existing>)> {
+        let (ctx, mut containers) =
+            ProjectContext::of_containers(session, all, &self.names).await?;
         containers.retain(|it| {
             self.names.is_empty() || self.names.iter().any(|name| name == it.service())
         });
         containers.sort_by(|a, b| natural_order(a.name(), b.name()));
-        Ok((site, containers))
+        Ok((ctx, containers))
     }
 }
 
-/// One thing in each of the shapes.
+/// One list item in each output format.
 struct Entry {
     key: String,
     json: Value,
     cells: Vec<String>,
 }
 
-impl Shape {
+impl OutputFormat {
     fn write(&self, session: &mut Session, headings: &str, entries: Vec<Entry>) -> Result<()> {
         let entries = entries.into_iter();
         if self.quiet {
@@ -149,7 +150,7 @@ fn only_filter(pairs: &[String], name: &str) -> Result<Filters> {
     let filters = filters(pairs)?;
     filters
         .allow(&[name])
-        .map_err(|err| Error::usage(format!("{err}: there is only {name}=")))?;
+        .map_err(|err| Error::usage(format!("{err}: only {name}= is supported")))?;
     Ok(filters)
 }
 
@@ -162,11 +163,11 @@ pub(super) async fn containers(
     for status in &args.status {
         wanted.add("status", status);
     }
-    let (site, mut containers) = args.named.containers(session, all).await?;
+    let (ctx, mut containers) = args.named.containers(session, all).await?;
     containers.retain(|it| {
         (args.all || it.is_replica() && (it.is_up() || !wanted.is_empty()))
             && wanted.exact("status", &it.summary.state)
-            && (args.orphans != Some(false) || !it.is_orphan(&site.project))
+            && (args.orphans != Some(false) || !it.is_orphan(&ctx.project))
     });
     if args.services {
         let services: BTreeSet<&str> = containers.iter().map(Existing::service).collect();
@@ -207,15 +208,15 @@ pub(super) async fn processes(
     all: &ComposeArgs,
     services: &Services,
 ) -> Result<()> {
-    let (site, containers) = services.containers(session, all).await?;
+    let (ctx, containers) = services.containers(session, all).await?;
     let mut text = String::new();
     for container in containers.iter().filter(|it| it.is_up()) {
-        let top: Top = match site
+        let top: Top = match ctx
             .client
             .get(&path(&container.summary.id, "/top")?, &[])
             .await
         {
-            // It has just ended.
+            // The container has just exited.
             Err(Error::Api {
                 status: 404 | 409, ..
             }) => continue,
@@ -224,7 +225,7 @@ pub(super) async fn processes(
         if text.is_empty() {
             text = format!("SERVICE\t#\t{}\n", top.titles.join("\t"));
         }
-        let whose = format!(
+        let prefix = format!(
             "{}\t{}",
             container.service(),
             container.label(labels::NUMBER)
@@ -232,7 +233,7 @@ pub(super) async fn processes(
         text.extend(
             top.processes
                 .iter()
-                .map(|cells| format!("{whose}\t{}\n", cells.join("\t"))),
+                .map(|cells| format!("{prefix}\t{}\n", cells.join("\t"))),
         );
     }
     session.console.write(align(&text).as_bytes())
@@ -243,9 +244,9 @@ pub(super) async fn images(
     all: &ComposeArgs,
     args: &ImagesArgs,
 ) -> Result<()> {
-    let (site, containers) = args.services.containers(session, all).await?;
+    let (ctx, containers) = args.services.containers(session, all).await?;
     let ids = containers.iter().map(|it| it.summary.image_id.clone());
-    let images = site.images_named(ids).await?;
+    let images = ctx.images_named(ids).await?;
     let entry = |container: &Existing| {
         let (id, name) = (&container.summary.image_id, container.name().to_owned());
         let image = images.get(id).cloned().unwrap_or_default();

@@ -4,6 +4,7 @@ mod attached;
 mod build;
 mod config;
 mod containers;
+mod context;
 mod converge;
 mod down;
 mod events;
@@ -17,7 +18,6 @@ mod printer;
 mod progress;
 mod reach;
 mod ready;
-mod site;
 mod up;
 mod watch;
 
@@ -36,13 +36,13 @@ use clap::{Args, Subcommand};
 pub struct ComposeArgs {
     #[command(flatten)]
     source: Source,
-    /// Also make the networks and volumes that no service uses
+    /// Also create the networks and volumes that no service uses
     #[arg(long)]
     all_resources: bool,
-    /// When to use colours and move the cursor
+    /// When to print ANSI control characters
     #[arg(long, value_name = "WHEN", default_value = "auto", env = "COMPOSE_ANSI", hide_env = true, value_parser = ["auto", "always", "never"])]
     ansi: String,
-    /// How progress is shown
+    /// Set the type of progress output
     #[arg(
         long,
         value_name = "KIND",
@@ -51,7 +51,7 @@ pub struct ComposeArgs {
         hide_env = true
     )]
     progress: progress::Style,
-    /// So many calls to the daemon at once (default 64)
+    /// Maximum number of concurrent calls to the daemon (default 64)
     #[arg(
         long,
         value_name = "N",
@@ -59,10 +59,10 @@ pub struct ComposeArgs {
         hide_env = true
     )]
     parallel: Option<i32>,
-    /// For up, create, scale and down: only show what would be done
+    /// Only show what would be done (for up, create, scale and down)
     #[arg(long, global = true)]
     dry_run: bool,
-    /// Has no effect, and says so
+    /// Ignored with a warning
     #[arg(long, hide = true)]
     compatibility: bool,
     /// Print the version
@@ -74,71 +74,71 @@ pub struct ComposeArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum ComposeCommand {
-    /// Make and start what the file describes, and replace what has changed
+    /// Create and start containers, and recreate those that have changed
     Up(up::UpArgs),
     /// Stop and remove containers and networks
     Down(down::DownArgs),
     /// List containers
     Ps(lists::PsArgs),
-    /// Show what containers wrote
+    /// View output from containers
     Logs(follow::LogsArgs),
-    /// Run a command in a service's container
+    /// Execute a command in a service's running container
     Exec(reach::ExecArgs),
-    /// Run a command in a new container of a service
+    /// Run a one-off command in a new container of a service
     Run(one_off::RunArgs),
-    /// Build the images of services
+    /// Build service images
     Build(build::BuildArgs),
-    /// Get the images of services from their registries
+    /// Pull service images
     Pull(images::PullArgs),
-    /// Send the images that services build to their registries
+    /// Push the service images that are built
     Push(images::PushArgs),
-    /// Make containers without starting them
+    /// Create containers without starting them
     Create(up::CreateArgs),
-    /// Start containers that are there
+    /// Start existing containers
     Start(life::StartArgs),
     /// Stop containers
     Stop(life::StopArgs),
-    /// Stop containers and start them again
+    /// Restart containers
     Restart(life::RestartArgs),
     /// Send a signal to containers
     Kill(life::KillArgs),
-    /// Freeze containers
+    /// Pause containers
     Pause(Services),
-    /// Let paused containers go on
+    /// Unpause containers
     Unpause(Services),
-    /// Remove containers that have stopped
+    /// Remove stopped containers
     Rm(down::RmArgs),
-    /// Set how many containers services have
+    /// Set the number of containers for services
     Scale(up::ScaleArgs),
-    /// Wait until the containers of these services end, and exit with the highest code
+    /// Block until the containers of these services stop, then exit with the highest code
     Wait(life::WaitArgs),
-    /// Copy, restart or rebuild when files change, as develop.watch says
+    /// Sync, restart or rebuild services when files change, as configured in develop.watch
     Watch(watch::WatchArgs),
-    /// Connect this terminal to a service's container
+    /// Attach local standard input, output, and error streams to a service's container
     Attach(reach::AttachArgs),
-    /// Copy files into a service's containers or out of one
+    /// Copy files/folders between a service's containers and the local filesystem
     Cp(reach::CopyArgs),
-    /// Show where a port is published
+    /// Print the public port for a port binding
     Port(reach::PortArgs),
-    /// Show the processes of containers
+    /// Display the running processes of containers
     Top(Services),
-    /// Show what containers use
+    /// Display a live stream of container resource usage statistics
     Stats(reach::StatsArgs),
-    /// Show what happens to containers
+    /// Receive real time events from containers
     Events(events::EventsArgs),
-    /// List the images of containers
+    /// List the images used by containers
     Images(lists::ImagesArgs),
     /// List the projects on this host
     Ls(lists::LsArgs),
-    /// Show the project as all its files and variables make it
+    /// Parse, resolve and print the Compose files
     #[command(alias = "convert")]
     Config(config::Config),
     /// Show the version
     Version(VersionArgs),
-    /// Refused
+    /// Not supported
     #[command(hide = true, aliases = ["commit", "export", "publish", "bridge"])]
     Volumes {
-        /// Whatever follows
+        /// Any arguments
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         _words: Vec<String>,
     },
@@ -153,7 +153,7 @@ struct Services {
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 struct Grace {
-    /// Seconds until a container that does not stop is killed (default: its stop_grace_period)
+    /// Seconds to wait before killing a container (default: its stop_grace_period)
     #[arg(short, long, value_name = "SECONDS")]
     timeout: Option<i64>,
 }
@@ -163,15 +163,15 @@ struct VersionArgs {
     /// Format the output
     #[arg(short, long, default_value = "pretty", value_parser = ["pretty", "json"])]
     format: String,
-    /// Only the number
+    /// Show only the version number
     #[arg(long)]
     short: bool,
 }
 
-/// Does one of the commands.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
     use ComposeCommand as C;
-    session.client.be_silent();
+    session.client.disable_slow_notices();
     if all.dry_run
         && !matches!(
             all.command,
@@ -179,11 +179,11 @@ pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
         )
     {
         return Err(Error::usage(
-            "--dry-run is built only for up, create, scale and down",
+            "--dry-run is only supported for up, create, scale and down",
         ));
     }
     if all.compatibility {
-        session.console.complain("WARNING: --compatibility is ignored: deploy counts without it, and names are joined with '-'");
+        session.console.line_err("WARNING: --compatibility is ignored: the deploy section always applies, and names are joined with '-'");
     }
     match &all.command {
         C::Up(args) => up::up(session, all, args).await,
@@ -216,7 +216,7 @@ pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
         C::Watch(args) => watch::run(session, all, args).await,
         C::Config(args) => config::run(session, &all.source, args).await,
         C::Volumes { .. } => Err(Error::usage(
-            "compose volumes, commit, export, publish and bridge are not built; for the first three there are 'volume ls', 'commit' and 'export'",
+            "compose volumes, commit, export, publish and bridge are not supported; instead of the first three, use 'volume ls', 'commit' and 'export'",
         )),
         C::Version(args) => {
             let version = env!("CARGO_PKG_VERSION");

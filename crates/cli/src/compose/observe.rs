@@ -1,7 +1,7 @@
-//! What the daemon has of a project, for the plan.
+//! Collects a project's current state from the daemon, as input for the plan.
 
-use super::site::{Site, if_there};
-use crate::container::{look, path};
+use super::context::{ProjectContext, ignore_not_found};
+use crate::container::{inspect_container, path};
 use crate::error::{Error, Result};
 use crate::session::object;
 use api_types::network::Network;
@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
-impl Site {
-    /// All but the images.
+impl ProjectContext {
+    /// Collects everything except the images.
     pub(super) async fn observe(&self, templates: &Templates) -> Result<Found> {
         let containers = async {
             let each = self
@@ -25,7 +25,7 @@ impl Site {
                         .filter(|_| container.is_replica())
                     {
                         Some(template) => {
-                            if_there(self.in_turn(self.details(container, template)).await)
+                            ignore_not_found(self.limited(self.details(container, template)).await)
                         }
                         None => Ok(Some(container)),
                     }
@@ -45,7 +45,7 @@ impl Site {
                 |name| object("/volumes", name, "")
             ),
         )?;
-        // A name such as `db` may be how another one's id begins.
+        // A name such as `db` may match the ID prefix of another network.
         networks.retain(|name, found| found.name == *name || found.id == *name);
         let mut found = Found {
             containers: containers.into_iter().flatten().collect(),
@@ -63,7 +63,7 @@ impl Site {
         Ok(found)
     }
 
-    /// Those of these names that are there.
+    /// Returns the named objects that exist.
     pub(super) async fn look_up<T: DeserializeOwned>(
         &self,
         names: impl IntoIterator<Item = String>,
@@ -72,21 +72,21 @@ impl Site {
         let each = BTreeSet::from_iter(names)
             .into_iter()
             .map(|name| async move {
-                let found = self.in_turn(self.client.get(&path_of(&name)?, &[])).await;
-                Ok(if_there(found)?.map(|found: T| (name, found)))
+                let found = self.limited(self.client.get(&path_of(&name)?, &[])).await;
+                Ok(ignore_not_found(found)?.map(|found: T| (name, found)))
             });
         Ok(self.all(each).await?.into_iter().flatten().collect())
     }
 
     async fn details(&self, mut container: Existing, template: &Template) -> Result<Existing> {
-        let found = look(&self.client, &container.summary.id).await?;
+        let found = inspect_container(&self.client, &container.summary.id).await?;
         container.config = found.config.unwrap_or_default();
         container.log_options = found.host_config.unwrap_or_default().log_config.config;
         let state = found.state.unwrap_or_default();
         container.created_at = found.created.parse().unwrap_or_default();
         container.started_at = state.started_at.parse().unwrap_or_default();
         container.exit_code = state.exit_code;
-        // By their content, so that nothing about a secret has to be written down.
+        // Compare the files by content, so that nothing derived from a secret has to be stored.
         for file in &template.files {
             match self
                 .client

@@ -2,10 +2,10 @@
 
 use super::ComposeArgs;
 use super::attached::Interrupts;
+use super::context::ProjectContext;
 use super::images::ImageFlags;
 use super::progress::Style;
 use super::reach::TerminalFlags;
-use super::site::Site;
 use super::up::Up;
 use crate::container::flags::EnvFlags;
 use crate::container::{Attached, DetachFlag, exit, first_and_rest, terminal, volume};
@@ -27,22 +27,22 @@ pub(super) struct RunArgs {
     words: Vec<String>,
     #[command(flatten)]
     terminal: TerminalFlags,
-    /// Remove the container when it ends
+    /// Automatically remove the container when it exits
     #[arg(long)]
     rm: bool,
-    /// Name of the container
+    /// Assign a name to the container
     #[arg(long)]
     name: Option<String>,
-    /// Do not start the services that it depends on
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
-    /// In the place of the service's entry point
+    /// Override the service's entrypoint
     #[arg(long, value_name = "COMMAND", value_parser = split_all)]
     entrypoint: Option<Words>,
-    /// Files of environment variables
+    /// Read in a file of environment variables
     #[arg(long, value_name = "FILE")]
     env_from_file: Vec<PathBuf>,
-    /// Labels, as NAME=VALUE
+    /// Set labels (NAME=VALUE)
     #[arg(short, long, value_parser = lists::label)]
     label: Vec<(String, String)>,
     /// Publish a port, e.g. 8080:80
@@ -51,24 +51,24 @@ pub(super) struct RunArgs {
     /// Publish the service's ports
     #[arg(short = 'P', long)]
     service_ports: bool,
-    /// Answer to the service's names on its networks
+    /// Use the service's network aliases
     #[arg(long)]
     use_aliases: bool,
-    /// Mount a volume or a path of the host
+    /// Mount a volume or a host path
     #[arg(short, long, value_name = "[SOURCE:]PATH[:ro]", value_parser = volume)]
     volume: Vec<String>,
-    /// Add capabilities
+    /// Add Linux capabilities
     #[arg(long, value_name = "CAPABILITY")]
     cap_add: Vec<String>,
-    /// Drop capabilities
+    /// Drop Linux capabilities
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
     #[command(flatten)]
     images: ImageFlags,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    /// Remove containers of services that the file does not have
+    /// Remove containers of services not defined in the Compose file
     #[arg(long)]
     remove_orphans: bool,
 }
@@ -77,24 +77,24 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &RunArgs
     let name = first_and_rest(&args.words).0;
     let names = [name.to_owned()];
     terminal::check(args.terminal.has_input(), args.terminal.has_tty())?;
-    let mut site = Site::of_file(session, all, &names).await?;
-    site.project.select(&names, !args.no_deps)?;
-    let mut mounted = site.project.volumes.clone();
+    let mut ctx = ProjectContext::of_file(session, all, &names).await?;
+    ctx.project.select(&names, !args.no_deps)?;
+    let mut mounted = ctx.project.volumes.clone();
     mounted.retain(|key, _| {
         args.volume
             .iter()
             .any(|it| it.split(':').next() == Some(key))
     });
-    site.drop_unused();
-    site.project.volumes.extend(mounted);
+    ctx.drop_unused();
+    ctx.project.volumes.extend(mounted);
     if args.quiet {
-        site.progress.style.set(Style::Quiet);
+        ctx.progress.style.set(Style::Quiet);
     }
     let (peer, request) = Interrupts::listen()?
-        .unless(Box::pin(create(&site, name, args)))
+        .unless(Box::pin(create(&ctx, name, args)))
         .await?;
     if args.terminal.detach {
-        site.start(name, &peer).await?;
+        ctx.start(name, &peer).await?;
         return session.console.line(&peer.id);
     }
     let attached = Attached {
@@ -104,20 +104,20 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &RunArgs
         proxy: true,
     };
     let hooks = async {
-        let has_hooks = site
+        let has_hooks = ctx
             .project
             .service(name)
             .is_ok_and(|it| !it.post_start.is_empty());
-        let runs = site.until(&peer, |state| {
+        let runs = ctx.until(&peer, |state| {
             (state.status != "created").then_some(Ok(state.running))
         });
         if has_hooks
             && matches!(runs.await, Ok(true))
-            && let Err(err) = site
+            && let Err(err) = ctx
                 .hooks(name, &peer, "post_start", |it| &it.post_start)
                 .await
         {
-            site.progress.warn(err);
+            ctx.progress.warn(err);
         }
         std::future::pending().await
     };
@@ -127,35 +127,34 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &RunArgs
     }
 }
 
-/// Brings up what the service needs, and makes the container.
-async fn create(site: &Site, name: &str, args: &RunArgs) -> Result<(Peer, CreateRequest)> {
+/// Starts the service's dependencies and creates the container.
+async fn create(ctx: &ProjectContext, name: &str, args: &RunArgs) -> Result<(Peer, CreateRequest)> {
     let env = EnvFlags {
         env: args.terminal.env.clone(),
         env_file: args.env_from_file.clone(),
     };
-    let env = env.variables(|text| site.progress.note(text))?;
-    let mut templates = site.templates()?;
+    let env = env.variables(|text| ctx.progress.note(text))?;
+    let mut templates = ctx.templates()?;
     let template = templates
         .remove(name)
         .ok_or_else(|| Error::usage(format!("no such service: {name}")))?;
-    let wishes = Wishes {
+    let options = Wishes {
         remove_orphans: args.remove_orphans,
-        // It starts, so the one-shots before it run.
+        // This container starts, so its one-shot dependencies must run.
         named: template.service.depends_on.keys().cloned().collect(),
         keep_scale: true,
         ..Wishes::default()
     };
     let up = Up {
-        wishes,
+        options,
         images: args.images.clone(),
         ..Up::default()
     };
-    let peers = up.prepare(site, templates).await?.run().await?;
-    site.await_dependencies(&template.service, &peers).await?;
+    let peers = up.prepare(ctx, templates).await?.run().await?;
+    ctx.await_dependencies(&template.service, &peers).await?;
 
     let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
-    let random =
-        random.map_err(|_| Error::Failed("the system gives no random numbers".to_owned()))?;
+    let random = random.map_err(|_| Error::Failed("cannot generate random numbers".to_owned()))?;
     let slug: String = random
         .expose()
         .iter()
@@ -166,12 +165,12 @@ async fn create(site: &Site, name: &str, args: &RunArgs) -> Result<(Peer, Create
         request.config.env.take().into_iter().flatten().chain(env),
     ));
     args.change_process(&mut request);
-    args.change_surroundings(site, &mut request);
+    args.change_surroundings(ctx, &mut request);
     let called = args
         .name
         .clone()
-        .unwrap_or_else(|| format!("{}-{name}-run-{slug:.12}", site.project.name));
-    Ok((site.create(&template, &called, &request).await?, request))
+        .unwrap_or_else(|| format!("{}-{name}-run-{slug:.12}", ctx.project.name));
+    Ok((ctx.create(&template, &called, &request).await?, request))
 }
 
 impl RunArgs {
@@ -197,7 +196,7 @@ impl RunArgs {
         (config.attach_stdin, config.stdin_once) = (flags.has_input(), flags.has_input());
     }
 
-    fn change_surroundings(&self, site: &Site, request: &mut CreateRequest) {
+    fn change_surroundings(&self, ctx: &ProjectContext, request: &mut CreateRequest) {
         let (config, host) = (&mut request.config, &mut request.host_config);
         host.auto_remove = self.rm;
         host.console_size = terminal::size().unwrap_or_default().map(u64::from);
@@ -225,7 +224,7 @@ impl RunArgs {
             let target = volume.split(':').nth(1).unwrap_or(volume);
             host.mounts.retain(|it| it.target != target);
             if let Some((source, rest)) = volume.split_once(':') {
-                let source = site
+                let source = ctx
                     .project
                     .volumes
                     .get(source)

@@ -1,25 +1,25 @@
-//! The lines of many containers on one output, each with its container's name before it.
+//! Interleaves the logs of many containers, prefixing each line with its container's name.
 
-use super::site::{Site, own_name};
+use super::context::{ProjectContext, own_name};
 use crate::client::{Download, FrameDecoder, Stream};
 use crate::console::Console;
 use crate::error::{Error, Result};
 use clap::Args;
 use std::cell::RefCell;
 
-/// The terminal's colours, but for red, which would read as an error.
+/// The terminal's colours except red, which would look like an error.
 const COLOURS: [&str; 10] = [
     "36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1",
 ];
-/// A line without an end is broken here, so that it does not fill the memory.
+/// A longer line is split, to bound memory use.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct LineFlags {
-    /// Use no colours
+    /// Produce monochrome output
     #[arg(long)]
     no_color: bool,
-    /// Do not put the container's name before each line
+    /// Do not prefix lines with the container name
     #[arg(long)]
     no_log_prefix: bool,
 }
@@ -35,22 +35,22 @@ pub(super) struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     pub(super) fn new(
-        site: &'a Site,
+        ctx: &'a ProjectContext,
         console: &'a mut Console,
         flags: &LineFlags,
         timestamps: bool,
     ) -> Self {
         Printer {
             console: RefCell::new(console),
-            project: &site.project.name,
+            project: &ctx.project.name,
             names: RefCell::default(),
-            colours: site.colours && !flags.no_color,
+            colours: ctx.colours && !flags.no_color,
             prefixes: !flags.no_log_prefix,
             timestamps,
         }
     }
 
-    /// Makes room for a container; its name without the project's.
+    /// Registers a container and returns its name without the project prefix.
     pub(super) fn enlist(&self, name: &str) -> String {
         let name = own_name(name);
         let short = name
@@ -78,7 +78,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Shows a log that has time stamps; the time of its last line, in nanoseconds.
+    /// Prints a log that has timestamps, and returns the time of its last line in nanoseconds.
     pub(super) async fn show(
         &self,
         name: &str,
@@ -122,12 +122,12 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Makes lines of a log's entries, of which a long line has several.
+/// Assembles lines from log entries. A long line spans several entries.
 #[derive(Default)]
 struct Assembly {
     prefix: String,
     timestamps: bool,
-    /// Of the output and of the error output.
+    /// The incomplete lines of stdout and stderr.
     begun: [Vec<u8>; 2],
     whole: Vec<u8>,
     last: Option<i64>,

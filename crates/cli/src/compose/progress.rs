@@ -1,13 +1,13 @@
-//! What happens to containers, networks, volumes and images, on the error output.
+//! Progress of containers, networks, volumes and images, printed to stderr.
 
-use crate::board::Board;
 use crate::console::Console;
 use crate::error::Result;
+use crate::progress_lines::ProgressLines;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-/// Lines that are drawn over; what has scrolled out of a small terminal cannot be.
+/// The maximum number of lines to redraw. Lines that have scrolled out of a small terminal cannot be redrawn.
 const MAX_ROWS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -22,7 +22,7 @@ pub(super) enum Style {
 pub(super) struct Progress {
     pub(super) style: Cell<Style>,
     console: RefCell<Console>,
-    board: RefCell<(Board, BTreeSet<String>)>,
+    progress_lines: RefCell<(ProgressLines, BTreeSet<String>)>,
 }
 
 impl Progress {
@@ -37,11 +37,11 @@ impl Progress {
         Progress {
             style: Cell::new(style),
             console: RefCell::new(console),
-            board: RefCell::default(),
+            progress_lines: RefCell::default(),
         }
     }
 
-    /// From now on other lines come in between.
+    /// Stops redrawing, because other output will be interleaved from now on.
     pub(super) fn line_by_line(&self) {
         if self.style.get() == Style::Tty {
             self.style.set(Style::Plain);
@@ -52,14 +52,14 @@ impl Progress {
         let (id, console) = (format!("{kind} {name}"), &mut *self.console.borrow_mut());
         match self.style.get() {
             Style::Quiet => {}
-            Style::Auto | Style::Plain => console.complain(format!(" {id} {state}")),
+            Style::Auto | Style::Plain => console.line_err(format!(" {id} {state}")),
             Style::Json => {
-                console.complain(serde_json::json!({"id": id, "status": state}).to_string())
+                console.line_err(serde_json::json!({"id": id, "status": state}).to_string())
             }
             Style::Tty => {
-                let (board, rows) = &mut *self.board.borrow_mut();
-                // Work goes on when nobody sees it.
-                let _ = board.set(console, &format!(" {id}"), state);
+                let (progress_lines, rows) = &mut *self.progress_lines.borrow_mut();
+                // Continue even if the progress cannot be written.
+                let _ = progress_lines.set(console, &format!(" {id}"), state);
                 if rows.insert(id) && rows.len() >= MAX_ROWS {
                     self.line_by_line();
                 }
@@ -67,7 +67,7 @@ impl Progress {
         }
     }
 
-    /// Says one word before `work` and the other after it.
+    /// Reports the state `before`, awaits `work`, then reports the state `after`.
     pub(super) async fn during<T>(
         &self,
         kind: &str,
@@ -81,17 +81,17 @@ impl Progress {
         done
     }
 
-    /// Below the lines so far, which stay as they are.
+    /// Prints text below the current lines, which are no longer redrawn.
     pub(super) fn note(&self, text: impl Display) {
-        self.board.take();
-        self.console.borrow().complain(text.to_string());
+        self.progress_lines.take();
+        self.console.borrow().line_err(text.to_string());
     }
 
     pub(super) fn warn(&self, text: impl Display) {
         self.note(format!("WARNING: {text}"));
     }
 
-    /// For the output of something else.
+    /// Returns a console for the output of another operation.
     pub(super) fn console(&self, quiet: bool) -> Console {
         if !quiet {
             self.line_by_line();

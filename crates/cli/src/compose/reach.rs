@@ -1,9 +1,9 @@
-//! The verbs of containers, by the name of a service: `exec`, `attach`, `cp`, `port`, `stats`.
+//! Container commands that take a service name: `exec`, `attach`, `cp`, `port` and `stats`.
 
-use super::site::Site;
+use super::context::ProjectContext;
 use super::{ComposeArgs, Services};
 use crate::container::attach::AttachFlags;
-use crate::container::copy::{CopyFlags, Place, copy_in, copy_out};
+use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};
 use crate::container::exec::ExecFlags;
 use crate::container::flags::EnvFlags;
 use crate::container::stats::StatsFlags;
@@ -17,25 +17,25 @@ use std::io::{IsTerminal, stdin, stdout};
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct TerminalFlags {
-    /// Return at once and let it run
+    /// Detached mode: run the command in the background
     #[arg(short, long)]
     pub(super) detach: bool,
-    /// Give it no terminal (default: one if this is one)
+    /// Do not allocate a pseudo-TTY (default: allocate one when run in a terminal)
     #[arg(short = 'T', long, alias = "no-TTY", conflicts_with = "tty")]
     no_tty: bool,
-    /// Give it a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     tty: Option<bool>,
-    /// Pass standard input on (default true)
+    /// Keep STDIN open (default true)
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub(super) interactive: Option<bool>,
-    /// Environment variables, as NAME=VALUE; a name alone takes the value of this shell
+    /// Set environment variables (NAME=VALUE); a name alone uses the value from the environment
     #[arg(short, long, value_name = "VARIABLE", value_parser = lists::env)]
     pub(super) env: Vec<String>,
-    /// User and group, as <name|uid>[:<group|gid>]
+    /// Username or UID (format: <name|uid>[:<group|gid>])
     #[arg(short, long)]
     pub(super) user: Option<String>,
-    /// Working directory in the container
+    /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     pub(super) workdir: Option<String>,
 }
@@ -45,7 +45,7 @@ impl TerminalFlags {
         !self.detach && self.interactive != Some(false)
     }
 
-    /// Never with input from a pipe, whose end a terminal would not pass on.
+    /// Returns false for piped input, because a TTY would not pass on its EOF.
     pub(super) fn has_tty(&self) -> bool {
         !self.no_tty
             && self.tty.unwrap_or(stdout().is_terminal())
@@ -55,7 +55,7 @@ impl TerminalFlags {
 
 #[derive(Debug, Clone, Copy, Args)]
 struct Which {
-    /// The number of the container, if the service has several
+    /// Index of the container, if the service has multiple replicas
     #[arg(long, value_name = "N")]
     index: Option<u64>,
 }
@@ -87,13 +87,13 @@ pub(super) struct AttachArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct CopyArgs {
-    /// SERVICE:PATH, a local path, or - for a tar archive on standard input
+    /// SERVICE:PATH, a local path, or - for a tar archive on STDIN
     #[arg(value_hint = clap::ValueHint::AnyPath)]
     source: String,
-    /// SERVICE:PATH, a local path, or - for a tar archive on standard output
+    /// SERVICE:PATH, a local path, or - for a tar archive on STDOUT
     #[arg(value_hint = clap::ValueHint::AnyPath)]
     destination: String,
-    /// Also the containers of 'run'
+    /// Include containers created by 'run'
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -108,7 +108,7 @@ pub(super) struct PortArgs {
     service: String,
     /// The port in the container
     private_port: u16,
-    /// Its protocol
+    /// The port's protocol
     #[arg(long, default_value = "tcp")]
     protocol: String,
     #[command(flatten)]
@@ -119,7 +119,7 @@ pub(super) struct PortArgs {
 pub(super) struct StatsArgs {
     #[command(flatten)]
     services: Services,
-    /// Show those that do not run, too
+    /// Show all containers (default shows just running)
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
@@ -127,14 +127,15 @@ pub(super) struct StatsArgs {
 }
 
 impl Which {
-    /// Replicas by their numbers, then one-offs.
+    /// Returns the replicas in order of their numbers, then the one-off containers.
     async fn all(
         self,
         session: &Session,
         all: &ComposeArgs,
         service: &str,
     ) -> Result<Vec<Existing>> {
-        let (_, mut containers) = Site::to_change(session, all, &[service.to_owned()]).await?;
+        let (_, mut containers) =
+            ProjectContext::to_change(session, all, &[service.to_owned()]).await?;
         containers.retain(|it| {
             it.service() == service
                 && self
@@ -201,20 +202,26 @@ pub(super) async fn attach(
 }
 
 pub(super) async fn copy(session: &mut Session, all: &ComposeArgs, args: &CopyArgs) -> Result<()> {
-    let (service, inside, local, inwards) =
-        match (Place::parse(&args.source), Place::parse(&args.destination)) {
-            (Place::Container(service, inside), Place::Local(local)) if !local.is_empty() => {
-                (service, inside, local, false)
-            }
-            (Place::Local(local), Place::Container(service, inside)) if !local.is_empty() => {
-                (service, inside, local, true)
-            }
-            _ => {
-                return Err(Error::usage(
-                    "write one side as SERVICE:PATH and the other as a local path",
-                ));
-            }
-        };
+    let (service, inside, local, inwards) = match (
+        CopyEndpoint::parse(&args.source),
+        CopyEndpoint::parse(&args.destination),
+    ) {
+        (CopyEndpoint::Container(service, inside), CopyEndpoint::Local(local))
+            if !local.is_empty() =>
+        {
+            (service, inside, local, false)
+        }
+        (CopyEndpoint::Local(local), CopyEndpoint::Container(service, inside))
+            if !local.is_empty() =>
+        {
+            (service, inside, local, true)
+        }
+        _ => {
+            return Err(Error::usage(
+                "write one side as SERVICE:PATH and the other as a local path",
+            ));
+        }
+    };
     let mut containers = args.which.all(session, all, service).await?;
     containers.retain(|it| args.all || it.is_replica());
     let Session {
@@ -228,7 +235,7 @@ pub(super) async fn copy(session: &mut Session, all: &ComposeArgs, args: &CopyAr
             copy_out(client, console, first.name(), inside, local, &args.flags).await
         }
         [_, _, ..] if local == "-" => Err(Error::usage(
-            "standard input goes to one container only: choose it with --index",
+            "standard input can only be copied to one container: choose it with --index",
         )),
         containers => {
             for container in containers {
@@ -254,9 +261,10 @@ pub(super) async fn port(session: &mut Session, all: &ComposeArgs, args: &PortAr
     let ports =
         ports.filter(|it| it.private_port == number && it.kind == protocol && it.public_port != 0);
     match ports.min_by_key(|it| it.ip.contains(':')) {
-        Some(port) => session
-            .console
-            .line(container::place(&port.ip, &port.public_port.to_string())),
+        Some(port) => session.console.line(container::socket_address(
+            &port.ip,
+            &port.public_port.to_string(),
+        )),
         None => Err(Error::Failed(format!(
             "no port {number}/{protocol} is published for container {}",
             container.name()
@@ -269,10 +277,10 @@ pub(super) async fn stats(
     all: &ComposeArgs,
     args: &StatsArgs,
 ) -> Result<()> {
-    let (site, containers) = args.services.containers(session, all).await?;
+    let (ctx, containers) = args.services.containers(session, all).await?;
     let shown = containers.iter().filter(|it| args.all || it.is_up());
     let shown = shown
-        .map(|it| (site.client.under(""), it.name().to_owned()))
+        .map(|it| (ctx.client.under(""), it.name().to_owned()))
         .collect();
     container::stats::show(&mut session.console, shown, &args.flags).await
 }

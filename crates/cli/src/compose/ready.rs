@@ -1,9 +1,9 @@
-//! Waiting for containers. One is looked at again when an event tells of it, never by the clock.
+//! Waits for containers. A container is inspected again after each of its events, and never polled.
 
 use super::containers::CONTAINER;
+use super::context::ProjectContext;
 use super::events::Events;
-use super::site::Site;
-use crate::container::look;
+use crate::container::inspect_container;
 use crate::error::{Error, Result};
 use api_types::Filters;
 use api_types::container::State;
@@ -16,24 +16,25 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So often a container may be restarted by its policy before it is healthy: some end until what they need is there.
-const CRASHES_FORGIVEN: usize = 3;
+/// How often the restart policy may restart a container before it is healthy. Some exit until their dependencies are
+/// available.
+const TOLERATED_CRASHES: usize = 3;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct WaitFlags {
-    /// Return when all containers are healthy, run, or have done their work
+    /// Wait until all containers are healthy, running, or have completed
     #[arg(long)]
     pub(super) wait: bool,
-    /// Fail when that takes longer
+    /// Fail if the wait takes longer than this
     #[arg(long, value_name = "SECONDS")]
     wait_timeout: Option<u64>,
 }
 
 impl WaitFlags {
-    /// Does `start` and waits for what it has started, as far as that is asked for.
+    /// Runs `start`, then waits for the started containers if the flags request it.
     pub(super) async fn after(
         &self,
-        site: &Site,
+        ctx: &ProjectContext,
         start: impl Future<Output = Result<Peers>>,
     ) -> Result<()> {
         let seconds = self.wait_timeout.filter(|seconds| *seconds > 0);
@@ -43,24 +44,24 @@ impl WaitFlags {
                 seconds,
             ))
         };
-        site.deadline.set(seconds.and_then(deadline));
+        ctx.deadline.set(seconds.and_then(deadline));
         let peers = start.await?;
-        let each = site
+        let each = ctx
             .project
             .services
             .keys()
             .filter(|_| self.wait)
             .map(|name| {
-                let goal = if is_one_shot(&site.project, name) {
+                let goal = if is_one_shot(&ctx.project, name) {
                     Goal::Completed
                 } else {
                     Goal::Well
                 };
-                site.await_service(name, goal, &peers)
+                ctx.await_service(name, goal, &peers)
             });
         try_join_all(each).await?;
-        // `--watch` goes on.
-        site.deadline.set(None);
+        // `--watch` continues without the deadline.
+        ctx.deadline.set(None);
         Ok(())
     }
 }
@@ -69,13 +70,16 @@ impl WaitFlags {
 enum Goal {
     Healthy,
     Completed,
-    /// Healthy if it has a check, else running; or ended with 0.
+    /// Healthy if the container has a health check and otherwise running, or exited with code 0.
     Well,
 }
 
-impl Site {
-    /// A wait that `--wait-timeout` ends. It cuts nothing else short, or a replacement would be left half done.
-    pub(super) async fn in_time<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
+impl ProjectContext {
+    /// Applies `--wait-timeout` to a wait. Nothing else may time out, or a replacement would be left half done.
+    pub(super) async fn with_deadline<T>(
+        &self,
+        wait: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let Some((end, seconds)) = self.deadline.get() else {
             return wait.await;
         };
@@ -83,7 +87,7 @@ impl Site {
         tokio::time::timeout_at(end, wait).await.map_err(late)?
     }
 
-    /// Until `judge` has something to say.
+    /// Waits until `judge` returns a result.
     pub(super) async fn until<T>(
         &self,
         peer: &Peer,
@@ -91,14 +95,16 @@ impl Site {
     ) -> Result<T> {
         let mut events: Option<Events> = None;
         loop {
-            let found = self.in_turn(look(&self.client, &peer.id)).await?;
+            let found = self
+                .limited(inspect_container(&self.client, &peer.id))
+                .await?;
             if let Some(verdict) = judge(&found.state.unwrap_or_default()) {
                 return verdict;
             }
             if let Some(events) = &mut events {
                 events.more().await?;
             } else {
-                // One more look follows, for what has happened in between.
+                // Inspect once more, in case the state changed before the subscription.
                 let mut filters = Filters::new();
                 filters.add("container", &peer.id);
                 events = Some(Events::open(&self.client, filters, None, None).await?);
@@ -106,7 +112,7 @@ impl Site {
         }
     }
 
-    /// Until the conditions of a service's `depends_on` are met, by those that this command is about.
+    /// Waits until a service's `depends_on` conditions are met. Only the services selected for this command count.
     pub(super) async fn await_dependencies(
         &self,
         service: &compose::Service,
@@ -148,13 +154,13 @@ impl Site {
                 let reached = self.until(peer, |state| {
                     if state.status == "restarting" && state.health.is_some() {
                         crashes.borrow_mut().insert(state.finished_at.clone());
-                        if crashes.borrow().len() <= CRASHES_FORGIVEN {
+                        if crashes.borrow().len() <= TOLERATED_CRASHES {
                             return None;
                         }
                     }
                     judge(service, peer, goal, state)
                 });
-                let reached = self.in_time(reached).await;
+                let reached = self.with_deadline(reached).await;
                 self.progress
                     .say(CONTAINER, &peer.name, reached.as_ref().unwrap_or(&"Error"));
                 reached
@@ -162,24 +168,25 @@ impl Site {
         try_join_all(each).await.map(drop)
     }
 
-    /// Until a new container is healthy, and whether it has a check at all. A restart is a failure here.
+    /// Waits until a new container is healthy, and returns whether it has a health check. A restart counts as a
+    /// failure.
     pub(super) async fn await_health(&self, peer: &Peer) -> Result<bool> {
         let judge = |state: &State| match (trouble(peer, state), &state.health) {
             (Some(err), _) => Some(Err(err)),
             (None, None) => Some(Ok(false)),
             (None, Some(health)) => (health.status == "healthy").then_some(Ok(true)),
         };
-        self.in_time(self.until(peer, judge)).await
+        self.with_deadline(self.until(peer, judge)).await
     }
 
-    /// Fails as soon as it does within this time.
+    /// Watches a container for this long, and fails as soon as the container does.
     pub(super) async fn observe_for(&self, peer: &Peer, time: Duration) -> Result<()> {
         let failure = self.until(peer, |state| trouble(peer, state).map(Err));
         tokio::time::timeout(time, failure).await.unwrap_or(Ok(()))
     }
 }
 
-/// The word for what it has reached.
+/// Returns the state to report once the container has reached the goal.
 fn judge(service: &str, peer: &Peer, goal: Goal, state: &State) -> Option<Result<&'static str>> {
     let failed = |why: String| Some(Err(Error::Failed(why)));
     match (goal, state.status.as_str(), state.exit_code) {
@@ -208,7 +215,7 @@ fn trouble(peer: &Peer, state: &State) -> Option<Error> {
         ("running", Some(health)) if health.status == "unhealthy" => {
             let last = health.log.iter().flatten().next_back();
             match last.and_then(|probe| probe.output.trim().lines().next_back()) {
-                Some(line) => format!("is unhealthy; its check says {line:?}"),
+                Some(line) => format!("is unhealthy; its health check reported {line:?}"),
                 None => "is unhealthy".to_owned(),
             }
         }

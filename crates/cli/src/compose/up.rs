@@ -1,10 +1,10 @@
-//! `up`, and its lesser forms `create` and `scale`.
+//! `up`, and its variants `create` and `scale`.
 
 use super::attached::{self, AttachFlags, Interrupts};
+use super::context::ProjectContext;
 use super::converge::Convergence;
 use super::images::ImageFlags;
 use super::ready::WaitFlags;
-use super::site::Site;
 use super::{ComposeArgs, Grace, Services};
 use crate::error::{Error, Result};
 use crate::project::Disk;
@@ -21,45 +21,45 @@ pub(super) struct CreateArgs {
     plan: bool,
     #[command(flatten)]
     images: ImageFlags,
-    /// Replace containers even if nothing has changed
+    /// Recreate containers even if nothing has changed
     #[arg(long, conflicts_with = "no_recreate")]
     force_recreate: bool,
-    /// Keep the containers that are there
+    /// Do not recreate containers that already exist
     #[arg(long)]
     no_recreate: bool,
-    /// Remove containers of services that the file does not have
+    /// Remove containers of services not defined in the Compose file
     #[arg(long)]
     remove_orphans: bool,
-    /// Take over the containers that another directory of this name has made
+    /// Take over the containers created from another directory with the same name
     #[arg(long)]
     adopt: bool,
-    /// So many containers of a service, whatever the file says
+    /// Scale SERVICE to N containers, overriding the Compose file
     #[arg(long, value_name = "SERVICE=N", value_parser = scale)]
     scale: Vec<(String, u64)>,
-    /// Ask nothing; nothing is asked anyway, since no volume is ever replaced
+    /// Assume "yes" to all prompts; has no effect, since volumes are never recreated
     #[arg(short = 'y', long = "yes")]
     _yes: bool,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct UpArgs {
-    /// Let the containers run in the background
+    /// Detached mode: run containers in the background
     #[arg(short, long)]
     detach: bool,
     #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     create: CreateArgs,
-    /// Leave out the services that these depend on
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
-    /// Replace the containers that these services depend on
+    /// Recreate the containers of dependencies
     #[arg(long, conflicts_with = "no_recreate")]
     always_recreate_deps: bool,
-    /// Only make the containers
+    /// Create the containers without starting them
     #[arg(long, conflicts_with = "wait")]
     no_start: bool,
-    /// Replace containers, and give them new anonymous volumes
+    /// Recreate containers with new anonymous volumes
     #[arg(short = 'V', long, conflicts_with = "no_recreate")]
     renew_anon_volumes: bool,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub(super) struct ScaleArgs {
     /// The services, each with its number of containers
     #[arg(required = true, value_name = "SERVICE=N", value_parser = scale)]
     scale: Vec<(String, u64)>,
-    /// Leave out the services that these depend on
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
 }
@@ -114,10 +114,10 @@ impl From<&ScaleArgs> for UpArgs {
     }
 }
 
-/// How a project is brought up, by whichever command.
+/// The options for bringing a project up, shared by several commands.
 #[derive(Default)]
 pub(super) struct Up {
-    pub(super) wishes: Wishes,
+    pub(super) options: Wishes,
     pub(super) images: ImageFlags,
     pub(super) grace: Grace,
     pub(super) renew_volumes: bool,
@@ -126,36 +126,36 @@ pub(super) struct Up {
 pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) -> Result<()> {
     let (create, names) = (&args.create, &args.create.services.names);
     let stays = !args.detach && !args.wait.wait && !args.no_start;
-    let mut site = Site::of_file(session, all, names).await?;
+    let mut ctx = ProjectContext::of_file(session, all, names).await?;
     for (name, count) in &create.scale {
-        site.project.service(name)?;
-        site.project
+        ctx.project.service(name)?;
+        ctx.project
             .services
             .entry(name.clone())
             .and_modify(|it| it.scale = Some(*count));
     }
-    site.project.select(names, !args.no_deps)?;
-    if site.project.services.is_empty() {
+    ctx.project.select(names, !args.no_deps)?;
+    if ctx.project.services.is_empty() {
         return Err(Error::usage(
             "no service selected: name one, or enable its profile with --profile",
         ));
     }
     if !all.all_resources {
-        site.drop_unused();
+        ctx.drop_unused();
     }
-    args.attach.check(&site, stays)?;
+    args.attach.check(&ctx, stays)?;
     let is_forced = |name: &&String| match names.is_empty() || names.contains(name) {
         true => create.force_recreate || args.renew_anon_volumes,
         false => args.always_recreate_deps,
     };
     let up = Up {
-        wishes: Wishes {
+        options: Wishes {
             named: names
                 .iter()
                 .chain(&args.attach.exit_code_from)
                 .cloned()
                 .collect(),
-            forced: site
+            forced: ctx
                 .project
                 .services
                 .keys()
@@ -164,7 +164,7 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
                 .collect(),
             no_recreate: create.no_recreate,
             no_start: args.no_start,
-            remove_orphans: create.remove_orphans || site.is_set("COMPOSE_REMOVE_ORPHANS"),
+            remove_orphans: create.remove_orphans || ctx.is_set("COMPOSE_REMOVE_ORPHANS"),
             adopt: create.adopt,
             keep_scale: false,
         },
@@ -172,22 +172,22 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
         grace: args.grace,
         renew_volumes: args.renew_anon_volumes,
     };
-    let templates = site.templates()?;
+    let templates = ctx.templates()?;
     if create.plan || all.dry_run {
         return session
             .console
-            .write(up.describe(&site, templates).await?.as_bytes());
+            .write(up.describe(&ctx, templates).await?.as_bytes());
     }
     let mut interrupts = Interrupts::listen()?;
-    let convergence = interrupts.unless(up.prepare(&site, templates)).await?;
-    let work = Box::pin(args.wait.after(&site, convergence.run()));
+    let convergence = interrupts.unless(up.prepare(&ctx, templates)).await?;
+    let work = Box::pin(args.wait.after(&ctx, convergence.run()));
     match stays {
         true => attached::stay(session, &convergence, &args.attach, names, interrupts, work).await,
         false => interrupts.unless(work).await,
     }
 }
 
-impl Site {
+impl ProjectContext {
     pub(super) fn templates(&self) -> Result<Templates> {
         let mut warnings = Vec::new();
         let templates = templates(&self.project, &Disk, &mut warnings)?;
@@ -197,7 +197,8 @@ impl Site {
         Ok(templates)
     }
 
-    /// Networks and volumes; a secret may be for the build of another service's base.
+    /// Drops unused networks and volumes. Secrets are kept, since the build of another service's base image may need
+    /// them.
     pub(super) fn drop_unused(&mut self) {
         let secrets = self.project.secrets.clone();
         self.project.drop_unused();
@@ -206,40 +207,44 @@ impl Site {
 }
 
 impl Up {
-    /// Gets the images of all enabled services, and plans for those of `templates`.
+    /// Pulls or builds the images of all enabled services, and plans the services in `templates`.
     pub(super) async fn prepare<'a>(
         &'a self,
-        site: &'a Site,
+        ctx: &'a ProjectContext,
         templates: Templates,
     ) -> Result<Convergence<'a>> {
-        // What would be refused is refused before minutes of building.
-        let mut convergence = self.look(site, templates).await?;
-        let needs = self.images.needs(site, &convergence.found.images)?;
+        // Plan first, so that errors are reported before minutes of building.
+        let mut convergence = self.survey(ctx, templates).await?;
+        let needs = self.images.needs(ctx, &convergence.found.images)?;
         if !needs.is_empty() {
-            Box::pin(self.images.provide(site, needs)).await?;
-            convergence = self.look(site, convergence.templates).await?;
+            Box::pin(self.images.provide(ctx, needs)).await?;
+            convergence = self.survey(ctx, convergence.templates).await?;
         }
         warn(&convergence);
         Ok(convergence)
     }
 
-    async fn describe(&self, site: &Site, templates: Templates) -> Result<String> {
-        let convergence = self.look(site, templates).await?;
-        let needs = self.images.needs(site, &convergence.found.images)?;
+    async fn describe(&self, ctx: &ProjectContext, templates: Templates) -> Result<String> {
+        let convergence = self.survey(ctx, templates).await?;
+        let needs = self.images.needs(ctx, &convergence.found.images)?;
         warn(&convergence);
         let images: String = needs.iter().map(|need| format!("{need}\n")).collect();
         Ok(format!("{images}{}", convergence.plan))
     }
 
-    async fn look<'a>(&'a self, site: &'a Site, templates: Templates) -> Result<Convergence<'a>> {
-        let (mut found, images) = tokio::try_join!(site.observe(&templates), site.images())?;
+    async fn survey<'a>(
+        &'a self,
+        ctx: &'a ProjectContext,
+        templates: Templates,
+    ) -> Result<Convergence<'a>> {
+        let (mut found, images) = tokio::try_join!(ctx.observe(&templates), ctx.images())?;
         found.images = images;
-        if !self.wishes.adopt {
-            site.check_directory(&found.containers)?;
+        if !self.options.adopt {
+            ctx.check_directory(&found.containers)?;
         }
-        let plan = plan(&site.project, &templates, &found, &self.wishes)?;
+        let plan = plan(&ctx.project, &templates, &found, &self.options)?;
         Ok(Convergence {
-            site,
+            ctx,
             up: self,
             templates,
             found,
@@ -250,16 +255,16 @@ impl Up {
 
 fn warn(
     Convergence {
-        site, plan, found, ..
+        ctx, plan, found, ..
     }: &Convergence<'_>,
 ) {
     for (name, volume) in found.volumes.iter().filter(|_| found.containers.is_empty()) {
-        if let Some(other) = site.other_owner(volume) {
-            site.progress.warn(format!("volume {name} has the data of {other}: for data of its own, give this project another name with -p"));
+        if let Some(other) = ctx.other_owner(volume) {
+            ctx.progress.warn(format!("volume {name} holds the data of {other}: to keep the data separate, give this project another name with -p"));
         }
     }
     plan.warnings
         .iter()
-        .for_each(|warning| site.progress.warn(warning));
-    site.warn_of_orphans(&plan.orphans);
+        .for_each(|warning| ctx.progress.warn(warning));
+    ctx.warn_of_orphans(&plan.orphans);
 }

@@ -3,7 +3,7 @@
 use super::detach::DetachFlag;
 use super::life::Waiting;
 use super::relay::Relay;
-use super::{given, look, on, path, terminal};
+use super::{given, inspect_container, on, path, terminal};
 use crate::client::{Client, Hijacked};
 use crate::console::Console;
 use crate::error::{Error, Result};
@@ -24,10 +24,10 @@ pub struct AttachArgs {
 /// How to attach.
 #[derive(Debug, Clone, Default, Args)]
 pub struct AttachFlags {
-    /// Only watch: send no input
+    /// Do not attach STDIN
     #[arg(long)]
     pub no_stdin: bool,
-    /// Pass signals such as that of Ctrl-C on to the container (default true)
+    /// Proxy received signals to the container (default true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub sig_proxy: Option<bool>,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub(super) async fn run(session: &mut Session, args: &AttachArgs) -> Result<i32>
     .await
 }
 
-/// Stays with a running container until it ends: its exit code, or 0 for who detaches.
+/// Attaches to a running container until it exits. Returns its exit code, or 0 if the user detaches.
 pub async fn attach(
     client: &Client,
     console: &mut Console,
@@ -56,9 +56,9 @@ pub async fn attach(
     flags: &AttachFlags,
 ) -> Result<i32> {
     let keys = flags.keys.parse()?;
-    // First, so that no end is missed.
+    // Start waiting first, so that the exit is not missed.
     let waiting = Waiting::begin(client, container, "next-exit").await?;
-    let found = look(client, container).await?;
+    let found = inspect_container(client, container).await?;
     let (state, config) = (
         found.state.unwrap_or_default(),
         found.config.unwrap_or_default(),
@@ -84,7 +84,7 @@ pub async fn attach(
     };
     terminal::check(relay.stdin, relay.tty)?;
     let connection = connect(&relay, [true, true], &flags.keys).await?;
-    // Programs that fill the screen draw it anew only when its size changes.
+    // Full-screen applications redraw only when the terminal size changes.
     let redraw = async {
         relay.resize(1).await;
         relay.resize(0).await;

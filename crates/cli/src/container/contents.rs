@@ -1,4 +1,4 @@
-//! A container's file system as a whole: `diff`, `export`, `commit`.
+//! Commands on a container's whole filesystem: `diff`, `export` and `commit`.
 
 use super::{given, path};
 use crate::error::{Error, Result};
@@ -23,7 +23,7 @@ pub struct ExportArgs {
     /// The container
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Write into this file, not to standard output
+    /// Write to a file instead of STDOUT
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -37,16 +37,16 @@ pub struct CommitArgs {
     /// The name of the new image
     #[arg(value_name = "REPOSITORY[:TAG]")]
     image: Option<String>,
-    /// Who made it
+    /// Author of the image
     #[arg(short, long, value_name = "NAME")]
     author: Option<String>,
-    /// Instructions of a Dockerfile to apply, e.g. 'ENV A=1'
+    /// Apply a Dockerfile instruction to the image, e.g. 'ENV A=1'
     #[arg(short, long, value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// A comment for the image's history
+    /// Commit message for the image's history
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
-    /// Pause the container meanwhile (default true)
+    /// Pause the container during the commit (default true)
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pause: Option<bool>,
 }

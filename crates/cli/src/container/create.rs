@@ -19,16 +19,16 @@ pub struct CreateArgs {
     /// The image, then the command to run in it and its arguments
     #[arg(value_name = "IMAGE", required = true, num_args = 1.., trailing_var_arg = true)]
     words: Vec<String>,
-    /// Name of the container (default: one that the daemon makes up)
+    /// Assign a name to the container (default: a generated name)
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// When to get the image from its registry: always, missing or never
+    /// When to pull the image: always, missing or never
     #[arg(long, value_name = "WHEN", default_value = "missing", value_parser = pull)]
     pull: Pull,
-    /// Do not show the progress of a pull
+    /// Suppress the pull output
     #[arg(short, long)]
     quiet: bool,
-    /// The image for this platform
+    /// Use the image for this platform
     #[arg(
         long,
         value_name = "OS/ARCHITECTURE",
@@ -36,7 +36,7 @@ pub struct CreateArgs {
         hide_env = true
     )]
     platform: Option<String>,
-    /// Write the container's ID into this new file
+    /// Write the container ID to a new file
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
     // `-h` is the host name here.
@@ -66,12 +66,12 @@ fn pull(text: &str) -> std::result::Result<Pull, String> {
 }
 
 impl CreateArgs {
-    /// What the daemon is asked for.
+    /// Builds the request to the daemon.
     pub(super) fn request(&self, session: &Session, detached: bool) -> Result<CreateRequest> {
         let (image, command) = first_and_rest(&self.words);
         Reference::parse(image).map_err(Error::Usage)?;
         let request = self.options.request(image, command, detached, &|text| {
-            session.console.complain(text)
+            session.console.line_err(text)
         });
         let mut request = request.map_err(|err| Error::BadFlag(err.to_string()))?;
         request.host_config.console_size = terminal::size().unwrap_or_default().map(u64::from);
@@ -88,7 +88,7 @@ pub(super) async fn run(session: &mut Session, args: &CreateArgs) -> Result<()> 
     session.console.line(id)
 }
 
-/// Makes the container: its ID.
+/// Creates the container and returns its ID.
 pub(super) async fn create(
     session: &mut Session,
     args: &CreateArgs,
@@ -100,7 +100,7 @@ pub(super) async fn create(
     let mut file = claim(path)?;
     let made = pull_and_create(session, args, request).await;
     let id = made.inspect_err(|_| {
-        // It would be in the way of the next attempt; why this one failed matters more than whether it goes.
+        // The file would block the next attempt. The original error matters more than a failure to remove it.
         let _ = std::fs::remove_file(path);
     })?;
     file.write_all(id.as_bytes()).map_err(Error::file(format!(
@@ -153,7 +153,7 @@ async fn pull_and_create(
             .post_json("/containers/create", &query, Some(request))
             .await
         {
-            // A network or another container may be what is missing.
+            // The missing object may also be a network or another container.
             Err(Error::Api {
                 status: 404,
                 message,
@@ -161,7 +161,7 @@ async fn pull_and_create(
                 if !args.quiet {
                     session
                         .console
-                        .complain(format!("Unable to find image '{image}' locally"));
+                        .line_err(format!("Unable to find image '{image}' locally"));
                 }
                 pull = Pull::Always;
             }
@@ -169,7 +169,7 @@ async fn pull_and_create(
         }
     };
     for warning in &made.warnings {
-        session.console.complain(format!("WARNING: {warning}"));
+        session.console.line_err(format!("WARNING: {warning}"));
     }
     Ok(made.id)
 }

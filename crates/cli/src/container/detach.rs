@@ -1,4 +1,4 @@
-//! The keys that leave a container's terminal and let it run on.
+//! The key sequence that detaches from a container and leaves it running.
 
 use crate::error::{Error, Result};
 use crate::registry::ConfigFile;
@@ -8,13 +8,13 @@ use notation::keys::DetachKeys;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DetachFlag {
-    /// Keys that leave the container running (default ctrl-p,ctrl-q)
+    /// Override the key sequence for detaching (default ctrl-p,ctrl-q)
     #[arg(long = "detach-keys", value_name = "KEYS")]
     pub(super) keys: Option<String>,
 }
 
 impl DetachFlag {
-    /// Without the flag, those of the user's `config.json` count. What is wrong with that file is said by commands that need it.
+    /// Falls back to the keys in the user's `config.json`. Errors in that file are left to the commands that need it.
     pub(crate) fn or_configured(&self, session: &Session) -> DetachFlag {
         let configured = || {
             let file = ConfigFile::read(session.config.as_deref()?).ok()?;

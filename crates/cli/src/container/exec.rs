@@ -12,7 +12,7 @@ use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecSt
 use clap::Args;
 use std::time::Duration;
 
-/// The exit code may be noted a moment after the output ends. The pauses between looks double up to this.
+/// The exit code may be recorded shortly after the output ends. The polling interval doubles up to this limit.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Flags of `exec`.
@@ -32,19 +32,19 @@ pub struct ExecArgs {
 /// How a command is run in a container.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ExecFlags {
-    /// Return at once and let it run
+    /// Detached mode: run the command in the background
     #[arg(short, long)]
     pub detach: bool,
-    /// Pass standard input on
+    /// Keep STDIN open
     #[arg(short, long)]
     pub interactive: bool,
-    /// Give the command a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     pub tty: bool,
-    /// User and group, as <name|uid>[:<group|gid>]
+    /// Username or UID (format: <name|uid>[:<group|gid>])
     #[arg(short, long, value_name = "USER")]
     pub(crate) user: Option<String>,
-    /// Working directory in the container
+    /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     pub(crate) workdir: Option<String>,
     /// Give the command all capabilities
@@ -72,7 +72,7 @@ pub(super) async fn run(session: &mut Session, args: &ExecArgs) -> Result<i32> {
     .await
 }
 
-/// Runs a command in a container: its exit code, or 0 for who detaches.
+/// Runs a command in a container. Returns its exit code, or 0 if the user detaches.
 pub async fn exec(
     client: &Client,
     console: &mut Console,
@@ -98,7 +98,7 @@ pub async fn exec(
         attach_stdout: !flags.detach,
         attach_stderr: !flags.detach,
         detach_keys: flags.keys.keys.clone().unwrap_or_default(),
-        env: flags.env.variables(|text| console.complain(text))?,
+        env: flags.env.variables(|text| console.line_err(text))?,
         working_dir: flags.workdir.clone().unwrap_or_default(),
         cmd: command.to_vec(),
     };
@@ -127,8 +127,8 @@ pub async fn exec(
         proxy: false,
     };
     let begin = async {
-        // Older daemons take no size with the start.
-        if !client.speaks("1.42").await? {
+        // Older daemons do not accept a console size in the start request.
+        if !client.supports_version("1.42").await? {
             relay.resize(0).await;
         }
         Ok(())
@@ -149,6 +149,6 @@ async fn code(client: &Client, exec: &str) -> Result<i32> {
         pause *= 2;
     }
     Err(Error::Transport(
-        "the command runs on in the container".to_owned(),
+        "the command is still running in the container".to_owned(),
     ))
 }

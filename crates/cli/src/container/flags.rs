@@ -1,4 +1,4 @@
-//! Flags that mean the same for a plain container and for those of a service.
+//! Flags shared by standalone containers and services.
 
 use crate::error::{Error, Result};
 use crate::parse::{env_file, flag, lists, mount};
@@ -11,22 +11,23 @@ use std::path::PathBuf;
 /// A process's environment.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct EnvFlags {
-    /// Environment variables, as NAME=VALUE; a name alone takes the value of this shell
+    /// Set environment variables (NAME=VALUE); a name alone uses the value from the environment
     #[arg(short = 'e', long, value_name = "VARIABLE", value_parser = lists::env)]
     pub env: Vec<String>,
-    /// Files of environment variables
+    /// Read in a file of environment variables
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<PathBuf>,
 }
 
 impl EnvFlags {
-    /// One value for each name; flags win over files. `tell` gets what files say otherwise than most people expect.
-    pub(crate) fn variables(&self, tell: impl Fn(&str)) -> Result<Vec<String>> {
+    /// Returns one value per name. Flags override files. Calls `warn` for lines in the files that are probably
+    /// mistakes.
+    pub(crate) fn variables(&self, warn: impl Fn(&str)) -> Result<Vec<String>> {
         let mut from_files = Vec::new();
         for path in &self.env_file {
             let file = env_file::read(path)?;
             from_files.extend(file.variables);
-            file.warnings.iter().for_each(|warning| tell(warning));
+            file.warnings.iter().for_each(|warning| warn(warning));
         }
         Ok(lists::merge_env(
             from_files.into_iter().chain(self.env.iter().cloned()),
@@ -34,27 +35,27 @@ impl EnvFlags {
     }
 }
 
-/// The lists that a container is made with; `service update` adds to them and takes from them by flags of its own.
+/// The list flags for creating a container. `service update` has its own flags to add and remove entries.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct SetupFlags {
     #[command(flatten)]
     pub env: EnvFlags,
-    /// Mounts, e.g. type=bind,source=/data,target=/data,readonly
+    /// Attach a filesystem mount, e.g. type=bind,source=/data,target=/data,readonly
     #[arg(long, value_name = "MOUNT", value_parser = mount::mount)]
     pub mount: Vec<Mount>,
-    /// Name servers
+    /// Set custom DNS servers
     #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
     pub dns: Vec<String>,
-    /// Options of the resolver
+    /// Set DNS options
     #[arg(long, alias = "dns-opt", value_name = "OPTION")]
     pub dns_option: Vec<String>,
-    /// Domains that the resolver searches
+    /// Set custom DNS search domains
     #[arg(long, value_name = "DOMAIN")]
     pub dns_search: Vec<String>,
-    /// Kernel parameters, as NAME=VALUE
+    /// Set sysctl options (NAME=VALUE)
     #[arg(long, value_name = "PARAMETER", value_parser = lists::key_value)]
     pub sysctl: Vec<(String, String)>,
-    /// Limits of processes, e.g. nofile=1024:2048
+    /// Set ulimits, e.g. nofile=1024:2048
     #[arg(long, value_name = "LIMIT", value_parser = lists::ulimit)]
     pub ulimit: Vec<Ulimit>,
 }
@@ -63,34 +64,34 @@ pub(crate) struct SetupFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
 pub(crate) struct ContainerFlags {
-    /// Working directory in the container
+    /// Working directory inside the container
     #[arg(short = 'w', long, value_name = "DIR")]
     pub workdir: Option<String>,
-    /// User and group, as <name|uid>[:<group|gid>]
+    /// Username or UID (format: <name|uid>[:<group|gid>])
     #[arg(short = 'u', long, value_name = "USER")]
     pub user: Option<String>,
-    /// Host name in the container
+    /// Container hostname
     #[arg(long, value_name = "NAME")]
     pub hostname: Option<String>,
-    /// Run an init process in the container
+    /// Run an init inside the container that forwards signals and reaps processes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub init: Option<bool>,
-    /// Give the container a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short = 't', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub tty: Option<bool>,
-    /// Mount the root file system read only
+    /// Mount the container's root filesystem as read only
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub read_only: Option<bool>,
-    /// Signal that asks the container to stop
+    /// Signal to stop the container
     #[arg(long, value_name = "SIGNAL")]
     pub stop_signal: Option<String>,
-    /// Add capabilities of Linux
+    /// Add Linux capabilities
     #[arg(long, value_name = "CAPABILITY")]
     pub cap_add: Vec<String>,
-    /// Drop capabilities of Linux
+    /// Drop Linux capabilities
     #[arg(long, value_name = "CAPABILITY")]
     pub cap_drop: Vec<String>,
-    /// Adjust the preference of the OOM killer, -1000 to 1000
+    /// Tune the host's OOM preferences (-1000 to 1000)
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub oom_score_adj: Option<i64>,
     /// Isolation technology: 'default' is the only one on Linux
@@ -102,31 +103,31 @@ pub(crate) struct ContainerFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Health")]
 pub(crate) struct HealthFlags {
-    /// Command that tells whether the container is healthy
+    /// Command to run to check health
     #[arg(long, value_name = "COMMAND")]
     pub health_cmd: Option<String>,
-    /// Time between probes
+    /// Time between running the check
     #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
     pub health_interval: Option<i64>,
-    /// Time that a probe may take
+    /// Maximum time to allow one check to run
     #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
     pub health_timeout: Option<i64>,
-    /// Failed probes in a row that make a container unhealthy
+    /// Consecutive failures needed to report unhealthy
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub health_retries: Option<i64>,
-    /// Time that a container has for its start
+    /// Start period for the container to initialize before failures count
     #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
     pub health_start_period: Option<i64>,
-    /// Time between probes during the start
+    /// Time between running the check during the start period
     #[arg(long, value_name = "DURATION", value_parser = parse_probe_duration)]
     pub health_start_interval: Option<i64>,
-    /// Do not use the image's own health check
+    /// Disable the image's HEALTHCHECK
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub no_healthcheck: Option<bool>,
 }
 
 impl HealthFlags {
-    /// Whether one of the durations was given, be it zero.
+    /// Returns whether any duration was given, even zero.
     pub(crate) fn has_times(&self) -> bool {
         self.health_interval.is_some()
             || self.health_timeout.is_some()

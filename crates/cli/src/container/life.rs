@@ -1,4 +1,4 @@
-//! What is done to containers as a whole: stop, restart, kill, pause, wait, remove, rename, update.
+//! Container lifecycle commands: stop, restart, kill, pause, wait, remove, rename and update.
 
 use super::options::ChangeableFlags;
 use super::{given, on, path};
@@ -11,10 +11,11 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use http::Method;
 
-/// Requests under way at once, as Docker's client has it: each stop may take its ten seconds, and needs a connection.
-const AT_ONCE: usize = 50;
+/// The maximum number of concurrent requests, as in Docker's client. Each stop may take ten seconds and needs a
+/// connection.
+const CONCURRENCY: usize = 50;
 
-/// One container or more.
+/// One or more containers.
 #[derive(Debug, Clone, Args)]
 pub struct Containers {
     /// The containers
@@ -27,10 +28,10 @@ pub struct Containers {
 pub struct StopArgs {
     #[command(flatten)]
     containers: Containers,
-    /// The signal that asks it to stop (default: the container's own, or TERM)
+    /// Signal to send to the container (default: its stop signal, or TERM)
     #[arg(short, long, value_name = "SIGNAL")]
     signal: Option<String>,
-    /// Seconds before it is killed, -1 for never (default: the container's own, or 10)
+    /// Seconds to wait before killing the container, -1 for no limit (default: its stop timeout, or 10)
     #[arg(short, long, alias = "time", value_name = "SECONDS")]
     timeout: Option<i64>,
 }
@@ -40,7 +41,7 @@ pub struct StopArgs {
 pub struct KillArgs {
     #[command(flatten)]
     containers: Containers,
-    /// The signal (default KILL)
+    /// Signal to send to the container (default KILL)
     #[arg(short, long, value_name = "SIGNAL")]
     signal: Option<String>,
 }
@@ -50,13 +51,13 @@ pub struct KillArgs {
 pub struct RmArgs {
     #[command(flatten)]
     containers: Containers,
-    /// Kill those that run
+    /// Force the removal of a running container (uses SIGKILL)
     #[arg(short, long)]
     force: bool,
-    /// Remove their anonymous volumes too
+    /// Remove anonymous volumes associated with the container
     #[arg(short, long)]
     volumes: bool,
-    /// Remove the link of this name, not the container
+    /// Remove the specified link instead of the container
     #[arg(short, long)]
     link: bool,
 }
@@ -67,7 +68,7 @@ pub struct RenameArgs {
     /// The container
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Its new name
+    /// The new name
     #[arg(value_name = "NEW_NAME")]
     name: String,
 }
@@ -81,7 +82,7 @@ pub struct UpdateArgs {
     flags: ChangeableFlags,
 }
 
-/// Does something to all at once, and tells of each in their order. `act` gives the line to print, if any.
+/// Runs `act` for all containers concurrently, and prints the lines that it returns in the order given.
 async fn all(
     session: &mut Session,
     containers: &Containers,
@@ -90,18 +91,18 @@ async fn all(
     let Session {
         client, console, ..
     } = session;
-    // Once, not by each; and that there is no daemon is said once.
+    // Negotiate the version once, which also reports a missing daemon only once.
     client.version().await?;
     let mut results = stream::iter(&containers.names)
         .map(|name| act(client, name))
-        .buffered(AT_ONCE);
+        .buffered(CONCURRENCY);
     let mut outcome = Ok(());
     while let Some(result) = results.next().await {
         match result {
             Ok(Some(line)) => outcome = outcome.and(console.line(line)),
             Ok(None) => {}
             Err(err) => {
-                console.complain(err.to_string());
+                console.line_err(err.to_string());
                 outcome = Err(Error::Silent);
             }
         }
@@ -109,14 +110,14 @@ async fn all(
     outcome
 }
 
-pub(super) async fn order(
+pub(super) async fn post_action(
     session: &mut Session,
     containers: &Containers,
     verb: &str,
     query: Query<'_>,
 ) -> Result<()> {
     all(session, containers, async |client, name| {
-        client.order(&path(name, verb)?, query).await?;
+        client.post_action(&path(name, verb)?, query).await?;
         Ok(Some(name.to_owned()))
     })
     .await
@@ -128,12 +129,12 @@ pub(super) async fn stop(session: &mut Session, args: &StopArgs, verb: &str) -> 
         ("signal", args.signal.as_deref()),
         ("t", timeout.as_deref()),
     ]);
-    order(session, &args.containers, verb, &query).await
+    post_action(session, &args.containers, verb, &query).await
 }
 
 pub(super) async fn kill(session: &mut Session, args: &KillArgs) -> Result<()> {
     let query = given([("signal", args.signal.as_deref())]);
-    order(session, &args.containers, "/kill", &query).await
+    post_action(session, &args.containers, "/kill", &query).await
 }
 
 pub(super) async fn remove(session: &mut Session, args: &RmArgs) -> Result<()> {
@@ -142,13 +143,13 @@ pub(super) async fn remove(session: &mut Session, args: &RmArgs) -> Result<()> {
         ("v", on(args.volumes)),
         ("link", on(args.link)),
     ]);
-    let tell = session.console.teller();
+    let warn = session.console.notifier();
     all(session, &args.containers, async |client, name| match client
         .delete(&path(name, "")?, &query)
         .await
     {
         Err(err) if args.force && err.is_not_found() => {
-            tell(&err.to_string());
+            warn(&err.to_string());
             Ok(None)
         }
         done => done.map(|_| Some(name.to_owned())),
@@ -159,7 +160,7 @@ pub(super) async fn remove(session: &mut Session, args: &RmArgs) -> Result<()> {
 pub(super) async fn rename(session: &mut Session, args: &RenameArgs) -> Result<()> {
     session
         .client
-        .order(
+        .post_action(
             &path(&args.container, "/rename")?,
             &[("name", args.name.trim())],
         )
@@ -174,13 +175,13 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     }
     let mut change = HostConfig::default();
     args.flags.apply(&mut change);
-    let tell = session.console.teller();
+    let warn = session.console.notifier();
     all(session, &args.containers, async |client, name| {
         let answer: UpdateResponse = client
             .post_json(&path(name, "/update")?, &[], Some(&change))
             .await?;
         for warning in &answer.warnings {
-            tell(&format!("WARNING: {warning}"));
+            warn(&format!("WARNING: {warning}"));
         }
         Ok(Some(name.to_owned()))
     })
@@ -198,7 +199,7 @@ pub(super) async fn wait(session: &mut Session, containers: &Containers) -> Resu
     .await
 }
 
-/// A wait that the daemon knows of.
+/// A wait request that the daemon has registered.
 pub(crate) struct Waiting(Download);
 
 impl Waiting {
@@ -219,8 +220,9 @@ impl Waiting {
         while let Some(bytes) = self.0.next().await? {
             answer.extend(bytes);
         }
-        serde_json::from_slice(&answer)
-            .map_err(|_| Error::Transport("it did not tell how the container ended".to_owned()))
+        serde_json::from_slice(&answer).map_err(|_| {
+            Error::Transport("it did not report the container's exit status".to_owned())
+        })
     }
 
     /// The container's exit code.

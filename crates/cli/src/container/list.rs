@@ -43,22 +43,22 @@ const SIZE_DIGITS: usize = 3;
 /// Flags of `container ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Show those that do not run, too
+    /// Show all containers (default shows just running)
     #[arg(short, long)]
     pub all: bool,
-    /// Only those that match, as id=, name=, label=, status=, ancestor=, is-task= ...
+    /// Filter by id=, name=, label=, status=, ancestor=, is-task= ...
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Only the last ones, running or not
+    /// Show the N last created containers (includes all states)
     #[arg(short = 'n', long, value_name = "N", allow_negative_numbers = true)]
     pub last: Option<i64>,
-    /// Only the last one, running or not
+    /// Show the latest created container (includes all states)
     #[arg(short, long)]
     pub latest: bool,
-    /// Do not shorten anything
+    /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
-    /// Show sizes
+    /// Display total file sizes
     #[arg(short, long)]
     pub size: bool,
     #[command(flatten)]
@@ -178,7 +178,7 @@ pub(crate) fn container_row(container: &Summary, no_trunc: bool, now: Timestamp)
                 .names
                 .iter()
                 .map(|name| name.trim_start_matches('/'))
-                // Those with a slash are what links call it.
+                // Names with a slash are link aliases.
                 .filter(|name| no_trunc || !name.contains('/'))
                 .collect::<Vec<_>>()
                 .join(",")

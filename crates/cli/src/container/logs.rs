@@ -1,7 +1,7 @@
 //! `logs`.
 
 use super::relay::Output;
-use super::{given, look, on, path};
+use super::{given, inspect_container, on, path};
 use crate::console::while_read;
 use crate::error::Result;
 use crate::session::Session;
@@ -14,28 +14,28 @@ pub struct LogsArgs {
     /// The container
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Go on as it writes, until it ends
+    /// Follow log output until the container exits
     #[arg(short, long)]
     follow: bool,
-    /// Begin here: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     since: Option<String>,
-    /// End here
+    /// Show entries before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     until: Option<String>,
-    /// Only so many lines from the end
+    /// Number of lines to show from the end of the logs
     #[arg(short = 'n', long, value_name = "N", default_value = "all")]
     tail: String,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
-    /// Show the labels and variables that --log-opt named
+    /// Show the labels and environment variables selected with --log-opt
     #[arg(long)]
     details: bool,
 }
 
 pub(super) async fn run(session: &mut Session, args: &LogsArgs) -> Result<()> {
-    let found = look(&session.client, &args.container).await?;
+    let found = inspect_container(&session.client, &args.container).await?;
     let query = given([
         ("stdout", on(true)),
         ("stderr", on(true)),

@@ -1,4 +1,4 @@
-//! `container`: what runs on this host.
+//! `container`: the containers on this host.
 
 pub mod attach;
 mod contents;
@@ -23,7 +23,7 @@ pub(crate) use life::Waiting;
 pub(crate) use list::{HEADINGS, container_row};
 pub use list::{ListArgs, list};
 pub(crate) use options::volume;
-pub(crate) use ports::place;
+pub(crate) use ports::socket_address;
 pub(crate) use relay::Output;
 pub(crate) use start::Attached;
 
@@ -35,73 +35,73 @@ use crate::system::prune;
 use api_types::container::Container;
 use clap::{Args, Subcommand};
 
-/// The verbs of containers.
+/// The subcommands for containers.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ContainerCommand {
     /// List containers
     #[command(visible_aliases = ["list", "ps"])]
     Ls(ListArgs),
-    /// Show all details of containers
+    /// Display detailed information on one or more containers
     Inspect(InspectArgs),
-    /// Remove all containers that have stopped
+    /// Remove all stopped containers
     Prune(prune::PruneFlags),
-    /// The others
+    /// The commands that also exist at the top level
     #[command(flatten)]
     Verb(Verb),
 }
 
-// No doc comment: clap would take it for the description of the command that these are put into.
+// No doc comment: clap would use it as the description of the parent command.
 #[expect(
     missing_docs,
     reason = "the verbs that work with and without `container` before them"
 )]
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// Make a container of an image and run it
+    /// Create and run a new container from an image
     Run(Box<start::RunArgs>),
-    /// Make a container without starting it
+    /// Create a new container
     #[command(override_usage = "starling create [OPTIONS] IMAGE [COMMAND] [ARG...]")]
     Create(Box<create::CreateArgs>),
-    /// Start containers
+    /// Start one or more stopped containers
     Start(start::StartArgs),
-    /// Stop containers: a signal first, killed after a time
+    /// Stop one or more running containers
     Stop(life::StopArgs),
-    /// Stop containers and start them again
+    /// Restart one or more containers
     Restart(life::StopArgs),
-    /// Send a signal to containers
+    /// Kill or signal one or more running containers
     Kill(life::KillArgs),
-    /// Freeze all processes of containers
+    /// Pause all processes within one or more containers
     Pause(life::Containers),
-    /// Let paused containers go on
+    /// Unpause all processes within one or more containers
     Unpause(life::Containers),
-    /// Wait until containers stop, and print their exit codes
+    /// Block until one or more containers stop, then print their exit codes
     Wait(life::Containers),
-    /// Remove containers
+    /// Remove one or more containers
     #[command(alias = "remove")]
     Rm(life::RmArgs),
-    /// Give a container another name
+    /// Rename a container
     Rename(life::RenameArgs),
-    /// Change the limits and the restart policy of containers
+    /// Update the resource limits and restart policy of one or more containers
     Update(Box<life::UpdateArgs>),
-    /// Connect this terminal to a running container
+    /// Attach local standard input, output, and error streams to a running container
     Attach(attach::AttachArgs),
-    /// Run a command in a running container
+    /// Execute a command in a running container
     Exec(exec::ExecArgs),
-    /// Show what a container wrote
+    /// Fetch the logs of a container
     Logs(logs::LogsArgs),
-    /// Show the processes of a container
+    /// Display the running processes of a container
     Top(top::TopArgs),
-    /// Show what containers use of processors, memory, network and disks
+    /// Display a live stream of container resource usage statistics
     Stats(stats::StatsArgs),
     /// Show the files that a container added (A), changed (C) or deleted (D)
     Diff(contents::DiffArgs),
-    /// Copy files into a container or out of it
+    /// Copy files/folders between a container and the local filesystem
     Cp(copy::CopyArgs),
-    /// Write a container's file system as a tar archive
+    /// Export a container's filesystem as a tar archive
     Export(contents::ExportArgs),
-    /// Make an image of a container
+    /// Create a new image from a container's changes
     Commit(contents::CommitArgs),
-    /// Show where a container's ports are published
+    /// List port mappings or a specific mapping for the container
     Port(ports::PortArgs),
 }
 
@@ -111,14 +111,14 @@ pub struct InspectArgs {
     /// The containers
     #[arg(required = true, value_name = "CONTAINER")]
     pub containers: Vec<String>,
-    /// Show sizes
+    /// Display total file sizes
     #[arg(short, long)]
     pub size: bool,
     #[command(flatten)]
     pub(crate) format: InspectFormat,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &ContainerCommand) -> Result<()> {
     match command {
         ContainerCommand::Ls(args) => list(session, args).await,
@@ -134,8 +134,8 @@ pub async fn run(session: &mut Session, command: &ContainerCommand) -> Result<()
 }
 
 pub(crate) async fn run_verb(session: &mut Session, verb: &Verb) -> Result<()> {
-    // Standard error may be the container's, and a stop takes its time by design.
-    session.client.be_silent();
+    // Stderr may carry the container's output, and a stop is slow by design.
+    session.client.disable_slow_notices();
     match verb {
         Verb::Run(args) => exit(start::run(session, args).await),
         Verb::Create(args) => create::run(session, args).await,
@@ -143,8 +143,8 @@ pub(crate) async fn run_verb(session: &mut Session, verb: &Verb) -> Result<()> {
         Verb::Stop(args) => life::stop(session, args, "/stop").await,
         Verb::Restart(args) => life::stop(session, args, "/restart").await,
         Verb::Kill(args) => life::kill(session, args).await,
-        Verb::Pause(args) => life::order(session, args, "/pause", &[]).await,
-        Verb::Unpause(args) => life::order(session, args, "/unpause", &[]).await,
+        Verb::Pause(args) => life::post_action(session, args, "/pause", &[]).await,
+        Verb::Unpause(args) => life::post_action(session, args, "/unpause", &[]).await,
         Verb::Wait(args) => life::wait(session, args).await,
         Verb::Rm(args) => life::remove(session, args).await,
         Verb::Rename(args) => life::rename(session, args).await,
@@ -162,7 +162,7 @@ pub(crate) async fn run_verb(session: &mut Session, verb: &Verb) -> Result<()> {
     }
 }
 
-/// Ends the command with a process's exit code.
+/// Converts a process's exit code into the command's result.
 pub fn exit(code: i32) -> Result<()> {
     match code {
         0 => Ok(()),
@@ -183,15 +183,15 @@ pub(crate) async fn inspect_one(
 }
 
 pub(crate) fn path(container: &str, rest: &str) -> Result<String> {
-    // `inspect` shows names with a slash before them, and scripts pass them on.
+    // `inspect` shows names with a leading slash, and scripts pass them on.
     object("/containers", container.trim_start_matches('/'), rest)
 }
 
-pub(crate) async fn look(client: &Client, container: &str) -> Result<Container> {
+pub(crate) async fn inspect_container(client: &Client, container: &str) -> Result<Container> {
     client.get(&path(container, "/json")?, &[]).await
 }
 
-/// The parameters of a query that have a value.
+/// Returns the query parameters that have a value.
 pub(crate) fn given<'a, const N: usize>(
     all: [(&'a str, Option<&'a str>); N],
 ) -> Vec<(&'a str, &'a str)> {
@@ -204,7 +204,8 @@ pub(crate) fn on(flag: bool) -> Option<&'static str> {
     flag.then_some("1")
 }
 
-/// The container or image, and the words behind it. They are one argument to clap, so that no flag is looked for behind the first.
+/// Splits off the container or image from the words after it. Clap sees them as one argument, so that it parses no
+/// flags after the first.
 pub(crate) fn first_and_rest(words: &[String]) -> (&str, &[String]) {
     words
         .split_first()

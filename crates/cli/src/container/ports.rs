@@ -1,6 +1,6 @@
-//! Published ports for people: `port`, and the column of `ps`.
+//! Formats published ports for `port` and the PORTS column of `ps`.
 
-use super::look;
+use super::inspect_container;
 use crate::error::{Error, Result};
 use crate::listing::natural_order;
 use crate::session::Session;
@@ -13,20 +13,22 @@ pub struct PortArgs {
     /// The container
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Only this port of it
+    /// Show only this container port
     #[arg(value_name = "PRIVATE_PORT[/PROTO]")]
     port: Option<String>,
 }
 
 pub(super) async fn run(session: &mut Session, args: &PortArgs) -> Result<()> {
-    let found = look(&session.client, &args.container).await?;
+    let found = inspect_container(&session.client, &args.container).await?;
     let mut lines = Vec::new();
     for (port, bindings) in found.network_settings.unwrap_or_default().ports {
         for binding in bindings.unwrap_or_default() {
-            let place = place(&binding.host_ip, &binding.host_port);
+            let socket_address = socket_address(&binding.host_ip, &binding.host_port);
             match &args.port {
-                None => lines.push(format!("{port} -> {place}")),
-                Some(only) if port == *only || port == format!("{only}/tcp") => lines.push(place),
+                None => lines.push(format!("{port} -> {socket_address}")),
+                Some(only) if port == *only || port == format!("{only}/tcp") => {
+                    lines.push(socket_address)
+                }
                 Some(_) => {}
             }
         }
@@ -41,14 +43,15 @@ pub(super) async fn run(session: &mut Session, args: &PortArgs) -> Result<()> {
     lines.iter().try_for_each(|line| session.console.line(line))
 }
 
-pub(crate) fn place(address: &str, port: &str) -> String {
+pub(crate) fn socket_address(address: &str, port: &str) -> String {
     match address.contains(':') {
         true => format!("[{address}]:{port}"),
         false => format!("{address}:{port}"),
     }
 }
 
-/// Neighbours that have the same number outside, or none, are a range; the others come last.
+/// Formats the PORTS column. Consecutive ports that are unpublished or published under the same number form a range.
+/// The others come last.
 pub(super) fn column(ports: &[Port]) -> String {
     let moved = |port: &Port| !port.ip.is_empty() && port.public_port != port.private_port;
     let mut ports: Vec<&Port> = ports.iter().collect();
@@ -69,8 +72,8 @@ pub(super) fn column(ports: &[Port]) -> String {
         };
         let outside = match first.ip.as_str() {
             "" => String::new(),
-            ip if moved(first) => place(ip, &first.public_port.to_string()) + "->",
-            ip => place(ip, &inside) + "->",
+            ip if moved(first) => socket_address(ip, &first.public_port.to_string()) + "->",
+            ip => socket_address(ip, &inside) + "->",
         };
         format!("{outside}{inside}/{}", first.kind)
     };

@@ -1,4 +1,4 @@
-//! Between this process and one in a container: input, output, signals, and the size of the terminal.
+//! Relays input, output, signals and the terminal size between this process and a process in a container.
 
 use super::terminal::{self, Raw};
 use crate::client::{Client, FrameDecoder, Hijacked, Stream};
@@ -14,28 +14,28 @@ use std::io::ErrorKind;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::signal::unix::{self, SignalKind};
 
-/// Bytes moved at a time: what a pipe holds.
+/// The number of bytes copied at a time: the capacity of a pipe.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Shells report the end by a signal as this plus its number.
+/// Shells report death by a signal as this value plus the signal number.
 const SIGNALLED: i32 = 128;
-/// What people and supervisors send to a program, and would end this one.
+/// The signals that users and process managers send, and that would terminate this process.
 const ENDING: [Signal; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 
-/// How to stand between the two.
+/// The settings of a relay.
 pub(super) struct Relay<'a> {
     pub(super) client: &'a Client,
     /// `/containers/ID` or `/exec/ID`.
     pub(super) path: String,
     pub(super) tty: bool,
     pub(super) stdin: bool,
-    /// Without it, the end of the input is the end.
+    /// Whether output is attached. If not, the relay stops at the end of the input.
     pub(super) output: bool,
-    /// Signals are for the container.
+    /// Whether signals are forwarded to the container.
     pub(super) proxy: bool,
 }
 
 impl Relay<'_> {
-    /// Does `begin`, relays until the output ends, and lets `end` tell the exit code; 0 for who detaches.
+    /// Runs `begin`, relays until the output ends, and returns the exit code from `end`, or 0 if the user detaches.
     pub(super) async fn run(
         &self,
         console: &mut Console,
@@ -44,7 +44,7 @@ impl Relay<'_> {
         begin: impl Future<Output = Result<()>>,
         end: impl Future<Output = Result<i32>>,
     ) -> Result<i32> {
-        // Before the start: a signal in between would leave the container behind, or the terminal raw.
+        // Listen before the start: a signal in between would leave the container running or the terminal in raw mode.
         let signals = self.listen()?;
         begin.await?;
         let _raw = (self.tty && self.stdin).then(Raw::enter);
@@ -72,7 +72,7 @@ impl Relay<'_> {
         ending.chain([SIGWINCH]).map(one).collect()
     }
 
-    /// Returns with a signal that is meant for this process.
+    /// Forwards signals, and returns the first one that this process must handle itself.
     async fn pass_signals(&self, mut signals: Vec<(Signal, unix::Signal)>) -> Signal {
         loop {
             let each = signals
@@ -85,10 +85,10 @@ impl Relay<'_> {
                     let query = [("signal", signal.as_str())];
                     match self
                         .client
-                        .order(&format!("{}/kill", self.path), &query)
+                        .post_action(&format!("{}/kill", self.path), &query)
                         .await
                     {
-                        // The container has just ended; its code is on the way.
+                        // The container has just exited, and its exit code will follow.
                         Ok(())
                         | Err(Error::Api {
                             status: 404 | 409, ..
@@ -101,20 +101,20 @@ impl Relay<'_> {
         }
     }
 
-    /// Makes the other terminal as large as ours, and `more`.
+    /// Resizes the container's TTY to the local terminal's size plus `more`.
     pub(super) async fn resize(&self, more: u32) {
         if let Some(size) = terminal::size().filter(|_| self.tty) {
             let [rows, columns] = size.map(|cells| (cells + more).to_string());
             let query = [("h", rows.as_str()), ("w", columns.as_str())];
-            // A process that has ended needs no size.
+            // The error is ignored, since the process may have exited.
             let _ = self
                 .client
-                .order(&format!("{}/resize", self.path), &query)
+                .post_action(&format!("{}/resize", self.path), &query)
                 .await;
         }
     }
 
-    /// Returns only when the user is done with the process.
+    /// Forwards stdin. Returns only when the user detaches, or at the end of the input if no output is attached.
     async fn feed(&self, mut to: impl AsyncWrite + Unpin, mut keys: DetachKeys) -> Result<()> {
         if !self.stdin {
             return pending().await;
@@ -126,13 +126,13 @@ impl Relay<'_> {
                 .read(&mut buffer)
                 .await
                 .map_err(Error::file("cannot read standard input"))?;
-            // Keeping the keys from the container is the daemon's part.
+            // The daemon is responsible for keeping the detach keys from the container.
             let detached = self
                 .tty
                 .then(|| keys.find(&buffer[..read], &mut Vec::new()))
                 .flatten();
             let typed = &buffer[..detached.unwrap_or(read)];
-            // A process need not read all of its input; what became of it, the output tells.
+            // A process need not read all its input. Its output shows whether it has exited.
             let sent = to.write_all(typed).await.is_ok() && to.flush().await.is_ok();
             if detached.is_some() {
                 return Ok(());
@@ -153,7 +153,7 @@ async fn show(console: &mut Console, mut from: impl AsyncRead + Unpin, tty: bool
         match from.read_buf(&mut buffer).await {
             Ok(0) => return output.finish(),
             Ok(_) => output.write(console, &buffer)?,
-            // So ends a connection whose input was not read to its end, and TLS without a farewell.
+            // This is how a connection closes if its input was not fully read, or if TLS sends no close_notify.
             Err(err)
                 if matches!(
                     err.kind(),
@@ -167,7 +167,7 @@ async fn show(console: &mut Console, mut from: impl AsyncRead + Unpin, tty: bool
     }
 }
 
-/// A process's output: in frames, unless it has a terminal.
+/// A process's output, which is framed unless the process has a TTY.
 pub(crate) struct Output(Option<FrameDecoder>);
 
 impl Output {
@@ -179,7 +179,7 @@ impl Output {
         let Some(decoder) = &mut self.0 else {
             return console.write(bytes);
         };
-        // One write for many lines.
+        // Write consecutive frames of a stream in one call.
         for frames in decoder.push(bytes)?.chunk_by(|a, b| a.stream == b.stream) {
             let pieces: Vec<&[u8]> = frames.iter().map(|frame| frame.bytes.as_slice()).collect();
             let bytes = pieces.concat();
@@ -199,7 +199,7 @@ impl Output {
     }
 
     pub(super) fn finish(self) -> Result<()> {
-        if self.0.is_some_and(|decoder| decoder.is_torn()) {
+        if self.0.is_some_and(|decoder| decoder.has_partial_frame()) {
             return Err(Error::Transport("the output was cut off".to_owned()));
         }
         Ok(())

@@ -4,7 +4,7 @@ use super::create::{CreateArgs, create};
 use super::detach::DetachFlag;
 use super::life::Waiting;
 use super::relay::Relay;
-use super::{attach, exit, look, path, terminal};
+use super::{attach, exit, inspect_container, path, terminal};
 use crate::error::{Error, Result};
 use crate::parse::flag;
 use crate::session::Session;
@@ -13,24 +13,24 @@ use api_types::container::Config;
 use clap::Args;
 use std::time::Duration;
 
-/// Exit codes of `run` that are not the container's: Docker's, the last two as shells have them.
+/// Docker's exit codes for `run` when the container did not start. The last two match those of shells.
 const NOT_RUN: i32 = 125;
 const NOT_EXECUTABLE: i32 = 126;
 const NOT_FOUND: i32 = 127;
-/// How long a failed start waits for the removal that frees the name; a start that was merely refused removes nothing.
+/// How long a failed start waits for auto-removal to free the name. A start that was merely rejected removes nothing.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Flags of `run`.
 #[derive(Debug, Clone, Args)]
 #[command(
     override_usage = "starling run [OPTIONS] IMAGE [COMMAND] [ARG...]",
-    after_help = "Examples:\n  starling run --rm -it busybox sh\n  starling run -d --name web -p 8080:80 -v ./site:/srv:ro nginx\n\nThe exit code is the container's; 125 when it could not be made or started, 126 when its command cannot be executed, 127 when that is not found."
+    after_help = "Examples:\n  starling run --rm -it busybox sh\n  starling run -d --name web -p 8080:80 -v ./site:/srv:ro nginx\n\nThe exit code is the container's; 125 when it could not be created or started, 126 when its command cannot be executed, 127 when the command is not found."
 )]
 pub struct RunArgs {
-    /// Print the container's ID and let it run in the background
+    /// Run the container in the background and print its ID
     #[arg(short, long)]
     detach: bool,
-    /// Pass signals such as that of Ctrl-C on to the container (default true)
+    /// Proxy received signals to the container (default true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     sig_proxy: Option<bool>,
     #[command(flatten)]
@@ -45,17 +45,17 @@ pub struct StartArgs {
     /// The containers
     #[arg(required = true, value_name = "CONTAINER")]
     containers: Vec<String>,
-    /// Show its output, pass signals on, and exit with its code
+    /// Attach STDOUT/STDERR, forward signals, and exit with the container's exit code
     #[arg(short, long)]
     attach: bool,
-    /// As --attach, and pass standard input on
+    /// Like --attach, and also attach STDIN
     #[arg(short, long)]
     interactive: bool,
     #[command(flatten)]
     keys: DetachFlag,
 }
 
-/// The code to exit with.
+/// Runs `run` and returns the exit code.
 pub(super) async fn run(session: &mut Session, args: &RunArgs) -> i32 {
     let err = match create_and_start(session, args).await {
         Ok(code) => return code,
@@ -64,7 +64,7 @@ pub(super) async fn run(session: &mut Session, args: &RunArgs) -> i32 {
     };
     session
         .console
-        .complain(format!("{}: {err}", program::name()));
+        .line_err(format!("{}: {err}", program::name()));
     let Error::Api { message, .. } = err else {
         return NOT_RUN;
     };
@@ -81,7 +81,7 @@ async fn create_and_start(session: &mut Session, args: &RunArgs) -> Result<i32> 
     let config = &request.config;
     let keys = args.keys.or_configured(session);
     if let Err(err) = terminal::check(config.attach_stdin, config.tty).and(keys.parse()) {
-        session.console.complain(err.to_string());
+        session.console.line_err(err.to_string());
         return Ok(FAILURE);
     }
     let id = create(session, &args.create, &request).await?;
@@ -91,7 +91,7 @@ async fn create_and_start(session: &mut Session, args: &RunArgs) -> Result<i32> 
     if args.detach {
         return session
             .client
-            .order(&path(&id, "/start")?, &[])
+            .post_action(&path(&id, "/start")?, &[])
             .await
             .map(|()| 0);
     }
@@ -106,9 +106,12 @@ async fn create_and_start(session: &mut Session, args: &RunArgs) -> Result<i32> 
 
 pub(super) async fn start(session: &mut Session, args: &StartArgs) -> Result<()> {
     if !args.attach && !args.interactive {
-        // In their order: one may need the network of another.
+        // Start them in order, since one may use the network of another.
         let one = async |session: &mut Session, name: &str| {
-            session.client.order(&path(name, "/start")?, &[]).await?;
+            session
+                .client
+                .post_action(&path(name, "/start")?, &[])
+                .await?;
             Ok(name.to_owned())
         };
         return session.each(&args.containers, one).await;
@@ -118,7 +121,7 @@ pub(super) async fn start(session: &mut Session, args: &StartArgs) -> Result<()>
             "you cannot start and attach multiple containers at once",
         ));
     };
-    let found = look(&session.client, container).await?;
+    let found = inspect_container(&session.client, container).await?;
     let mut config = found.config.unwrap_or_default();
     config.attach_stdin = args.interactive && config.open_stdin;
     (config.attach_stdout, config.attach_stderr) = (true, true);
@@ -131,11 +134,11 @@ pub(super) async fn start(session: &mut Session, args: &StartArgs) -> Result<()>
     exit(attached.start(session, &found.id).await?)
 }
 
-/// A start that stays with the container.
+/// The settings for starting a container attached.
 pub(crate) struct Attached<'a> {
     pub(crate) config: &'a Config,
     pub(crate) keys: DetachFlag,
-    /// The daemon removes it at its end.
+    /// Whether the daemon removes the container when it exits.
     pub(crate) removed: bool,
     pub(crate) proxy: bool,
 }
@@ -153,7 +156,7 @@ impl Attached<'_> {
             output: outputs.contains(&true),
             proxy: self.proxy,
         };
-        // Both before the start, or the output and the end of a quick container are missed.
+        // Attach and wait before the start, or the output and exit of a short-lived container are missed.
         let condition = if self.removed { "removed" } else { "next-exit" };
         let (connection, waiting) = tokio::try_join!(
             attach::connect(&relay, outputs, &self.keys),
@@ -161,7 +164,7 @@ impl Attached<'_> {
         )?;
         let mut started = false;
         let begin = async {
-            client.order(&path(id, "/start")?, &[]).await?;
+            client.post_action(&path(id, "/start")?, &[]).await?;
             started = true;
             relay.resize(0).await;
             Ok(())

@@ -1,4 +1,5 @@
-//! `stats`. It asks for single samples and compares them itself: a stream for each of 500 containers would need as many connections.
+//! `stats`. Requests single samples and compares them in the client, since streams for 500 containers would need 500
+//! connections.
 
 use super::{given, on, path};
 use crate::client::Client;
@@ -15,10 +16,10 @@ use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Between two samples. The kernel counts the host's time in hundredths of a second: less would be coarse.
+/// The time between two samples. The kernel counts host CPU time in hundredths of a second, so less would be imprecise.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Samples asked for at once; they may come from other hosts.
-const AT_ONCE: usize = 16;
+/// The number of samples requested concurrently. They may come from other hosts.
+const CONCURRENCY: usize = 16;
 const SIZE_DIGITS: usize = 3;
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 const LAYOUT: Layout = Layout {
@@ -39,23 +40,23 @@ const LAYOUT: Layout = Layout {
 /// Flags of `stats`.
 #[derive(Debug, Clone, Args)]
 pub struct StatsArgs {
-    /// The containers (default: all that run)
+    /// The containers (default: all running containers)
     #[arg(value_name = "CONTAINER")]
     containers: Vec<String>,
-    /// Show those that do not run, too
+    /// Show all containers (default shows just running)
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
     flags: StatsFlags,
 }
 
-/// How the figures are shown.
+/// How the statistics are shown.
 #[derive(Debug, Clone, Default, Args)]
 pub struct StatsFlags {
-    /// Show them once
+    /// Disable streaming and show only the first result
     #[arg(long)]
     pub no_stream: bool,
-    /// Do not shorten IDs
+    /// Do not truncate IDs
     #[arg(long)]
     pub no_trunc: bool,
     /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}: {{.CPUPerc}}'
@@ -82,7 +83,7 @@ pub(super) async fn run(session: &mut Session, args: &StatsArgs) -> Result<()> {
     watch(&mut session.console, which, named, &args.flags).await
 }
 
-/// Shows the figures of these containers, each asked for by its own client, as long as one of them is there.
+/// Shows the statistics of these containers, each through its own client, as long as at least one exists.
 pub async fn show(
     console: &mut Console,
     containers: Vec<(Client, String)>,
@@ -142,7 +143,7 @@ async fn sample(
     };
     let mut all: Vec<_> = stream::iter(containers)
         .map(one)
-        .buffered(AT_ONCE)
+        .buffered(CONCURRENCY)
         .collect()
         .await;
     all.retain(|one| must_exist || !one.as_ref().is_err_and(|err| err.is_not_found()));
@@ -166,7 +167,7 @@ fn stats_row(name: &str, stats: &Stats, before: &CpuStats, no_trunc: bool) -> Ro
         .saturating_sub(before.cpu_usage.total_usage);
     let passed = cpu.system_cpu_usage.saturating_sub(before.system_cpu_usage)
         / u64::from(cpu.online_cpus.max(1));
-    // Files that were read and are not in use go when memory is needed. The first name is that of cgroup v1.
+    // The inactive page cache is reclaimed when memory is needed. The first key is the cgroup v1 name.
     let cache = memory
         .stats
         .get("total_inactive_file")

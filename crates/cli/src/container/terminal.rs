@@ -1,14 +1,14 @@
-//! The user's terminal while it is a container's.
+//! The user's terminal while it is attached to a container.
 
 use crate::error::{Error, Result};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{self, IsTerminal};
 
-/// While it lives, each key goes to the container as it is typed.
+/// Keeps the terminal in raw mode until dropped, so that each key goes straight to the container.
 pub(super) struct Raw(Termios);
 
 impl Raw {
-    /// None when standard input is no terminal.
+    /// Returns `None` if stdin is not a terminal.
     pub(super) fn enter() -> Option<Raw> {
         let before = tcgetattr(io::stdin()).ok()?;
         let mut raw = before.clone();
@@ -20,18 +20,18 @@ impl Raw {
 
 impl Drop for Raw {
     fn drop(&mut self) {
-        // It fails only for a terminal that is gone.
+        // This only fails if the terminal is gone.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }
 
-/// Rows and columns.
+/// Returns the terminal's rows and columns.
 pub(crate) fn size() -> Option<[u32; 2]> {
     let size = tcgetwinsize(io::stdout()).ok()?;
     Some([size.ws_row.into(), size.ws_col.into()]).filter(|size| *size != [0, 0])
 }
 
-/// A terminal has no end of input: a container that reads a pipe through one would wait for ever.
+/// Rejects piped input with a TTY. A TTY does not pass on EOF, so the container would wait forever.
 pub(crate) fn check(stdin: bool, tty: bool) -> Result<()> {
     if stdin && tty && !io::stdin().is_terminal() {
         return Err(Error::usage("the input device is not a TTY"));

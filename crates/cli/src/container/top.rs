@@ -13,7 +13,7 @@ use clap::Args;
 #[derive(Debug, Clone, Args)]
 #[command(override_usage = "starling top CONTAINER [ps OPTIONS]")]
 pub struct TopArgs {
-    /// The container, then options as for ps, such as aux or -o pid,comm
+    /// The container, then options for ps, such as aux or -o pid,comm
     #[arg(value_name = "CONTAINER", required = true, num_args = 1.., trailing_var_arg = true)]
     words: Vec<String>,
 }

@@ -1,8 +1,8 @@
-//! `context`: names for daemons, shared with Docker's client. None of these commands asks a daemon.
+//! `context`: named daemon endpoints, shared with Docker's client. None of these commands contacts a daemon.
 
 mod store;
 
-pub(crate) use store::{Chooser, Store};
+pub(crate) use store::{ContextOwner, Store};
 
 use crate::client::{Host, Tls};
 use crate::docker::Choice;
@@ -13,7 +13,7 @@ use crate::session::Session;
 use clap::{Args, Subcommand};
 use store::Context;
 
-/// The context that is the environment itself.
+/// The context that is defined by the environment.
 pub(crate) const DEFAULT_CONTEXT: &str = "default";
 
 const LAYOUT: Layout = Layout {
@@ -27,50 +27,50 @@ const LAYOUT: Layout = Layout {
     table: r"{{.Name}}{{if .Current}} *{{end}}\t{{.Description}}\t{{.DockerEndpoint}}\t{{.Error}}",
 };
 
-/// The verbs of contexts.
+/// The subcommands for contexts.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ContextCommand {
-    /// Give a daemon a name
+    /// Create a context
     #[command(
         after_help = "Examples:\n  starling context create lab --docker host=ssh://me@lab\n  starling context create prod \\\n    --docker host=tcp://prod:2376,ca=ca.pem,cert=cert.pem,key=key.pem"
     )]
     Create {
-        /// What it is
+        /// The context's settings
         #[command(flatten)]
         settings: Settings,
-        /// Lead where this context leads (default: the one in use)
+        /// Copy the endpoint from this context (default: the current context)
         #[arg(long, value_name = "CONTEXT", conflicts_with = "docker")]
         from: Option<String>,
     },
-    /// Change a context
+    /// Update a context
     Update(Settings),
     /// List contexts
     #[command(visible_alias = "list")]
     Ls(Format),
-    /// Use a context from now on
+    /// Set the current context
     Use {
         /// The context
         #[arg(value_name = "CONTEXT")]
         name: String,
     },
-    /// Print the name of the context in use
+    /// Print the name of the current context
     Show,
-    /// Show all details of contexts
+    /// Display detailed information on one or more contexts
     Inspect {
-        /// The contexts (default: the one in use)
+        /// The contexts (default: the current context)
         #[arg(value_name = "CONTEXT")]
         names: Vec<String>,
-        /// How
+        /// The output format
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Remove contexts
+    /// Remove one or more contexts
     #[command(visible_alias = "remove")]
     Rm {
         /// The contexts
         #[arg(required = true, value_name = "CONTEXT")]
         names: Vec<String>,
-        /// Also the one in use
+        /// Force the removal of a context in use
         #[arg(short, long)]
         force: bool,
     },
@@ -79,18 +79,18 @@ pub enum ContextCommand {
 /// Flags of `context create` and `context update`.
 #[derive(Debug, Clone, Args)]
 pub struct Settings {
-    /// Its name
+    /// Name of the context
     #[arg(value_name = "CONTEXT")]
     name: String,
-    /// What it is for
+    /// Description of the context
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// The daemon, as host=ADDRESS[,ca=FILE][,cert=FILE,key=FILE][,skip-tls-verify=true] or from=CONTEXT
+    /// Set the daemon endpoint: host=ADDRESS[,ca=FILE][,cert=FILE,key=FILE][,skip-tls-verify=true] or from=CONTEXT
     #[arg(long, value_name = "ENDPOINT", value_delimiter = ',')]
     docker: Vec<String>,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub(crate) async fn run(
     session: &mut Session,
     choice: &Choice<'_>,
@@ -113,7 +113,7 @@ pub(crate) async fn run(
         ContextCommand::Use { name } => {
             contexts.switch_to(name)?;
             if choice.context() != *name {
-                session.console.complain("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or say --context");
+                session.console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
             }
             (name, "Current context is now")
         }
@@ -143,11 +143,11 @@ pub(crate) async fn run(
         }
     };
     session.console.line(name)?;
-    session.console.complain(format!("{done} {name:?}"));
+    session.console.line_err(format!("{done} {name:?}"));
     Ok(())
 }
 
-/// Those on disk, and the default one.
+/// The stored contexts and the default context.
 struct Contexts<'a> {
     choice: &'a Choice<'a>,
     store: Store<'a>,
@@ -160,7 +160,7 @@ impl Contexts<'_> {
         }
         let mut context = Context::named(name);
         context.describe("Current DOCKER_HOST based configuration");
-        context.lead_to(&self.choice.default_host()?);
+        context.set_endpoint(&self.choice.default_host()?);
         Ok(context)
     }
 
@@ -172,7 +172,7 @@ impl Contexts<'_> {
         }
         let mut context = Context::named(name);
         if settings.docker.is_empty() {
-            context.lead_to(&self.find(from.unwrap_or(&self.choice.context()))?.host()?);
+            context.set_endpoint(&self.find(from.unwrap_or(&self.choice.context()))?.host()?);
         }
         self.save(context, settings)
     }
@@ -182,12 +182,12 @@ impl Contexts<'_> {
             context.describe(description);
         }
         if !settings.docker.is_empty() {
-            context.lead_to(&self.endpoint(&settings.docker)?);
+            context.set_endpoint(&self.endpoint(&settings.docker)?);
         }
         self.store.write(&context)
     }
 
-    /// Reads `--docker`.
+    /// Parses `--docker`.
     fn endpoint(&self, pairs: &[String]) -> Result<Host> {
         let (mut address, mut tls) = (None, Tls::default());
         for pair in pairs {
@@ -215,12 +215,12 @@ impl Contexts<'_> {
     fn switch_to(&self, name: &str) -> Result<()> {
         let stored = Some(name).filter(|name| *name != DEFAULT_CONTEXT);
         stored.map(|name| self.store.read(name)).transpose()?;
-        self.store.choose(Chooser::as_called(), stored)
+        self.store.choose(ContextOwner::as_called(), stored)
     }
 
     fn remove(&self, name: &str, force: bool) -> Result<()> {
         check_name(name)?;
-        let mut users = vec![Chooser::Starling, Chooser::Docker];
+        let mut users = vec![ContextOwner::Starling, ContextOwner::Docker];
         users.retain(|by| self.store.chosen(*by).as_deref() == Some(name));
         if !force {
             self.store.must_have(name)?;
@@ -243,7 +243,7 @@ impl Contexts<'_> {
             .into_iter()
             .chain([self.find(DEFAULT_CONTEXT)]);
         let readable = all.filter_map(|one| {
-            one.map_err(|err| session.console.complain(err.to_string()))
+            one.map_err(|err| session.console.line_err(err.to_string()))
                 .ok()
         });
         let mut all: Vec<Context> = readable.collect();
@@ -268,7 +268,7 @@ impl Contexts<'_> {
     }
 }
 
-/// Docker's client uses no others.
+/// Accepts only the names that Docker's client accepts.
 fn check_name(name: &str) -> Result<()> {
     if name == DEFAULT_CONTEXT {
         return Err(Error::usage("\"default\" is a reserved context name"));

@@ -1,5 +1,5 @@
-//! Contexts on disk, as Docker's client keeps them: `contexts/meta/HASH/meta.json` and `contexts/tls/HASH/docker/*.pem`, by the
-//! SHA-256 of the name.
+//! Contexts on disk in Docker's format: `contexts/meta/HASH/meta.json` and `contexts/tls/HASH/docker/*.pem`, where HASH
+//! is the SHA-256 of the name.
 
 use crate::client::{Host, Tls};
 use crate::error::{Error, Result};
@@ -13,29 +13,30 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 const META: &str = "meta.json";
-/// The endpoint that is a daemon; other programs keep theirs beside it.
+/// The key of the daemon's endpoint. Other tools store their endpoints next to it.
 const ENDPOINT: &str = "docker";
 
-/// The file, beside `config.json`, with the name that `starling context use` chose.
+/// The file next to `config.json` that holds the name set by `starling context use`.
 const CHOSEN: &str = "starling-context";
 
-/// Each has a context in use of its own: what somebody chose for Docker beside us must not lead scripts that call `starling` there.
+/// Each client has its own current context, so that a context selected for Docker does not redirect scripts that call
+/// `starling`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Chooser {
+pub(crate) enum ContextOwner {
     Starling,
     Docker,
 }
 
-impl Chooser {
-    pub(crate) fn as_called() -> Chooser {
+impl ContextOwner {
+    pub(crate) fn as_called() -> ContextOwner {
         match program::name() == program::DOCKER {
-            true => Chooser::Docker,
-            false => Chooser::Starling,
+            true => ContextOwner::Docker,
+            false => ContextOwner::Starling,
         }
     }
 }
 
-/// A daemon with a name. What other programs have written into it stays.
+/// A named daemon endpoint. Data written by other tools is preserved.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Context {
@@ -84,7 +85,7 @@ impl Context {
         Ok(host)
     }
 
-    pub(super) fn lead_to(&mut self, host: &Host) {
+    pub(super) fn set_endpoint(&mut self, host: &Host) {
         self.tls = host.tls().cloned().unwrap_or_default();
         let endpoint = json!({"Host": host.to_string(), "SkipTLSVerify": self.tls.skips_verify});
         self.endpoints.insert(ENDPOINT.into(), endpoint);
@@ -99,29 +100,33 @@ pub(crate) struct Store<'a> {
 impl Store<'_> {
     pub(crate) fn new(config: Option<&Path>) -> Result<Store<'_>> {
         let config = config.ok_or_else(|| {
-            Error::usage("there is no place for contexts: set HOME or DOCKER_CONFIG")
+            Error::usage("cannot locate the directory for contexts: set HOME or DOCKER_CONFIG")
         })?;
         Ok(Store { config })
     }
 
-    /// What `context use` said last.
-    pub(crate) fn chosen(&self, by: Chooser) -> Option<String> {
+    /// Returns the name last set by `context use`.
+    pub(crate) fn chosen(&self, by: ContextOwner) -> Option<String> {
         match by {
-            Chooser::Starling => Some(read_text(&self.config.join(CHOSEN)).ok()?.trim().to_owned()),
-            Chooser::Docker => {
-                // What is wrong with the file is said by commands that need it.
+            ContextOwner::Starling => {
+                Some(read_text(&self.config.join(CHOSEN)).ok()?.trim().to_owned())
+            }
+            ContextOwner::Docker => {
+                // Errors in the file are left to the commands that need it.
                 let file = ConfigFile::read(self.config).ok()?;
                 file.current_context().map(str::to_owned)
             }
         }
     }
 
-    /// None is the default one.
-    pub(super) fn choose(&self, by: Chooser, name: Option<&str>) -> Result<()> {
+    /// Sets the current context. `None` selects the default one.
+    pub(super) fn choose(&self, by: ContextOwner, name: Option<&str>) -> Result<()> {
         let written = match (by, name) {
-            (Chooser::Starling, Some(name)) => write_private(self.config, CHOSEN, name),
-            (Chooser::Starling, None) => if_there(fs::remove_file(self.config.join(CHOSEN))),
-            (Chooser::Docker, _) => {
+            (ContextOwner::Starling, Some(name)) => write_private(self.config, CHOSEN, name),
+            (ContextOwner::Starling, None) => {
+                ignore_not_found(fs::remove_file(self.config.join(CHOSEN)))
+            }
+            (ContextOwner::Docker, _) => {
                 let mut file = ConfigFile::read(self.config)?;
                 file.set_current_context(name);
                 return file.save();
@@ -147,7 +152,7 @@ impl Store<'_> {
     pub(super) fn must_have(&self, name: &str) -> Result<()> {
         let missing = || {
             Error::Failed(format!(
-                "context {name:?} does not exist: 'context ls' shows those that do"
+                "context {name:?} does not exist: 'context ls' lists the available contexts"
             ))
         };
         self.has(name).then_some(()).ok_or_else(missing)
@@ -177,9 +182,9 @@ impl Store<'_> {
             .collect()
     }
 
-    /// What `inspect` shows.
+    /// Returns the output of `inspect`.
     pub(super) fn details(&self, context: &Context) -> Value {
-        let place = |kind| match self.has(&context.name) {
+        let location = |kind| match self.has(&context.name) {
             true => self.directory(kind, &context.name).display().to_string(),
             false => "<IN MEMORY>".to_owned(),
         };
@@ -190,11 +195,11 @@ impl Store<'_> {
         } else {
             json!({ENDPOINT: files})
         };
-        details["Storage"] = json!({"MetadataPath": place("meta"), "TLSPath": place("tls")});
+        details["Storage"] = json!({"MetadataPath": location("meta"), "TLSPath": location("tls")});
         details
     }
 
-    /// Writes a context, with copies of its files for TLS.
+    /// Writes a context, with copies of its TLS files.
     pub(super) fn write(&self, context: &Context) -> Result<()> {
         let files = context
             .tls
@@ -205,7 +210,7 @@ impl Store<'_> {
         let written = Tls::FILES.into_iter().try_for_each(|name| {
             match files.iter().find(|(file, _)| *file == name) {
                 Some((_, text)) => write_private(&tls, name, text),
-                None => if_there(fs::remove_file(tls.join(name))),
+                None => ignore_not_found(fs::remove_file(tls.join(name))),
             }
         });
         let meta = self.directory("meta", &context.name);
@@ -215,7 +220,7 @@ impl Store<'_> {
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
-        let remove = |kind| if_there(rooted::remove_tree(&self.directory(kind, name)));
+        let remove = |kind| ignore_not_found(rooted::remove_tree(&self.directory(kind, name)));
         remove("meta")
             .and_then(|()| remove("tls"))
             .map_err(|source| self.unwritable(source))
@@ -236,14 +241,14 @@ fn read_text(path: &Path) -> Result<String> {
     text::decode(&bytes).map_err(|why| unreadable(path, why))
 }
 
-fn if_there(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     }
 }
 
-/// Whole or not at all, and for its owner alone.
+/// Writes a file atomically, readable only by its owner.
 fn write_private(directory: &Path, name: &str, text: &str) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)

@@ -1,5 +1,5 @@
-//! Manifest lists that are not pushed yet, where and as Docker's client keeps them: `manifests/LIST/IMAGE` beside
-//! `config.json`. Either client goes on with what the other began.
+//! Local manifest lists, stored in Docker's format: `manifests/LIST/IMAGE` next to `config.json`. Either client can
+//! continue a list that the other created.
 
 use crate::error::{Error, Result};
 use crate::reference::Reference;
@@ -13,9 +13,9 @@ use std::{fs, io};
 
 pub(super) const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 
-/// One list.
+/// A local manifest list.
 pub(super) struct Draft {
-    /// In full.
+    /// The fully qualified name.
     pub(super) name: String,
     directory: PathBuf,
 }
@@ -38,7 +38,7 @@ impl Draft {
         self.directory.is_dir()
     }
 
-    /// Its images, in the order of their names.
+    /// Returns the list's images, sorted by name.
     pub(super) fn entries(&self) -> Result<Vec<RemoteManifest>> {
         self.require()?;
         let paths = fs::read_dir(&self.directory)
@@ -81,7 +81,7 @@ impl Draft {
     }
 }
 
-/// With its registry and its tag.
+/// Returns the name with its registry and tag.
 fn full_name(name: &str) -> Result<String> {
     let reference = Reference::parse(name)
         .map_err(Error::Usage)?
@@ -104,7 +104,7 @@ fn failed(doing: &str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     |source| Error::File { what, source }
 }
 
-/// The manifest itself, as JSON.
+/// Returns the manifest itself as JSON.
 pub(super) fn content(entry: &RemoteManifest) -> Result<Box<RawValue>> {
     let json = STANDARD
         .decode(&entry.raw)
@@ -118,7 +118,7 @@ pub(super) fn content(entry: &RemoteManifest) -> Result<Box<RawValue>> {
     })
 }
 
-/// The entry with its content spelled out, as JSON. The content keeps its bytes, and so its digest.
+/// Returns the entry as JSON, with the manifest embedded. The manifest keeps its exact bytes, and so its digest.
 pub(super) fn in_full(entry: &RemoteManifest) -> Result<String> {
     let key = if entry.descriptor.media_type == DOCKER_MANIFEST {
         "SchemaV2Manifest"

@@ -43,11 +43,11 @@ const HISTORY_LAYOUT: Layout = Layout {
     table: r"{{.ID}}\t{{.CreatedSince}}\t{{.CreatedBy}}\t{{.Size}}\t{{.Comment}}",
 };
 const NONE: &str = "<none>";
-/// The longest instruction in `history`, unless everything is wanted.
+/// The maximum width of an instruction in `history` without `--no-trunc`.
 const INSTRUCTION_WIDTH: usize = 45;
 /// Significant digits of sizes.
 const DIGITS: usize = 3;
-/// The old field has one more.
+/// The legacy `VirtualSize` field has one more digit.
 const VIRTUAL_DIGITS: usize = 4;
 
 pub(super) async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
@@ -95,7 +95,7 @@ struct Name {
     digest: String,
 }
 
-/// A line for each name of an image, or one without a name.
+/// Returns a row for each name of an image, or one unnamed row.
 fn names(image: &Summary, with_digests: bool) -> Vec<Name> {
     let parse = |names: &[String]| {
         names
@@ -185,7 +185,7 @@ fn image_row(image: &Summary, name: Name, no_trunc: bool, now: Timestamp) -> Row
     ])
 }
 
-/// How long ago; nothing for images that do not say when they were made.
+/// Formats an image's age, or returns an empty string if it has no creation time.
 fn ago(created: Timestamp, now: Timestamp) -> String {
     if created.is_zero() || created.unix_seconds() == 0 {
         String::new()
@@ -194,7 +194,7 @@ fn ago(created: Timestamp, now: Timestamp) -> String {
     }
 }
 
-/// A time as Go prints it by itself.
+/// Formats a time in Go's default format.
 pub(crate) fn go_time(time: Timestamp) -> String {
     let (year, month, day, hour, minute, second) = time.civil();
     let fraction = match time.subsec_nanos() {

@@ -1,4 +1,4 @@
-//! `manifest`: one name in a registry for the images of several platforms.
+//! `manifest`: manifest lists, which give the images of several platforms one name in a registry.
 
 use super::drafts::{DOCKER_MANIFEST, Draft, content, in_full};
 use crate::error::{Error, Result};
@@ -11,20 +11,20 @@ use serde::{Deserialize, Serialize};
 const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// The verbs of manifests.
+/// The subcommands for manifests.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ManifestCommand {
-    /// Begin a list of images that are in a registry
+    /// Create a local manifest list from images in a registry
     Create(CreateArgs),
-    /// Say what platform an image of a list is for
+    /// Set the platform of an image in a local manifest list
     Annotate(AnnotateArgs),
-    /// Show a manifest or a list
+    /// Display an image manifest or manifest list
     Inspect(InspectArgs),
-    /// Send a list to its registry
+    /// Push a manifest list to a registry
     Push(PushArgs),
-    /// Forget lists here; registries keep theirs
+    /// Delete one or more manifest lists from local storage
     Rm {
-        /// The lists
+        /// The manifest lists
         #[arg(required = true, value_name = "LIST")]
         lists: Vec<String>,
     },
@@ -33,12 +33,12 @@ pub enum ManifestCommand {
 /// Flags of `manifest create`.
 #[derive(Debug, Clone, Args)]
 pub struct CreateArgs {
-    /// The list's name
+    /// Name of the manifest list
     list: String,
-    /// Its images
+    /// The images to add
     #[arg(required = true, value_name = "MANIFEST")]
     images: Vec<String>,
-    /// Add to a list that was begun already
+    /// Amend an existing manifest list
     #[arg(short, long)]
     amend: bool,
     #[command(flatten)]
@@ -48,24 +48,24 @@ pub struct CreateArgs {
 /// Flags of `manifest annotate`.
 #[derive(Debug, Clone, Args)]
 pub struct AnnotateArgs {
-    /// The list
+    /// The manifest list
     list: String,
-    /// One of its images
+    /// An image in the list
     #[arg(value_name = "MANIFEST")]
     image: String,
-    /// Its architecture, such as arm64
+    /// Set the architecture, e.g. arm64
     #[arg(long)]
     arch: Option<String>,
-    /// Its operating system
+    /// Set the operating system
     #[arg(long)]
     os: Option<String>,
-    /// What it needs of the operating system
+    /// Set required operating system features
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
     os_features: Vec<String>,
-    /// The version of its operating system
+    /// Set the operating system version
     #[arg(long, value_name = "VERSION")]
     os_version: Option<String>,
-    /// The variant of its architecture, such as v7
+    /// Set the architecture variant, e.g. v7
     #[arg(long)]
     variant: Option<String>,
 }
@@ -73,12 +73,12 @@ pub struct AnnotateArgs {
 /// Flags of `manifest inspect`.
 #[derive(Debug, Clone, Args)]
 pub struct InspectArgs {
-    /// A list that was begun here, or a name in a registry
+    /// A local manifest list, or a name in a registry
     name: String,
-    /// Only this image of a list that was begun here
+    /// Show only this image of a local manifest list
     #[arg(value_name = "MANIFEST")]
     image: Option<String>,
-    /// With digests, platforms, and the layers of each image of a list
+    /// Also show the digest, platform and layers of each image
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
@@ -88,9 +88,9 @@ pub struct InspectArgs {
 /// Flags of `manifest push`.
 #[derive(Debug, Clone, Args)]
 pub struct PushArgs {
-    /// The list
+    /// The manifest list
     list: String,
-    /// Forget it here afterwards
+    /// Remove the local manifest list after the push
     #[arg(short, long)]
     purge: bool,
     #[command(flatten)]
@@ -99,7 +99,7 @@ pub struct PushArgs {
 
 #[derive(Debug, Clone, Copy, Args)]
 struct Access {
-    /// Allow plain HTTP and unknown certificates
+    /// Allow plain HTTP and unverified certificates
     #[arg(long)]
     insecure: bool,
 }
@@ -118,7 +118,7 @@ struct List {
     manifests: Vec<Descriptor>,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn manifest(session: &mut Session, command: &ManifestCommand) -> Result<()> {
     match command {
         ManifestCommand::Create(args) => create(session, args).await,
@@ -135,7 +135,7 @@ pub async fn manifest(session: &mut Session, command: &ManifestCommand) -> Resul
 }
 
 async fn fetch(session: &Session, name: &str, access: Access) -> Result<RemoteManifest> {
-    // Also when there are none: those for the name before may be another registry's.
+    // Set the header even without credentials, since the previous ones may be for another registry.
     session.use_registry_auth(name, true)?;
     session
         .client
@@ -239,7 +239,7 @@ async fn inspect(session: &Session, args: &InspectArgs) -> Result<String> {
     Ok(serde_json::to_string(&list).expect("a list is plain data"))
 }
 
-/// The images of a list in a registry, with the platforms that the list gives them.
+/// Fetches the images of a remote list, with the platforms recorded in the list.
 async fn members(
     session: &Session,
     list: &RemoteManifest,
@@ -250,7 +250,7 @@ async fn members(
         .map_err(|error| Error::Failed(format!("the list {name} cannot be read: {error}")))?;
     let mut members = Vec::new();
     for descriptor in list.manifests {
-        // Attestations stand in lists under this platform, and are no images.
+        // Attestations are listed under this platform and are not images.
         if descriptor
             .platform
             .as_ref()

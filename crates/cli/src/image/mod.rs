@@ -1,4 +1,4 @@
-//! `image`: what containers are made of.
+//! `image`: manages images.
 
 mod drafts;
 mod list;
@@ -25,7 +25,7 @@ use api_types::image::DeleteResponse;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
-/// The verbs of images.
+/// The subcommands for images.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ImageCommand {
     /// `build`
@@ -34,45 +34,45 @@ pub enum ImageCommand {
     /// List images
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show all details of images
+    /// Display detailed information on one or more images
     Inspect(InspectArgs),
-    /// Remove images
+    /// Remove one or more images
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Give an image another name
+    /// Create a tag TARGET that refers to the image SOURCE
     Tag(TagArgs),
-    /// Load images from a tar archive
+    /// Load images from a tar archive or STDIN
     Load(LoadArgs),
-    /// Save images into a tar archive
+    /// Save one or more images to a tar archive (streamed to STDOUT by default)
     Save(SaveArgs),
-    /// Make an image of a file system in a tar archive
+    /// Import the contents from a tarball to create a filesystem image
     Import(ImportArgs),
-    /// Get an image from a registry
+    /// Download an image from a registry
     Pull(PullArgs),
-    /// Send an image to a registry
+    /// Upload an image to a registry
     Push(PushArgs),
     /// Remove unused images
     Prune(PruneArgs),
-    /// Show how an image was made
+    /// Show the history of an image
     History(HistoryArgs),
 }
 
 /// Flags of `image ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only images of this name, as NAME[:TAG]
+    /// Show only images with this name
     #[arg(value_name = "REPOSITORY[:TAG]")]
     pub name: Option<String>,
-    /// Images that are only parts of others, too
+    /// Show all images, including intermediate images
     #[arg(short, long)]
     pub all: bool,
     /// Show digests
     #[arg(long)]
     pub digests: bool,
-    /// Only those that match, as dangling=, label=, reference=, before=, since= or until=
+    /// Filter by dangling=, label=, reference=, before=, since= or until=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Do not shorten IDs
+    /// Do not truncate IDs
     #[arg(long)]
     pub no_trunc: bool,
     #[command(flatten)]
@@ -95,10 +95,10 @@ pub struct RmArgs {
     /// The images
     #[arg(required = true, value_name = "IMAGE")]
     pub images: Vec<String>,
-    /// Remove an image that has several names
+    /// Force the removal of an image that has several tags
     #[arg(short, long)]
     pub force: bool,
-    /// Keep parents that have no name
+    /// Do not delete untagged parents
     #[arg(long)]
     pub no_prune: bool,
 }
@@ -109,7 +109,7 @@ pub struct TagArgs {
     /// The image
     #[arg(value_name = "SOURCE[:TAG]")]
     pub source: String,
-    /// Its new name
+    /// The new tag
     #[arg(value_name = "TARGET[:TAG]")]
     pub target: String,
 }
@@ -120,13 +120,13 @@ pub struct TagArgs {
     after_help = "Examples:\n  starling image load -i busybox.tar\n  zcat busybox.tar.gz | starling image load"
 )]
 pub struct LoadArgs {
-    /// The archive (default: standard input)
+    /// Read from a tar archive file instead of STDIN
     #[arg(short, long, value_name = "FILE")]
     pub input: Option<PathBuf>,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     pub quiet: bool,
-    /// Only this platform of an archive that has several
+    /// Load only this platform from a multi-platform archive
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
@@ -137,10 +137,10 @@ pub struct SaveArgs {
     /// The images
     #[arg(required = true, value_name = "IMAGE")]
     pub images: Vec<String>,
-    /// The archive (default: standard output)
+    /// Write to a file instead of STDOUT
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Only this platform
+    /// Save only this platform
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
@@ -151,19 +151,19 @@ pub struct SaveArgs {
     after_help = "Example:\n  tar -C rootfs -c . | starling image import --change 'CMD [\"sh\"]' - mine:1"
 )]
 pub struct ImportArgs {
-    /// The archive; - is standard input
+    /// The archive, or - for STDIN
     #[arg(value_name = "FILE|URL|-")]
     pub source: String,
     /// The image's name
     #[arg(value_name = "REPOSITORY[:TAG]")]
     pub target: Option<String>,
-    /// Instructions of a Dockerfile, such as CMD or ENV
+    /// Apply a Dockerfile instruction to the image, such as CMD or ENV
     #[arg(short, long, value_name = "INSTRUCTION")]
     pub change: Vec<String>,
-    /// Words on the image
+    /// Set the commit message for the image
     #[arg(short, long, value_name = "TEXT")]
     pub message: Option<String>,
-    /// The image's platform
+    /// Set the image's platform
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
@@ -177,13 +177,13 @@ pub struct PullArgs {
     /// The image
     #[arg(value_name = "NAME[:TAG|@DIGEST]")]
     pub image: String,
-    /// All tags of the name
+    /// Download all tags of the repository
     #[arg(short, long)]
     pub all_tags: bool,
-    /// Only this platform
+    /// Pull only this platform
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
-    /// Only the name of the image
+    /// Print only the image name
     #[arg(short, long)]
     pub quiet: bool,
 }
@@ -194,17 +194,17 @@ pub struct HistoryArgs {
     /// The image
     #[arg(value_name = "IMAGE")]
     pub image: String,
-    /// Sizes and times for people
+    /// Print sizes and dates in human readable format
     #[arg(short = 'H', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub human: Option<bool>,
-    /// Do not shorten anything
+    /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
     #[command(flatten)]
     pub(crate) format: Format,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &ImageCommand) -> Result<()> {
     match command {
         ImageCommand::Build(verb) => Box::pin(crate::build::run(session, verb)).await,

@@ -13,13 +13,13 @@ const SIZE_DIGITS: usize = 4;
 /// Flags of `image prune`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PruneArgs {
-    /// All images without a container, not only those without a tag
+    /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     pub all: bool,
-    /// Only those that match, as until=24h, label= or label!=
+    /// Filter by until=24h, label= or label!=
     #[arg(long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
 }

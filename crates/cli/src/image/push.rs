@@ -13,16 +13,16 @@ use http::Method;
     after_help = "Example:\n  starling tag app:1 registry.local:5000/team/app:1\n  starling push registry.local:5000/team/app:1"
 )]
 pub struct PushArgs {
-    /// The image; its name says to which registry
+    /// The image, whose name includes the registry
     #[arg(value_name = "NAME[:TAG]")]
     pub image: String,
-    /// All tags of the name
+    /// Push all tags of the repository
     #[arg(short, long)]
     pub all_tags: bool,
-    /// Only if the image is for this platform
+    /// Push only if the image is for this platform
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
-    /// Only the name of the image
+    /// Print only the image name
     #[arg(short, long)]
     pub quiet: bool,
 }

@@ -16,7 +16,7 @@ const LAYOUT: Layout = Layout {
     ],
     table: r"{{.Name}}\t{{.Description}}\t{{.StarCount}}\t{{.IsOfficial}}",
 };
-/// The longest description, unless everything is wanted.
+/// The maximum width of a description without `--no-trunc`.
 const DESCRIPTION_WIDTH: usize = 45;
 
 /// Flags of `search`.
@@ -25,19 +25,19 @@ const DESCRIPTION_WIDTH: usize = 45;
     after_help = "Examples:\n  starling search nginx\n  starling search --registry registry.local:5000 team"
 )]
 pub struct SearchArgs {
-    /// A part of the name; with --registry and without it, everything
+    /// Part of a repository name; omit it with --registry to list all repositories
     #[arg(value_name = "[REGISTRY/]TERM", required_unless_present = "registry")]
     pub term: Option<String>,
-    /// Where to look (default: Docker Hub)
+    /// Registry to search (default: Docker Hub)
     #[arg(long, value_name = "HOST[:PORT]")]
     pub registry: Option<String>,
-    /// Only those that match, as stars=3 or is-official=true
+    /// Filter by stars=3 or is-official=true
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// The most results, up to 100 (default 25)
+    /// Maximum number of results, up to 100 (default 25)
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<u32>,
-    /// Do not shorten descriptions
+    /// Do not truncate descriptions
     #[arg(long)]
     pub no_trunc: bool,
     /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}'
@@ -82,7 +82,7 @@ fn term(registry: Option<&str>, words: &str) -> Result<String> {
         .trim_end_matches('/');
     if !is_registry(host) {
         return Err(Error::usage(format!(
-            "{host:?} would be taken for a user of Docker Hub: name the registry with its domain or its port"
+            "{host:?} would be treated as a Docker Hub user: specify the registry with its domain or its port"
         )));
     }
     Ok(format!("{host}/{words}"))
@@ -93,7 +93,7 @@ fn is_registry(host: &str) -> bool {
 }
 
 fn result_row(found: &SearchResult, no_trunc: bool) -> Row {
-    // Strangers have written it, and a terminal would obey them.
+    // The text is untrusted and could contain terminal control sequences.
     let plain = |text: &str| text.replace(char::is_control, " ");
     let description = plain(&found.description);
     row([
@@ -120,7 +120,7 @@ mod tests {
     use super::term;
 
     #[test]
-    fn words_for_a_registry_never_go_to_the_hub() {
+    fn a_registry_search_never_goes_to_docker_hub() {
         assert_eq!(term(Some("https://r.test/"), "a").unwrap(), "r.test/a");
         assert!(term(Some("intern"), "a").is_err() && term(Some("intern/v2.0"), "a").is_err());
     }

@@ -1,9 +1,9 @@
-//! `image load`, `save`, `import` and `pull`: much data and its progress.
+//! `image load`, `save`, `import` and `pull`: large transfers and their progress.
 
 use super::{ImportArgs, LoadArgs, PullArgs, SaveArgs};
-use crate::board::{Board, bar};
 use crate::client::{Download, Lines};
 use crate::error::{Error, Result};
+use crate::progress_lines::{ProgressLines, bar};
 use crate::reference::Reference;
 use crate::session::Session;
 use crate::units::human_size;
@@ -70,7 +70,7 @@ pub(super) async fn save(session: &mut Session, args: &SaveArgs) -> Result<()> {
     save_archive(session, "/images/get", &query, args.output.as_deref()).await
 }
 
-/// Writes what a GET answers into a file, or to standard output.
+/// Writes the response to a GET to a file or to stdout.
 pub(crate) async fn save_archive(
     session: &mut Session,
     path: &str,
@@ -94,7 +94,7 @@ pub(crate) async fn save_archive(
     }
 }
 
-/// Writes beside the file and renames, so that a broken archive never has the name.
+/// Writes to a temporary file and renames it, so that an incomplete archive never has the final name.
 async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
     let failed = |source| Error::File {
         what: format!("cannot write {}", path.display()),
@@ -114,7 +114,7 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
     let mut file = std::fs::OpenOptions::new()
         .write(true)
         .create_new(true)
-        // It holds files that only root may read.
+        // The archive contains files that only root may read.
         .mode(0o600)
         .open(&temporary)
         .map_err(failed)?;
@@ -122,7 +122,7 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
         .await
         .and_then(|()| std::fs::rename(&temporary, path).map_err(failed));
     if copied.is_err() {
-        // The error that matters is the first one.
+        // The first error is the one to report.
         let _ = std::fs::remove_file(&temporary);
     }
     copied
@@ -226,22 +226,27 @@ pub(super) async fn pull(session: &mut Session, args: &PullArgs) -> Result<()> {
     session.console.line(reference.to_string())
 }
 
-/// Shows the messages of a stream until it ends or tells of an error.
+/// Prints the messages of a stream until it ends or reports an error.
 pub(super) async fn follow(session: &mut Session, mut answer: Download, quiet: bool) -> Result<()> {
     let mut lines = Lines::default();
-    let mut board = Board::default();
+    let mut progress_lines = ProgressLines::default();
     while let Some(bytes) = answer.next().await? {
         for line in lines.push(&bytes) {
-            show(session, &mut board, &line, quiet)?;
+            show(session, &mut progress_lines, &line, quiet)?;
         }
     }
     match lines.finish() {
-        Some(line) => show(session, &mut board, &line, quiet),
+        Some(line) => show(session, &mut progress_lines, &line, quiet),
         None => Ok(()),
     }
 }
 
-fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> Result<()> {
+fn show(
+    session: &mut Session,
+    progress_lines: &mut ProgressLines,
+    line: &[u8],
+    quiet: bool,
+) -> Result<()> {
     let message: ProgressMessage = api_types::from_json(line)
         .map_err(|err| Error::Transport(format!("cannot read the daemon's progress: {err}")))?;
     let error = message
@@ -253,7 +258,7 @@ fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> R
         return Err(Error::Failed(error));
     }
     if !message.stream.is_empty() {
-        // What was loaded is the result, not progress.
+        // The list of loaded images is the result, not progress.
         return session.console.write(message.stream.as_bytes());
     }
     if quiet || message.status.is_empty() {
@@ -261,7 +266,7 @@ fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> R
     }
     if message.id.is_empty() {
         // Rows above this line cannot be drawn again.
-        *board = Board::default();
+        *progress_lines = ProgressLines::default();
         return session.console.line(&message.status);
     }
     let detail = message.progress_detail.unwrap_or_default();
@@ -279,7 +284,7 @@ fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> R
                 human_size(total, SIZE_DIGITS)
             )
         }
-        // How much there will be is not known.
+        // The total size is unknown.
         (true, _) if detail.current > 0 => {
             format!(
                 "{} {}",
@@ -289,5 +294,5 @@ fn show(session: &mut Session, board: &mut Board, line: &[u8], quiet: bool) -> R
         }
         _ => message.status,
     };
-    board.set(&mut session.console, &message.id, &text)
+    progress_lines.set(&mut session.console, &message.id, &text)
 }

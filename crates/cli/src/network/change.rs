@@ -12,49 +12,49 @@ use std::net::IpAddr;
 /// Flags of `network create`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CreateArgs {
-    /// Its name
+    /// Name of the network
     #[arg(value_name = "NETWORK")]
     pub name: String,
-    /// Driver: 'bridge', 'macvlan' and 'ipvlan' are of this host, 'overlay' reaches over all hosts
+    /// Driver to manage the network: 'bridge', 'macvlan' or 'ipvlan' on this host, or 'overlay' across all hosts
     #[arg(short, long, value_name = "DRIVER", default_value = "bridge")]
     pub driver: String,
-    /// Options of the driver, as NAME=VALUE
+    /// Set driver-specific options (NAME=VALUE)
     #[arg(short, long, value_name = "OPTION", value_parser = key_value)]
     pub opt: Vec<(String, String)>,
-    /// Labels, as NAME=VALUE
+    /// Set labels (NAME=VALUE)
     #[arg(long, value_name = "LABEL", value_parser = label)]
     pub label: Vec<(String, String)>,
-    /// Let containers join that are no tasks of services
+    /// Allow standalone containers to attach
     #[arg(long)]
     pub attachable: bool,
-    /// Make it the network of published ports
+    /// Create the swarm routing-mesh network
     #[arg(long)]
     pub ingress: bool,
-    /// Let it lead nowhere else
+    /// Restrict external access to the network
     #[arg(long)]
     pub internal: bool,
-    /// Give it IPv4 addresses [default: true]
+    /// Enable IPv4 address assignment [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ipv4: Option<bool>,
-    /// Give it IPv6 addresses, too
+    /// Enable IPv6 address assignment
     #[arg(long)]
     pub ipv6: bool,
-    /// A subnet, e.g. 10.5.0.0/20; one for each family
+    /// Subnet in CIDR format, e.g. 10.5.0.0/20; one per address family
     #[arg(long, value_name = "SUBNET")]
     pub subnet: Vec<String>,
-    /// The part of its subnet from which containers get addresses
+    /// Allocate container addresses from a sub-range of the subnet
     #[arg(long, value_name = "RANGE")]
     pub ip_range: Vec<String>,
-    /// The gateway's address in its subnet
+    /// Gateway address for the subnet
     #[arg(long, value_name = "ADDRESS")]
     pub gateway: Vec<String>,
-    /// An address that no container gets, as NAME=ADDRESS
+    /// Reserve an auxiliary address that no container gets
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = key_value)]
     pub aux_address: Vec<(String, String)>,
-    /// Where addresses come from
+    /// IP address management driver
     #[arg(long, value_name = "DRIVER", default_value = "default")]
     pub ipam_driver: String,
-    /// 'swarm' for a network of the cluster, 'local' for one of this host
+    /// Scope of the network: 'swarm' or 'local'
     #[arg(long, value_name = "SCOPE")]
     pub scope: Option<String>,
 }
@@ -65,7 +65,7 @@ pub struct RmArgs {
     /// The networks
     #[arg(required = true, value_name = "NETWORK")]
     pub names: Vec<String>,
-    /// Do not complain of a network that is not there
+    /// Do not fail if the network does not exist
     #[arg(short, long)]
     pub force: bool,
 }
@@ -73,10 +73,10 @@ pub struct RmArgs {
 /// Flags of `network prune`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PruneArgs {
-    /// Only those that match, as label=, label!= or until=
+    /// Filter by label=, label!= or until=
     #[arg(long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
 }
@@ -124,7 +124,8 @@ impl CreateArgs {
     }
 }
 
-/// The subnet that has an address or a range; else the first one, of which the daemon will say why it does not.
+/// Returns the subnet that contains an address or range. Falls back to the first subnet, so that the daemon reports the
+/// mismatch.
 fn subnet_of<'a>(all: &'a mut [IpamConfig], part: &str) -> Result<&'a mut IpamConfig> {
     let address: Option<IpAddr> = part
         .split('/')
@@ -142,13 +143,13 @@ fn subnet_of<'a>(all: &'a mut [IpamConfig], part: &str) -> Result<&'a mut IpamCo
     found.ok_or_else(|| Error::usage("every ip-range or gateway must have a corresponding subnet"))
 }
 
-fn set_once(place: &mut String, value: &str) -> Result<()> {
-    if !place.is_empty() {
+fn set_once(field: &mut String, value: &str) -> Result<()> {
+    if !field.is_empty() {
         return Err(Error::usage(format!(
-            "one subnet cannot have both {place} and {value}"
+            "one subnet cannot have both {field} and {value}"
         )));
     }
-    value.clone_into(place);
+    value.clone_into(field);
     Ok(())
 }
 
@@ -159,7 +160,7 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
         .post_json("/networks/create", &[], Some(&request))
         .await?;
     if !created.warning.is_empty() {
-        session.console.complain(&created.warning);
+        session.console.line_err(&created.warning);
     }
     session.console.line(&created.id)
 }

@@ -13,25 +13,25 @@ pub struct ConnectArgs {
     pub network: String,
     /// The container
     pub container: String,
-    /// A further name of the container there
+    /// Add a network-scoped alias for the container
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub alias: Vec<String>,
-    /// Its IPv4 address
+    /// IPv4 address
     #[arg(long, value_name = "ADDRESS")]
     pub ip: Option<String>,
-    /// Its IPv6 address
+    /// IPv6 address
     #[arg(long, value_name = "ADDRESS")]
     pub ip6: Option<String>,
-    /// What it calls another container there, as CONTAINER:ALIAS
+    /// Add a link to another container (CONTAINER:ALIAS)
     #[arg(long, value_name = "LINK")]
     pub link: Vec<String>,
-    /// A link-local address for it
+    /// Add a link-local address for the container
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub link_local_ip: Vec<String>,
-    /// Options of the driver, as NAME=VALUE
+    /// Set driver-specific options (NAME=VALUE)
     #[arg(long, value_name = "OPTION", value_parser = key_value)]
     pub driver_opt: Vec<(String, String)>,
-    /// The network with the highest one leads outside
+    /// Gateway priority; the network with the highest one provides the default gateway
     #[arg(
         long,
         value_name = "NUMBER",
@@ -48,7 +48,7 @@ pub struct DisconnectArgs {
     pub network: String,
     /// The container
     pub container: String,
-    /// Also when the network or the container is gone
+    /// Force the disconnect, even if the network or container no longer exists
     #[arg(short, long)]
     pub force: bool,
 }

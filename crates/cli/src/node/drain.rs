@@ -1,9 +1,9 @@
-//! `node drain`: sends tasks away, and waits until they are gone.
+//! `node drain`: moves tasks off nodes and optionally waits until they are gone.
 
 use super::{DrainArgs, post, read, set_drain, write};
-use crate::board::Board;
 use crate::error::{Error, Result};
 use crate::plan::DRY_RUN;
+use crate::progress_lines::ProgressLines;
 use crate::resolver::Resolver;
 use crate::service::ended;
 use crate::session::Session;
@@ -19,14 +19,14 @@ use std::time::{Duration, Instant};
 
 /// More tasks than this are only counted, not shown.
 const MAX_LINES: usize = 20;
-/// Longer reasons are cut, so that they stay on a line.
+/// Longer reasons are truncated to fit on one line.
 const REASON_WIDTH: usize = 60;
-/// What a successor is to be: it is made ready first when it starts before its predecessor stops, and one of a job is to
-/// be complete.
+/// The desired states of a successor. With start-first it is first made ready, and a job's task has the desired state
+/// complete.
 const WANTED: &[&str] = &["accepted", "ready", "running", "complete"];
 
 impl DrainArgs {
-    /// How the tasks leave; none is Docker's way, all at once.
+    /// Returns the drain settings. `None` moves all tasks at the same time, as Docker does.
     fn config(&self) -> Option<Drain> {
         if self.parallelism.is_none() && self.order.is_none() {
             return None;
@@ -40,7 +40,7 @@ impl DrainArgs {
 
 pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()> {
     let mut drained: Vec<(String, Node)> = Vec::new();
-    let said = session
+    let result = session
         .each(&args.nodes, async |session: &mut Session, name: &str| {
             let mut node = read(session, name).await?;
             "drain".clone_into(&mut node.spec.availability);
@@ -63,7 +63,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()>
         let timeout = args.timeout.map(i64::unsigned_abs);
         wait(session, &drained, timeout.map(Duration::from_nanos)).await?;
     }
-    said
+    result
 }
 
 async fn wait(
@@ -72,9 +72,9 @@ async fn wait(
     timeout: Option<Duration>,
 ) -> Result<()> {
     let begun = Instant::now();
-    let mut board = Board::default();
+    let mut progress_lines = ProgressLines::default();
     let mut resolver = Resolver::new(false);
-    // Tasks that have a line of their own.
+    // The tasks that have their own progress line.
     let mut shown: BTreeSet<String> = BTreeSet::new();
     let end = poll(session, async |session: &mut Session| {
         let mut left = Vec::new();
@@ -84,12 +84,12 @@ async fn wait(
                 0 => "drained".to_owned(),
                 count => format!("{count} tasks left"),
             };
-            board.set(&mut session.console, name, &text)?;
+            progress_lines.set(&mut session.console, name, &text)?;
             left.extend(here);
         }
         if left.is_empty() {
             for gone in &shown {
-                board.set(&mut session.console, gone, "left")?;
+                progress_lines.set(&mut session.console, gone, "left")?;
             }
             return Ok(Some(Ok(())));
         }
@@ -98,10 +98,10 @@ async fn wait(
             .iter()
             .filter(|id| !waiting.iter().any(|(there, _)| there == *id))
         {
-            board.set(&mut session.console, gone, "left")?;
+            progress_lines.set(&mut session.console, gone, "left")?;
         }
         for (id, text) in waiting.iter().take(MAX_LINES) {
-            board.set(&mut session.console, id, text)?;
+            progress_lines.set(&mut session.console, id, text)?;
             shown.insert(id.clone());
         }
         if timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
@@ -128,12 +128,12 @@ async fn wait(
 fn too_late(left: usize, waiting: &[(String, String)]) -> Error {
     let reasons = waiting.iter().map(|(id, text)| format!("\n  {id}: {text}"));
     Error::Failed(format!(
-        "the time is up and {left} tasks are still there; the drain goes on{}",
+        "timed out with {left} tasks remaining; the drain continues{}",
         reasons.collect::<String>()
     ))
 }
 
-/// What still runs on a node, or is about to.
+/// Returns the tasks that are running or about to run on a node.
 async fn tasks_of(session: &Session, node: &str) -> Result<Vec<Task>> {
     let mut filters = Filters::new();
     filters.add("node", node);
@@ -145,7 +145,7 @@ async fn tasks_of(session: &Session, node: &str) -> Result<Vec<Task>> {
     Ok(tasks)
 }
 
-/// For each task that is still there, what it waits for.
+/// Returns what each remaining task is waiting for.
 async fn waiting(
     session: &Session,
     resolver: &mut Resolver,
@@ -171,8 +171,8 @@ async fn waiting(
     Ok(lines)
 }
 
-/// What a task waits for. One whose slot is its node (`moves` is false) ends with the node's part in the service: nobody
-/// takes its place elsewhere.
+/// Describes what a task is waiting for. A task whose slot is its node (`moves` is false) gets no successor on another
+/// node.
 fn reason(task: &Task, moves: bool, wanted: &[Task]) -> String {
     let successor = wanted.iter().filter(|_| moves).find(|other| {
         other.id != task.id
@@ -189,7 +189,7 @@ fn reason(task: &Task, moves: bool, wanted: &[Task]) -> String {
         Some(other) if other.status.state != "running" => {
             format!("its successor is {}", other.status.state)
         }
-        // A task of a job is to be complete for as long as it runs.
+        // A job's task has the desired state complete while it runs.
         _ if task.desired_state != "complete" && ended(&task.desired_state) => {
             format!("stopping ({})", task.status.state)
         }
@@ -252,7 +252,7 @@ mod tests {
             reason(&old, true, std::slice::from_ref(&new)),
             "its successor is preparing"
         );
-        // Of a global service the task on another node is that node's own.
+        // In a global service, the task on another node is not a successor.
         assert_eq!(reason(&old, false, &[new]), "waiting for its turn");
     }
 

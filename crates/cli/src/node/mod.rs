@@ -1,4 +1,4 @@
-//! `node`: the hosts of the cluster.
+//! `node`: manages swarm nodes.
 
 mod drain;
 mod pretty;
@@ -32,41 +32,41 @@ const LAYOUT: Layout = Layout {
     table: r"{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}",
 };
 
-/// The verbs of nodes.
+/// The subcommands for nodes.
 #[derive(Debug, Clone, Subcommand)]
 pub enum NodeCommand {
-    /// List the nodes of the cluster
+    /// List nodes in the swarm
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show all details of nodes
+    /// Display detailed information on one or more nodes
     Inspect(InspectArgs),
-    /// List the tasks on nodes
+    /// List tasks running on one or more nodes
     Ps(PsArgs),
-    /// Change a node
+    /// Update a node
     #[command(
         after_help = "Examples:\n  starling node update --availability drain w1\n  starling node update --label-add disk=ssd w1"
     )]
     Update(UpdateArgs),
-    /// Remove nodes from the cluster
+    /// Remove one or more nodes from the swarm
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Make nodes managers
+    /// Promote one or more nodes to manager in the swarm
     Promote(RoleArgs),
-    /// Make managers workers
+    /// Demote one or more nodes from manager in the swarm
     Demote(RoleArgs),
-    /// Move all tasks away from nodes, and let no new ones come
+    /// Move all tasks off one or more nodes, and stop scheduling new ones there
     #[command(
         after_help = "Example:\n  starling node drain --wait --parallelism 1 --order start-first w1"
     )]
     Drain(DrainArgs),
-    /// Let tasks run on nodes again
+    /// Make one or more nodes available for tasks again
     Activate(ActivateArgs),
 }
 
 /// Flags of `node ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only those that match, as id=, name=, label=, node.label=, membership= or role=
+    /// Filter by id=, name=, label=, node.label=, membership= or role=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     #[command(flatten)]
@@ -76,10 +76,10 @@ pub struct ListArgs {
 /// Flags of `node inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The nodes; 'self' is the one that answers
+    /// The nodes; 'self' is the current node
     #[arg(required = true, value_name = "self|NODE")]
     pub nodes: Vec<String>,
-    /// A form for people
+    /// Print the information in a human friendly format
     #[arg(long)]
     pub pretty: bool,
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub struct InspectArgs {
 /// Flags of `node ps`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PsArgs {
-    /// The nodes (default: the one that answers)
+    /// The nodes (default: the current node)
     #[arg(value_name = "NODE", default_value = "self")]
     pub nodes: Vec<String>,
     #[command(flatten)]
@@ -102,13 +102,13 @@ pub struct UpdateArgs {
     /// The node
     #[arg(value_name = "NODE")]
     pub node: String,
-    /// Whether tasks may run there: active, pause (no new ones) or drain (none)
+    /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
     #[arg(long, value_name = "AVAILABILITY", value_parser = ["active", "pause", "drain"])]
     pub availability: Option<String>,
-    /// worker or manager
+    /// Role of the node
     #[arg(long, value_name = "ROLE", value_parser = ["worker", "manager"])]
     pub role: Option<String>,
-    /// Add or change a label, as NAME=VALUE
+    /// Add or update a label (NAME=VALUE)
     #[arg(long, value_name = "LABEL", value_parser = label)]
     pub label_add: Vec<(String, String)>,
     /// Remove a label
@@ -124,16 +124,16 @@ pub struct DrainArgs {
     /// The nodes
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Stay until no task runs there any more
+    /// Wait until no task is running on the nodes
     #[arg(long)]
     pub wait: bool,
-    /// Tasks of a node that move at the same time, 0 for all (default 0)
+    /// Maximum number of tasks moved simultaneously per node, 0 for all (default 0)
     #[arg(long, value_name = "N", value_parser = crate::parse::unsigned)]
     pub parallelism: Option<u64>,
-    /// Whether a task stops before its successor runs, or after (default stop-first)
+    /// Whether a task stops before or after its replacement starts (default stop-first)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub order: Option<String>,
-    /// Longest time to wait, e.g. 10m (default: as long as it takes)
+    /// Maximum time to wait, e.g. 10m (default: no limit)
     #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_positive_duration, requires = "wait")]
     pub timeout: Option<i64>,
     #[command(flatten)]
@@ -154,7 +154,7 @@ pub struct RmArgs {
     /// The nodes
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Remove a node also when it is not down
+    /// Force the removal of a node that is not down
     #[arg(short, long)]
     pub force: bool,
 }
@@ -167,7 +167,7 @@ pub struct RoleArgs {
     pub nodes: Vec<String>,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &NodeCommand) -> Result<()> {
     match command {
         NodeCommand::Ls(args) => list(session, args).await,
@@ -244,7 +244,8 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     Ok(())
 }
 
-/// What becomes of the tasks of nodes that are away. People read it below the table; scripts get the table as ever.
+/// Describes what happens to the tasks of unavailable nodes. This is printed below the table on a terminal only, so
+/// that scripts are unaffected.
 fn absences(nodes: &[Node]) -> impl Iterator<Item = String> {
     let away = nodes
         .iter()
@@ -291,12 +292,12 @@ fn node_row(node: &Node, info: &Info) -> Row {
 async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
     let asked = filters(&args.flags.filter)?;
     let mut found: Vec<Task> = Vec::new();
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     for name in &args.nodes {
         let id = match node_id(session, name).await {
             Ok(id) => id,
             Err(err) if err.is_not_found() => {
-                complaints.push(err.to_string());
+                errors.push(err.to_string());
                 continue;
             }
             Err(err) => return Err(err),
@@ -309,13 +310,13 @@ async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
             .await?;
         found.extend(tasks);
     }
-    if complaints.len() < args.nodes.len() {
+    if errors.len() < args.nodes.len() {
         tasks::write(session, found, &args.flags).await?;
     }
-    if complaints.is_empty() {
+    if errors.is_empty() {
         Ok(())
     } else {
-        Err(Error::Failed(complaints.join("\n")))
+        Err(Error::Failed(errors.join("\n")))
     }
 }
 
@@ -339,7 +340,7 @@ async fn write(session: &Session, node: &Node) -> Result<()> {
     post(session, node, &[]).await.map(drop)
 }
 
-/// How tasks leave the node; none clears what was said before, and says nothing when there was nothing.
+/// Sets the node's drain settings. `None` clears earlier settings, and adds nothing to a spec that has none.
 fn set_drain(node: &mut Node, drain: Option<Drain>) {
     match drain {
         Some(drain) => node.spec.starling.get_or_insert_default().drain = Change::Set(drain),
@@ -430,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn the_star_is_where_we_are() {
+    fn the_current_node_has_a_star() {
         let node = |id: &str, status: Option<ManagerStatus>| {
             let mut node = Node {
                 id: id.into(),

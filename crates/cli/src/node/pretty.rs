@@ -1,4 +1,4 @@
-//! The form of a node for people, with the headings that Docker's has.
+//! The human-readable format of a node, with Docker's headings.
 
 use crate::image::go_time;
 use crate::pretty::{Sheet, pair};

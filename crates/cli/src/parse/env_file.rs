@@ -1,27 +1,28 @@
-//! Files of environment variables: Docker's rules, and words about what they make of lines that were meant otherwise.
+//! Parses env files by Docker's rules, and warns about lines that are probably mistakes.
 
 use crate::error::{Error, Result};
 use crate::text;
 use std::path::Path;
 
-/// A file with more suspicious lines is one of another kind; the rest is only counted.
-const MOST_WARNINGS: usize = 5;
+/// A file with more suspicious lines is probably in another format, so the rest are only counted.
+const MAX_WARNINGS: usize = 5;
 
-/// What a file says, and what in it is taken otherwise than most people expect.
+/// The variables in a file, and warnings about lines that are probably mistakes.
 #[derive(Debug, Default, PartialEq)]
 pub struct EnvFile {
-    /// As `NAME=value`.
+    /// The variables as `NAME=value`.
     pub variables: Vec<String>,
-    /// For people, with file and line. No values: they may be secret.
+    /// Warnings with file and line. They contain no values, which may be secret.
     pub warnings: Vec<String>,
 }
 
-/// Empty lines and those that begin with # mean nothing, a name alone takes our own value. Everything behind `=` is the value.
+/// Reads an env file. Empty lines and lines starting with `#` are ignored, and a name alone takes its value from the
+/// environment. Everything after `=` is the value.
 pub fn read(path: &Path) -> Result<EnvFile> {
     read_as(&VARIABLES, path)
 }
 
-/// The same rules for labels, but that a name alone has an empty value.
+/// Reads a label file by the same rules, except that a name alone has an empty value.
 pub fn read_labels(path: &Path) -> Result<EnvFile> {
     read_as(&LABELS, path)
 }
@@ -29,7 +30,7 @@ pub fn read_labels(path: &Path) -> Result<EnvFile> {
 struct Kind {
     name: &'static str,
     short: &'static str,
-    /// The value of a name that stands alone.
+    /// Returns the value for a name without `=`.
     alone: fn(&str) -> Option<String>,
 }
 
@@ -59,11 +60,14 @@ fn parse(kind: &Kind, file: &str, text: &str) -> Result<EnvFile> {
     let mut read = EnvFile::default();
     let mut suspicious = 0;
     for (index, line) in text.lines().enumerate() {
-        let place = format!("{file}:{}", index + 1);
+        let location = format!("{file}:{}", index + 1);
         let line = line.strip_suffix('\r').unwrap_or(line).trim_start();
-        // A line may be a comment to us and hold variables behind a line end that is none to us.
+        // A line that looks like a comment may hide variables after a bare CR, which is not a line ending here.
         let warning = if line.contains('\r') {
-            Some("has line ends of CR alone, which end no line: save the file with LF".to_owned())
+            Some(
+                "has bare CR line endings, which are not recognized: save the file with LF"
+                    .to_owned(),
+            )
         } else {
             None
         };
@@ -71,19 +75,19 @@ fn parse(kind: &Kind, file: &str, text: &str) -> Result<EnvFile> {
             warning
         } else {
             let variable = variable(kind, line).map_err(|why| {
-                Error::Usage(format!("invalid {} file ({place}): {why}", kind.short))
+                Error::Usage(format!("invalid {} file ({location}): {why}", kind.short))
             })?;
             read.variables.extend(variable);
-            warning.or_else(|| surprise(line))
+            warning.or_else(|| likely_mistake(line))
         };
         if let Some(warning) = warning {
             suspicious += 1;
-            if suspicious <= MOST_WARNINGS {
-                read.warnings.push(format!("{place}: {warning}"));
+            if suspicious <= MAX_WARNINGS {
+                read.warnings.push(format!("{location}: {warning}"));
             }
         }
     }
-    if let Some(more @ 1..) = suspicious.checked_sub(MOST_WARNINGS) {
+    if let Some(more @ 1..) = suspicious.checked_sub(MAX_WARNINGS) {
         read.warnings
             .push(format!("{file}: and {more} more like these"));
     }
@@ -107,17 +111,17 @@ fn variable(kind: &Kind, line: &str) -> std::result::Result<Option<String>, Stri
     })
 }
 
-/// What of a value shells and Compose would take away, and Docker keeps.
-fn surprise(line: &str) -> Option<String> {
+/// Warns about the parts of a value that shells and Compose would strip, but Docker keeps.
+fn likely_mistake(line: &str) -> Option<String> {
     let (name, value) = line.split_once('=')?;
     let bare = value.trim();
     let quoted = |quote: char| bare.len() > 1 && bare.starts_with(quote) && bare.ends_with(quote);
     let what = if quoted('"') || quoted('\'') {
         "the quotes are"
     } else if value.contains(" #") || value.contains("\t#") {
-        "the # and what is behind it are"
+        "the # and the text after it are"
     } else if value.ends_with([' ', '\t']) {
-        "the blanks at the end are"
+        "the trailing blanks are"
     } else {
         return None;
     };
@@ -135,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_taken_whole_and_surprises_named() {
+    fn values_are_kept_verbatim_and_mistakes_reported() {
         check(
             "# words\n\nA=1\r\n  B=x y\nSTARLING_TEST_NOT_SET\n",
             &["A=1", "B=x y"],
@@ -147,24 +151,24 @@ mod tests {
             &[
                 "f:1: the quotes are part of the value of A",
                 "f:2: the quotes are part of the value of B",
-                "f:3: the blanks at the end are part of the value of C",
-                "f:4: the # and what is behind it are part of the value of D",
+                "f:3: the trailing blanks are part of the value of C",
+                "f:4: the # and the text after it are part of the value of D",
             ],
         );
     }
 
     #[test]
     fn lines_that_end_in_cr_alone_are_one_line() {
-        let why = "f:1: has line ends of CR alone, which end no line: save the file with LF";
+        let why = "f:1: has bare CR line endings, which are not recognized: save the file with LF";
         check("# a\rA=1\rB=2\r", &[], &[why]);
         check("A=1\rB=2\r", &["A=1\rB=2"], &[why]);
     }
 
     #[test]
-    fn many_surprises_are_counted() {
+    fn excess_warnings_are_counted() {
         let read = parse(&VARIABLES, "f", &"A=x \n".repeat(7)).unwrap();
-        assert_eq!(read.warnings.len(), MOST_WARNINGS + 1);
-        assert_eq!(read.warnings[MOST_WARNINGS], "f: and 2 more like these");
+        assert_eq!(read.warnings.len(), MAX_WARNINGS + 1);
+        assert_eq!(read.warnings[MAX_WARNINGS], "f: and 2 more like these");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Labels, environments, secrets and other small notations.
+//! Parsers for labels, environment variables, secrets and other small flag values.
 
 use super::{csv, unsigned};
 use api_types::StringMap;
@@ -9,7 +9,7 @@ use api_types::task::{
 };
 use std::collections::BTreeSet;
 
-/// `key=value` or `key`, for labels and the like; the key is not empty.
+/// Parses `key=value` or `key`. The key must not be empty.
 pub fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.trim().is_empty() {
@@ -20,26 +20,26 @@ pub fn key_value(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// As [`key_value`], for labels. `$(cat FILE)` leaves the CR of a Windows line end at the end, which nobody sees and no
-/// constraint matches: it is left out, and a word said about it.
+/// Like [`key_value`], for labels. `$(cat FILE)` keeps the CR of a Windows line ending, which is invisible and matches
+/// no constraint, so it is removed with a warning.
 pub fn label(text: &str) -> Result<(String, String), String> {
     let label = text.trim_end_matches('\r');
     let pair = key_value(label).map_err(|_| format!("invalid label '{label}': empty name"))?;
     if label != text {
         eprintln!(
-            "WARNING: the carriage return at the end of label {} was left out: does it come from a file with the line ends of Windows?",
+            "WARNING: the carriage return at the end of label {} was removed: does it come from a file with Windows line endings?",
             pair.0
         );
     }
     Ok(pair)
 }
 
-/// A map from such pairs; the last of several wins.
+/// Collects pairs into a map. The last value for a key wins.
 pub fn map(pairs: &[(String, String)]) -> StringMap {
     pairs.iter().cloned().collect()
 }
 
-/// `KEY=value`, or `KEY` alone for the value that our own environment has (the word alone when it has none).
+/// Parses `KEY=value`. `KEY` alone takes its value from the environment, and is returned unchanged if it is unset.
 pub fn env(text: &str) -> Result<String, String> {
     let (key, _) = text.split_once('=').unwrap_or((text, ""));
     if key.is_empty() {
@@ -56,7 +56,7 @@ pub fn env_key(variable: &str) -> &str {
     variable.split_once('=').map_or(variable, |(key, _)| key)
 }
 
-/// One value for each name: the last one, in its place.
+/// Keeps only the last value for each name, at the position of that value.
 pub fn merge_env(variables: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut merged: Vec<String> = Vec::new();
     for variable in variables {
@@ -66,7 +66,7 @@ pub fn merge_env(variables: impl IntoIterator<Item = String>) -> Vec<String> {
     merged
 }
 
-/// `host:ip` into `ip host`, a line of /etc/hosts.
+/// Converts `host:ip` to `ip host`, a line of /etc/hosts.
 pub fn host(text: &str) -> Result<String, String> {
     let (name, ip) = text
         .split_once([':', '='])
@@ -81,7 +81,7 @@ pub fn host(text: &str) -> Result<String, String> {
     Ok(format!("{bare} {name}"))
 }
 
-/// An address of a name server.
+/// Parses an IP address.
 pub fn ip(text: &str) -> Result<String, String> {
     text.trim()
         .parse::<std::net::IpAddr>()
@@ -120,7 +120,7 @@ pub fn generic_resource(text: &str) -> Result<GenericResource, String> {
     })
 }
 
-/// `nofile=1024:2048`; one number is both; -1 is no limit.
+/// Parses `nofile=1024:2048`. A single number sets both limits, and -1 means unlimited.
 pub fn ulimit(text: &str) -> Result<Ulimit, String> {
     let (name, soft, hard) = notation::ulimit::parse(text)?;
     Ok(Ulimit {
@@ -132,10 +132,10 @@ pub fn ulimit(text: &str) -> Result<Ulimit, String> {
 
 /// Stands for all capabilities.
 const ALL: &str = "ALL";
-/// Empties the list that the service has before anything else is done with it.
+/// Clears the service's list before any other change is applied.
 const RESET: &str = "RESET";
 
-/// In capitals, with `CAP_` in front.
+/// Normalizes a capability to upper case with the `CAP_` prefix.
 fn capability(name: &str) -> String {
     let upper = name.trim().to_ascii_uppercase();
     if upper == ALL || upper == RESET || upper.starts_with("CAP_") {
@@ -145,8 +145,9 @@ fn capability(name: &str) -> String {
     }
 }
 
-/// Changes the two lists of a container as Docker's client does: what is in the one list and asked for in the other only goes
-/// from the first, so that the container gets what it has by default. Adding wins over dropping. Sorted.
+/// Updates a container's capability lists as Docker's client does. A capability that is in one list and requested for
+/// the other is only removed from the first, which restores the default. Adding wins over dropping. The lists are
+/// sorted.
 pub fn change_capabilities(
     added: &mut Vec<String>,
     dropped: &mut Vec<String>,
@@ -184,17 +185,17 @@ pub fn change_capabilities(
     (*added, *dropped) = (list(now_added), list(now_dropped));
 }
 
-/// A secret or config as a flag names it, its id still unknown.
+/// A secret or config as named by a flag, before its ID is resolved.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileReference {
     /// The name of the secret or config.
     pub source: String,
-    /// The file that it becomes.
+    /// The target file in the container.
     pub file: FileTarget,
 }
 
 impl FileReference {
-    /// As a secret whose id was found.
+    /// Converts to a reference to the secret with this ID.
     pub fn into_secret(self, id: String) -> SecretReference {
         SecretReference {
             file: Some(self.file),
@@ -203,7 +204,7 @@ impl FileReference {
         }
     }
 
-    /// As a config whose id was found.
+    /// Converts to a reference to the config with this ID.
     pub fn into_config(self, id: String) -> ConfigReference {
         ConfigReference {
             file: Some(self.file),
@@ -219,7 +220,7 @@ pub fn secret(text: &str) -> Result<FileReference, String> {
     file_reference(text, "secret")
 }
 
-/// The same for configs.
+/// Like [`secret`], for configs.
 pub fn config(text: &str) -> Result<FileReference, String> {
     file_reference(text, "config")
 }
@@ -344,7 +345,7 @@ mod tests {
             ["CAP_NET_ADMIN CAP_SYS_TIME", "ALL"],
         );
         check(["", ""], ["x all", ""], ["ALL", ""]);
-        // Back to what a container has by default.
+        // This restores the container's default.
         check(["", "CAP_CHOWN"], ["chown", ""], ["", ""]);
         check(["CAP_NET_ADMIN", ""], ["", "net_admin"], ["", ""]);
         check(

@@ -1,4 +1,4 @@
-//! Flags whose value is more than one word: what people write, into what the API wants.
+//! Parsers that convert structured flag values to API types.
 
 pub mod env_file;
 pub mod lists;
@@ -8,7 +8,7 @@ pub mod publish;
 
 pub use notation::words;
 
-/// Cuts a line at its commas, as a spreadsheet does: a field in quotes may have commas, two quotes in it are one.
+/// Splits a CSV line. A quoted field may contain commas, and two quotes in it stand for one.
 pub fn csv(line: &str) -> Result<Vec<String>, String> {
     let mut fields = Vec::new();
     let mut rest = line;
@@ -54,7 +54,7 @@ fn quoted_field<'a>(text: &'a str, line: &str) -> Result<(String, Option<&'a str
     }
 }
 
-/// A yes or no as Go's ParseBool reads it.
+/// Parses a boolean as Go's ParseBool does.
 pub fn boolean(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -63,12 +63,12 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// A flag that may stand alone for true, or with `=false`.
+/// Parses the value of a boolean flag, as in `--flag=false`.
 pub fn flag(text: &str) -> Result<bool, String> {
     boolean(text).ok_or_else(|| format!("{text:?} is neither true nor false"))
 }
 
-/// A size, or -1 for any.
+/// Parses a size, or -1 for unlimited.
 pub fn bytes_or_unlimited(text: &str) -> Result<i64, String> {
     if text == "-1" {
         Ok(-1)
@@ -77,7 +77,7 @@ pub fn bytes_or_unlimited(text: &str) -> Result<i64, String> {
     }
 }
 
-/// A number as Go's ParseUint with base 0 reads it: decimal, 0x hexadecimal, 0 or 0o octal, 0b binary.
+/// Parses a number as Go's ParseUint with base 0 does: decimal, 0x hexadecimal, 0 or 0o octal, 0b binary.
 pub fn unsigned(text: &str) -> Result<u64, String> {
     let wrong = || format!("{text:?} is not a whole number of zero or more");
     let lower = text.to_ascii_lowercase();

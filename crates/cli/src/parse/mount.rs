@@ -117,7 +117,7 @@ fn set(mount: &mut Mount, key: &str, value: &str, field: &str) -> Result<(), Str
     Ok(())
 }
 
-/// A source that begins with a dot is relative to where the command runs.
+/// Resolves a source that starts with a dot against the working directory.
 pub(crate) fn source(value: &str) -> Result<String, String> {
     if value != "." && value != ".." && !value.starts_with("./") && !value.starts_with("../") {
         return Ok(value.to_owned());

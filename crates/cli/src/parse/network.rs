@@ -5,7 +5,7 @@ use api_types::network::NetworkAttachmentConfig;
 use api_types::service::PortConfig;
 use std::net::IpAddr;
 
-/// Reads `name` or `name=n,alias=a,driver-opt=k=v`.
+/// Parses `name` or `name=n,alias=a,driver-opt=k=v`.
 pub fn attachment(text: &str) -> Result<NetworkAttachmentConfig, String> {
     if !text.contains('=') {
         if text.is_empty() {
@@ -41,7 +41,7 @@ pub fn attachment(text: &str) -> Result<NetworkAttachmentConfig, String> {
     Ok(network)
 }
 
-/// Reads `8080:80/udp`, `80`, `8000-8002:80-82` or `published=8080,target=80,protocol=tcp,mode=host`.
+/// Parses `8080:80/udp`, `80`, `8000-8002:80-82` or `published=8080,target=80,protocol=tcp,mode=host`.
 pub fn ports(text: &str) -> Result<Vec<PortConfig>, String> {
     if text.contains('=') {
         long(text).map(|port| vec![port])
@@ -77,7 +77,7 @@ fn long(text: &str) -> Result<PortConfig, String> {
             }
             "host_ip" => match value.parse::<IpAddr>() {
                 Ok(address) => port.host_ip = address.to_string(),
-                Err(_) => return Err(format!("invalid host_ip ({value}): it is no IP address")),
+                Err(_) => return Err(format!("invalid host_ip ({value}): not a valid IP address")),
             },
             "name" => value.clone_into(&mut port.name),
             "published" if value.is_empty() => {}
@@ -145,7 +145,7 @@ pub(super) fn protocol(text: &str) -> Result<String, String> {
     }
 }
 
-/// A port number; also what `--publish-rm` takes.
+/// Parses a port number. Also used for `--publish-rm`.
 pub fn number(text: &str) -> Result<u32, String> {
     text.parse::<u16>()
         .map(u32::from)
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_in_dockers_words() {
+    fn errors_use_dockers_wording() {
         for (text, why) in [
             ("", "no port specified: <empty>"),
             ("x", "invalid containerPort: x"),
@@ -251,8 +251,8 @@ mod tests {
                 "invalid published port (x): value must be an integer",
             ),
         ] {
-            let told = ports(text).unwrap_err();
-            assert!(told.contains(why), "{text}: {told}");
+            let message = ports(text).unwrap_err();
+            assert!(message.contains(why), "{text}: {message}");
         }
         for (text, why) in [
             ("alias=x", "network name/id is not specified"),

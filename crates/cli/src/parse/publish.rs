@@ -4,11 +4,11 @@ use super::network::{protocol, range};
 use api_types::container::PortBinding;
 use std::net::IpAddr;
 
-/// The ports of one flag, as `80/tcp`, each with its place on the host.
+/// The ports of one flag, such as `80/tcp`, each with its host binding.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Published(pub Vec<(String, PortBinding)>);
 
-/// Reads `[[ADDRESS:][HOST_PORTS]:]PORTS[/PROTOCOL]` or `published=8080,target=80,protocol=tcp`.
+/// Parses `[[ADDRESS:][HOST_PORTS]:]PORTS[/PROTOCOL]` or `published=8080,target=80,protocol=tcp`.
 pub fn publish(text: &str) -> Result<Published, String> {
     if text.contains('=') {
         return publish(&short_form(text)?);
@@ -27,7 +27,7 @@ pub fn publish(text: &str) -> Result<Published, String> {
         "" => Vec::new(),
         _ => range(host).map_err(|why| format!("invalid hostPort: {host}: {why}"))?,
     };
-    // A range for one port lets the daemon choose.
+    // With a host range for a single port, the daemon chooses the host port.
     let pairwise = targets.len() > 1 && !hosts.is_empty();
     if pairwise && hosts.len() != targets.len() {
         return Err(format!(
@@ -62,7 +62,7 @@ fn short_form(text: &str) -> Result<String, String> {
             Some(("mode", "host")) => {}
             _ => {
                 return Err(format!(
-                    "invalid publish opts format: {field:?} is none of published=, target=, protocol=, host_ip="
+                    "invalid publish opts format: {field:?} is not one of published=, target=, protocol=, host_ip="
                 ));
             }
         }
@@ -70,11 +70,11 @@ fn short_form(text: &str) -> Result<String, String> {
     Ok(format!("{address}:{published}:{target}/{kind}"))
 }
 
-/// Reads `PORTS[/PROTOCOL]`.
+/// Parses `PORTS[/PROTOCOL]`.
 pub fn expose(text: &str) -> Result<Published, String> {
     if text.contains([':', '=']) {
         return Err(format!(
-            "invalid port format for --expose: {text} (ports of the host go with --publish)"
+            "invalid port format for --expose: {text} (use --publish for host ports)"
         ));
     }
     publish(text)

@@ -1,4 +1,4 @@
-//! `config.json`, the file in which Docker's client and ours keep credentials. Whatever else stands in it stays.
+//! `config.json`, where Docker's client and this one store credentials. All other content is preserved.
 
 use super::Credentials;
 use crate::error::{Error, Result};
@@ -21,7 +21,7 @@ pub(crate) struct ConfigFile {
 }
 
 impl ConfigFile {
-    /// Reads the file of a directory; one that is not there is empty.
+    /// Reads the file in a directory. A missing file is treated as empty.
     pub(crate) fn read(directory: &Path) -> Result<Self> {
         let path = directory.join(NAME);
         let wrong = |why: String| {
@@ -37,8 +37,8 @@ impl ConfigFile {
         let root = if text.trim().is_empty() {
             Map::new()
         } else {
-            // What serde_json says of it may hold a value; its place is enough.
-            let not_json = |line| format!("not the JSON of a docker config (line {line})");
+            // Report only the line, since serde_json's error may quote a value.
+            let not_json = |line| format!("not a valid JSON docker config (line {line})");
             serde_json::from_str(&text).map_err(|err| wrong(not_json(err.line())))?
         };
         let file = ConfigFile { path, root };
@@ -49,7 +49,7 @@ impl ConfigFile {
         Ok(file)
     }
 
-    /// What is misspelt here would read as "no credentials" later.
+    /// Checks the field types, since a malformed field would later be read as "no credentials".
     fn check(&self) -> std::result::Result<(), String> {
         let is_text = |value: &Value| value.is_null() || value.is_string();
         let is_map = |value: &Value| value.is_null() || value.is_object();
@@ -68,23 +68,23 @@ impl ConfigFile {
                 .into_iter()
                 .find(|text| entry.get(text).is_some_and(|value| !is_text(value)));
             if let Some(wrong) = wrong {
-                return Err(format!("{wrong:?} of {key:?} in \"auths\" is no text"));
+                return Err(format!("{wrong:?} of {key:?} in \"auths\" is not a string"));
             }
         }
         match () {
-            () if !is_map(auths) => Err("\"auths\" is no object".to_owned()),
-            () if !is_map(get("credHelpers")) => Err("\"credHelpers\" is no object".to_owned()),
-            () if !is_text(get("credsStore")) => Err("\"credsStore\" is no text".to_owned()),
+            () if !is_map(auths) => Err("\"auths\" is not an object".to_owned()),
+            () if !is_map(get("credHelpers")) => Err("\"credHelpers\" is not an object".to_owned()),
+            () if !is_text(get("credsStore")) => Err("\"credsStore\" is not a string".to_owned()),
             () => Ok(()),
         }
     }
 
-    /// Where it is, for people.
+    /// Returns the file's path, for messages.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The name of the program that keeps the credentials of a registry, if one does.
+    /// Returns the name of the credential helper for a registry, if it has one.
     pub(crate) fn helper(&self, registry: &str) -> Option<&str> {
         let own = self
             .root
@@ -95,12 +95,12 @@ impl ConfigFile {
             .filter(|name| !name.is_empty())
     }
 
-    /// The context that Docker's client uses when nobody names one.
+    /// Returns the current context of Docker's client.
     pub(crate) fn current_context(&self) -> Option<&str> {
         self.root.get("currentContext").and_then(Value::as_str)
     }
 
-    /// None is the default one.
+    /// Sets the current context. `None` selects the default one.
     pub(crate) fn set_current_context(&mut self, name: Option<&str>) {
         match name {
             Some(name) => self.root.insert("currentContext".into(), name.into()),
@@ -108,12 +108,12 @@ impl ConfigFile {
         };
     }
 
-    /// The keys that leave a container's terminal.
+    /// Returns the configured detach keys.
     pub(crate) fn detach_keys(&self) -> Option<&str> {
         self.root.get("detachKeys").and_then(Value::as_str)
     }
 
-    /// Variables such as `http_proxy` for builds by a daemon.
+    /// Returns the proxy variables, such as `http_proxy`, for builds on a daemon.
     pub(crate) fn proxies(&self, daemon: &str) -> Vec<(String, String)> {
         let all = self.root.get("proxies");
         let chosen = all.and_then(|all| all.get(daemon).or(all.get("default")));
@@ -127,14 +127,14 @@ impl ConfigFile {
             .collect()
     }
 
-    /// The registries that the file knows of.
+    /// Returns the registries listed in the file.
     pub(crate) fn registries(&self) -> Vec<String> {
         let keys = |name: &str| self.root.get(name).and_then(Value::as_object).into_iter();
         let all = keys("auths").chain(keys("credHelpers")).flatten();
         all.map(|(key, _)| key.clone()).collect()
     }
 
-    /// The credentials that stand in the file itself. Old files name some registries with a scheme and a path.
+    /// Returns the credentials stored in the file itself. Old files name some registries with a scheme and a path.
     pub(crate) fn get(&self, registry: &str) -> Credentials {
         let Some(auths) = self.root.get("auths").and_then(Value::as_object) else {
             return Credentials::default();
@@ -148,7 +148,7 @@ impl ConfigFile {
         entry.map(read_entry).unwrap_or_default()
     }
 
-    /// Puts credentials in the place of those that were there. Empty ones only say that there are some elsewhere.
+    /// Replaces a registry's credentials. Empty credentials only record that a helper stores them.
     pub(crate) fn set(&mut self, registry: &str, credentials: &Credentials) {
         let auths = self.root.entry("auths").or_insert_with(|| json!({}));
         if auths.is_null() {
@@ -178,13 +178,13 @@ impl ConfigFile {
         }
     }
 
-    /// Forgets a registry; whether it was known.
+    /// Removes a registry and returns whether it was listed.
     pub(crate) fn remove(&mut self, registry: &str) -> bool {
         let auths = self.root.get_mut("auths").and_then(Value::as_object_mut);
         auths.is_some_and(|auths| auths.remove(registry).is_some())
     }
 
-    /// Writes it whole, readable by its owner only: beside the old one, and then in its place. A link stays one.
+    /// Replaces the file atomically, readable only by its owner. A symlink is preserved.
     pub(crate) fn save(&self) -> Result<()> {
         self.write().map_err(|source| Error::File {
             what: format!("cannot write {}", self.path.display()),
@@ -213,7 +213,7 @@ impl ConfigFile {
             .open(&beside)?;
         let written = fill(file, &json, &target).and_then(|()| fs::rename(&beside, &target));
         if written.is_err() {
-            // The error that matters is the first one.
+            // The first error is the one to report.
             let _ = fs::remove_file(&beside);
         }
         written
@@ -222,7 +222,8 @@ impl ConfigFile {
 
 fn fill(mut file: File, json: &[u8], before: &Path) -> io::Result<()> {
     if let Ok(before) = fs::metadata(before) {
-        // Root may do this for somebody else, who still wants to read the file; others own what they write.
+        // Root may be writing another user's file, which that user must still be able to read. Other users own what
+        // they write.
         let _ = fchown(&file, Some(before.uid()), Some(before.gid()));
     }
     file.write_all(json)?;

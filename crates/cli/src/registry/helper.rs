@@ -1,4 +1,4 @@
-//! Programs that keep credentials: `docker-credential-NAME`, which is told what to do by one word and standard input.
+//! Credential helpers: `docker-credential-NAME`, which takes a command as its argument and data on stdin.
 
 use super::Credentials;
 use crate::error::{Error, Result};
@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 
-/// The user's name that stands for an identity token.
+/// The username that marks an identity token.
 const TOKEN: &str = "<token>";
-/// What helpers say when they know no credentials; no failure.
+/// The message of a helper that has no credentials. It is not an error.
 const NOT_FOUND: &str = "credentials not found";
 
 #[derive(Serialize, Deserialize)]
@@ -21,7 +21,7 @@ struct Kept {
     secret: String,
 }
 
-/// One of these programs.
+/// A credential helper.
 pub(super) struct Helper {
     program: String,
 }
@@ -33,16 +33,16 @@ impl Helper {
         }
     }
 
-    /// What it knows of a registry.
+    /// Returns the credentials for a registry.
     pub(super) fn get(&self, registry: &str) -> Result<Credentials> {
         let answer = match self.run("get", registry.as_bytes())? {
             Ok(answer) => answer,
             Err(why) if why.starts_with(NOT_FOUND) => return Ok(Credentials::default()),
             Err(why) => return Err(self.failed("get", &why)),
         };
-        // What serde_json says of it may hold the secret.
+        // Omit serde_json's error, which may quote the secret.
         let kept: Kept = serde_json::from_slice(&answer)
-            .map_err(|_| self.failed("get", "it answers something else than credentials"))?;
+            .map_err(|_| self.failed("get", "its output is not valid credentials"))?;
         Ok(if kept.username == TOKEN {
             Credentials {
                 identity_token: kept.secret,
@@ -57,7 +57,7 @@ impl Helper {
         })
     }
 
-    /// Has it keep credentials in the place of those before.
+    /// Stores credentials, replacing earlier ones.
     pub(super) fn store(&self, registry: &str, credentials: &Credentials) -> Result<()> {
         let (username, secret) = match credentials.identity_token.as_str() {
             "" => (credentials.username.as_str(), &credentials.password),
@@ -73,7 +73,7 @@ impl Helper {
         done.map(drop).map_err(|why| self.failed("store", &why))
     }
 
-    /// Has it forget a registry, which it need not know.
+    /// Erases a registry's credentials, if the helper has any.
     pub(super) fn erase(&self, registry: &str) -> Result<()> {
         match self.run("erase", registry.as_bytes())? {
             Err(why) if !why.starts_with(NOT_FOUND) => Err(self.failed("erase", &why)),
@@ -81,12 +81,12 @@ impl Helper {
         }
     }
 
-    /// The registries that it knows.
+    /// Lists the registries that the helper has credentials for.
     pub(super) fn list(&self) -> Result<Vec<String>> {
         let answer = self.run("list", b"")?;
         let answer = answer.map_err(|why| self.failed("list", &why))?;
         let known: BTreeMap<String, String> = serde_json::from_slice(&answer)
-            .map_err(|_| self.failed("list", "it answers something else than a list"))?;
+            .map_err(|_| self.failed("list", "its output is not a valid list"))?;
         Ok(known.into_keys().collect())
     }
 
@@ -94,7 +94,7 @@ impl Helper {
         Error::Failed(format!("{} {verb}: {why}", self.program))
     }
 
-    /// Its answer, or what it says is wrong. It may ask the user for something on the terminal.
+    /// Runs the helper and returns its output or its error message. The helper may prompt the user on the terminal.
     fn run(&self, verb: &str, input: &[u8]) -> Result<std::result::Result<Vec<u8>, String>> {
         let started = Command::new(&self.program)
             .arg(verb)
@@ -103,13 +103,13 @@ impl Helper {
             .spawn();
         let mut child = started.map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => Error::Failed(format!(
-                "{0} is not installed: the configuration file names it as the keeper of credentials (credsStore or credHelpers)",
+                "{0} is not installed: the configuration file names it as the credential helper (credsStore or credHelpers)",
                 self.program
             )),
             _ => self.failed(verb, &source.to_string()),
         })?;
         if let Some(mut stdin) = child.stdin.take() {
-            // One that does not read its input says why by its exit code.
+            // A helper that does not read its input reports the reason through its exit status.
             let _ = stdin.write_all(input);
         }
         let output = child
@@ -118,11 +118,11 @@ impl Helper {
         if output.status.success() {
             return Ok(Ok(output.stdout));
         }
-        let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(Err(if said.is_empty() {
+        let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        Ok(Err(if printed.is_empty() {
             output.status.to_string()
         } else {
-            said
+            printed
         }))
     }
 }
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 
-    /// Keeps one thing, as a real one does.
+    /// A helper that stores one entry.
     const PROGRAM: &str = r#"#!/bin/sh
 kept=$(dirname "$0")/kept
 case $1 in

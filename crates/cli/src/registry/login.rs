@@ -1,4 +1,4 @@
-//! `login` and `logout`: the daemon asks the registry whether credentials are right; here they are kept.
+//! `login` and `logout`. The daemon verifies the credentials with the registry, and the client stores them.
 
 use super::file::ConfigFile;
 use super::helper::Helper;
@@ -10,7 +10,7 @@ use api_types::system::AuthResponse;
 use clap::Args;
 use std::io::{IsTerminal, Read};
 
-/// Longer passwords are a sign that something else was sent; tokens have some KiB.
+/// Longer input is not a password. Tokens are a few KiB.
 const MAX_PASSWORD_BYTES: u64 = 1 << 20;
 
 /// Flags of `login`.
@@ -22,10 +22,10 @@ pub struct LoginArgs {
     /// The registry (default: Docker Hub)
     #[arg(value_name = "SERVER")]
     pub server: Option<String>,
-    /// Name of the user
+    /// Username
     #[arg(short, long, value_name = "NAME")]
     pub username: Option<String>,
-    /// Password or token; others on this host can see it, --password-stdin is safer
+    /// Password or token; visible to other users on this host, so prefer --password-stdin
     #[arg(
         short,
         long,
@@ -33,7 +33,7 @@ pub struct LoginArgs {
         conflicts_with = "password_stdin"
     )]
     pub password: Option<String>,
-    /// Take the password or token from standard input
+    /// Take the password or token from STDIN
     #[arg(long)]
     pub password_stdin: bool,
 }
@@ -49,20 +49,20 @@ pub struct LogoutArgs {
 fn config(session: &Session) -> Result<ConfigFile> {
     let directory = session.config.as_deref().ok_or_else(|| {
         Error::usage(
-            "there is no place for credentials: set HOME or DOCKER_CONFIG, or give --config",
+            "cannot locate the directory for credentials: set HOME or DOCKER_CONFIG, or use --config",
         )
     })?;
     ConfigFile::read(directory)
 }
 
-/// Has credentials checked, and keeps those that are right.
+/// Verifies credentials and stores them if they are valid.
 pub async fn login(session: &mut Session, args: &LoginArgs) -> Result<()> {
     let given = given(session, args)?;
     let registry = key(args.server.as_deref());
     let mut file = config(session)?;
     let before = if given.is_empty() {
         find(&file, registry).unwrap_or_else(|err| {
-            session.console.complain(err.to_string());
+            session.console.line_err(err.to_string());
             Credentials::default()
         })
     } else {
@@ -72,7 +72,7 @@ pub async fn login(session: &mut Session, args: &LoginArgs) -> Result<()> {
         || (!before.username.is_empty() && !before.password.is_empty());
     if given.is_empty() && is_whole {
         let name = &before.username;
-        session.console.complain(format!(
+        session.console.line_err(format!(
             "Authenticating with existing credentials{}... (to use others: {} logout, then login)",
             if name.is_empty() {
                 String::new()
@@ -86,9 +86,9 @@ pub async fn login(session: &mut Session, args: &LoginArgs) -> Result<()> {
                 status: 401,
                 message,
             }) if std::io::stdin().is_terminal() => {
-                session
-                    .console
-                    .complain(format!("They are not valid any more: {message}"));
+                session.console.line_err(format!(
+                    "The stored credentials are no longer valid: {message}"
+                ));
             }
             done => return done,
         }
@@ -101,7 +101,7 @@ pub async fn login(session: &mut Session, args: &LoginArgs) -> Result<()> {
     check(session, &mut file, registry, asked).await
 }
 
-/// What the flags say.
+/// Returns the credentials given by flags.
 fn given(session: &Session, args: &LoginArgs) -> Result<Credentials> {
     let empty = |value: &Option<String>| value.as_deref().is_some_and(str::is_empty);
     if empty(&args.username) {
@@ -120,7 +120,7 @@ fn given(session: &Session, args: &LoginArgs) -> Result<Credentials> {
         password_from(std::io::stdin().lock())?
     } else {
         if args.password.is_some() {
-            session.console.complain(
+            session.console.line_err(
                 "WARNING! Using --password via the CLI is insecure. Use --password-stdin.",
             );
         }
@@ -133,7 +133,7 @@ fn given(session: &Session, args: &LoginArgs) -> Result<Credentials> {
     })
 }
 
-/// All that comes but for one line end, which `echo` and editors add.
+/// Reads all input except one trailing line ending, which `echo` and editors add.
 fn password_from(input: impl Read) -> Result<String> {
     let mut text = String::new();
     input
@@ -153,7 +153,7 @@ fn password_from(input: impl Read) -> Result<String> {
     Ok(password.to_owned())
 }
 
-/// Asks for what the flags leave open.
+/// Prompts for the credentials that the flags omit.
 async fn ask(session: &mut Session, given: &Credentials, known: &str) -> Result<Credentials> {
     if !std::io::stdin().is_terminal() {
         return Err(Error::usage(
@@ -222,7 +222,7 @@ fn keep(
     file.set(registry, in_file);
     file.save()?;
     if helper.is_none() && !credentials.password.is_empty() {
-        session.console.complain(format!(
+        session.console.line_err(format!(
             "WARNING! Your credentials are stored unencrypted in '{}': a credential helper (credsStore) would keep them safe.",
             file.path().display()
         ));
@@ -230,13 +230,13 @@ fn keep(
     Ok(())
 }
 
-/// Forgets the credentials for a registry.
+/// Removes the credentials for a registry.
 pub async fn logout(session: &mut Session, args: &LogoutArgs) -> Result<()> {
     let registry = key(args.server.as_deref());
     let mut file = config(session)?;
     let mut names = vec![registry.to_owned()];
     if registry != DEFAULT_REGISTRY_KEY {
-        // As files of old clients name them.
+        // Old clients stored the names with a scheme.
         names.extend(["http://", "https://"].map(|scheme| format!("{scheme}{registry}")));
         let known = file.registries();
         names.extend(

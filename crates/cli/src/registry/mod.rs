@@ -1,5 +1,5 @@
-//! Credentials for registries, where Docker's client keeps them: in `config.json`, or with a helper that it names. They go to
-//! the daemon only, and never into a message.
+//! Registry credentials, stored as Docker's client does: in `config.json` or in a helper that it names. They are only
+//! sent to the daemon, and never appear in a message.
 
 mod file;
 mod helper;
@@ -24,12 +24,12 @@ const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
 /// The value of `X-Registry-Auth` without credentials: an empty object.
 pub const NONE: &str = "e30=";
 
-/// What proves to a registry who asks.
+/// The credentials for a registry.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Credentials {
     username: String,
     password: String,
-    /// In place of a password.
+    /// Used instead of a password.
     identity_token: String,
     registry_token: String,
 }
@@ -40,7 +40,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Credentials as the API takes them.
+/// Credentials in the API's format.
 #[derive(Serialize)]
 struct Sent<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -71,7 +71,7 @@ impl Credentials {
     }
 }
 
-/// `localhost:5000` of `https://localhost:5000/v1/`.
+/// Extracts `localhost:5000` from `https://localhost:5000/v1/`.
 fn host_name(address: &str) -> &str {
     let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)
@@ -92,7 +92,7 @@ fn find(file: &ConfigFile, registry: &str) -> Result<Credentials> {
     }
 }
 
-/// The value of `X-Registry-Auth` for an image; that of an empty object when there are no credentials for its registry.
+/// Returns the `X-Registry-Auth` value for an image, which is an empty object if its registry has no credentials.
 pub fn header(directory: Option<&Path>, reference: &Reference) -> Result<String> {
     let Some(directory) = directory else {
         return Ok(NONE.to_owned());
@@ -103,11 +103,11 @@ pub fn header(directory: Option<&Path>, reference: &Reference) -> Result<String>
         return Ok(NONE.to_owned());
     }
     let json = serde_json::to_vec(&credentials.sent_to(registry))
-        .map_err(|err| Error::Failed(format!("cannot pass the credentials on: {err}")))?;
+        .map_err(|err| Error::Failed(format!("cannot encode the credentials: {err}")))?;
     Ok(URL_SAFE.encode(json))
 }
 
-/// A user's name and password for a host that a build calls; an identity token has no name.
+/// Returns the username and password for a registry that a build contacts. An identity token has no username.
 pub(crate) fn for_build(directory: Option<&Path>, host: &str) -> Result<(String, String)> {
     let Some(directory) = directory else {
         return Ok(Default::default());
@@ -120,7 +120,7 @@ pub(crate) fn for_build(directory: Option<&Path>, host: &str) -> Result<(String,
     })
 }
 
-/// The registries that one may be logged in to, for completion.
+/// Returns the registries that may have stored credentials, for completion.
 pub(crate) fn known(directory: &Path) -> Vec<String> {
     let Ok(file) = ConfigFile::read(directory) else {
         return Vec::new();

@@ -1,11 +1,11 @@
-//! Questions on the terminal.
+//! Prompts on the terminal.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use std::io;
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// Disables terminal echo until dropped.
 struct Hidden(Termios);
 
 impl Hidden {
@@ -26,18 +26,18 @@ impl Drop for Hidden {
     }
 }
 
-/// Asks, and waits for a line.
+/// Prompts and reads a line.
 pub(super) async fn line(session: &mut Session, question: &str) -> Result<String> {
     session.console.write_err(question.as_bytes())?;
     let typed = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().read_line(&mut line).map(|_| line)
     });
-    // The signal is waited for, so that the terminal is put in order before the program ends.
+    // Catch the signal, so that the terminal is restored before the process exits.
     let typed = tokio::select! {
         typed = typed => typed.map_err(io::Error::other).flatten(),
         _ = tokio::signal::ctrl_c() => {
-            session.console.complain("");
+            session.console.line_err("");
             return Err(Error::Silent);
         }
     };
@@ -48,10 +48,10 @@ pub(super) async fn line(session: &mut Session, question: &str) -> Result<String
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// As [`line`], and nobody sees what is typed.
+/// Like [`line`], but without echo.
 pub(super) async fn hidden_line(session: &mut Session, question: &str) -> Result<String> {
     let _hidden = Hidden::begin().map_err(|source| Error::File {
-        what: "cannot hide what is typed on this terminal".to_owned(),
+        what: "cannot disable echo on this terminal".to_owned(),
         source,
     })?;
     line(session, question).await

@@ -1,7 +1,7 @@
-//! `secret` and `config`: small files that the cluster keeps and gives to the containers that ask for them.
+//! `secret` and `config`: small files that the swarm stores and provides to the containers that use them.
 
 mod pretty;
-mod surprise;
+mod warnings;
 
 use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect_pretty};
@@ -16,24 +16,24 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use std::io::Read;
 
-/// Secrets or configs; their JSON differs only in what is left out.
+/// Secrets or configs. Their JSON differs only in the omitted fields.
 #[derive(Debug, Clone, Copy)]
 pub struct Kind {
     path: &'static str,
     name: &'static str,
     layout: &'static Layout,
-    /// The most that one holds: Docker's is less than 500 and 1000 KiB. Bytes.
+    /// The maximum size in bytes. Docker allows less than 500 KiB for secrets and 1000 KiB for configs.
     max_bytes: u64,
 }
 
-/// Never shown again once they are created.
+/// Secrets, whose content is never shown after creation.
 pub const SECRETS: Kind = Kind {
     path: "/secrets",
     name: "secret",
     layout: &SECRET_LAYOUT,
     max_bytes: (500 << 10) - 1,
 };
-/// Readable by everybody who may talk to a manager.
+/// Configs, which any client with access to a manager can read.
 pub const CONFIGS: Kind = Kind {
     path: "/configs",
     name: "config",
@@ -59,41 +59,41 @@ const CONFIG_LAYOUT: Layout = Layout {
     table: r"{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
 };
 
-/// The verbs of secrets.
+/// The subcommands for secrets.
 #[derive(Debug, Clone, Subcommand)]
 pub enum SecretCommand {
-    /// Create a secret from a file, or from what comes on standard input
+    /// Create a secret from a file or STDIN
     #[command(
         after_help = "Examples:\n  starling secret create db-password ./password.txt\n  printf %s \"$PASSWORD\" | starling secret create db-password -"
     )]
     Create(SecretCreateArgs),
-    /// What configs have, too
+    /// The subcommands shared with configs
     #[command(flatten)]
     Common(Verb),
 }
 
-/// The verbs of configs.
+/// The subcommands for configs.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ConfigCommand {
-    /// Create a config from a file, or from what comes on standard input
+    /// Create a config from a file or STDIN
     #[command(after_help = "Example:\n  starling config create nginx-1 ./nginx.conf")]
     Create(ConfigCreateArgs),
-    /// What secrets have, too
+    /// The subcommands shared with secrets
     #[command(flatten)]
     Common(Verb),
 }
 
-/// What secrets and configs have in common.
+/// The subcommands that secrets and configs share.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// List them
+    /// List secrets or configs
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show all details but a secret's content
+    /// Display detailed information, except the content of a secret
     Inspect(InspectArgs),
-    /// Change labels; the content never changes
+    /// Update labels; the content is immutable
     Update(UpdateArgs),
-    /// Remove what no service uses
+    /// Remove one or more secrets or configs that no service uses
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
 }
@@ -101,13 +101,13 @@ pub enum Verb {
 /// Flags of `secret create`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct SecretCreateArgs {
-    /// Its name
+    /// Name of the secret
     #[arg(value_name = "SECRET")]
     pub name: String,
-    /// Where its content is, - for standard input
+    /// File with the content, or - for STDIN
     #[arg(value_name = "file|-")]
     pub file: Option<String>,
-    /// Driver that finds the content elsewhere
+    /// Secret driver that provides the content
     #[arg(short, long, value_name = "DRIVER")]
     pub driver: Option<String>,
     #[command(flatten)]
@@ -117,23 +117,23 @@ pub struct SecretCreateArgs {
 /// Flags of `config create`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConfigCreateArgs {
-    /// Its name
+    /// Name of the config
     #[arg(value_name = "CONFIG")]
     pub name: String,
-    /// Where its content is, - for standard input
+    /// File with the content, or - for STDIN
     #[arg(value_name = "file|-")]
     pub file: String,
     #[command(flatten)]
     pub(crate) common: CreateFlags,
 }
 
-/// Flags of both.
+/// Flags of both `create` commands.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CreateFlags {
-    /// Labels, as NAME=VALUE
+    /// Set labels (NAME=VALUE)
     #[arg(short, long, value_name = "LABEL", value_parser = label)]
     pub label: Vec<(String, String)>,
-    /// Fill the content in for each task; 'golang' is the only driver
+    /// Template driver that renders the content for each task; only 'golang' is supported
     #[arg(long, value_name = "DRIVER")]
     pub template_driver: Option<String>,
 }
@@ -141,7 +141,7 @@ pub struct CreateFlags {
 /// Flags of `ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only those that match, as id=, name= or label=
+    /// Filter by id=, name= or label=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     #[command(flatten)]
@@ -151,10 +151,10 @@ pub struct ListArgs {
 /// Flags of `inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// Names or ids
+    /// Names or IDs
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
-    /// A form for people
+    /// Print the information in a human friendly format
     #[arg(long)]
     pub pretty: bool,
     #[command(flatten)]
@@ -164,10 +164,10 @@ pub struct InspectArgs {
 /// Flags of `update`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct UpdateArgs {
-    /// Name or id
+    /// Name or ID
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Add or change a label, as NAME=VALUE
+    /// Add or update a label (NAME=VALUE)
     #[arg(long, value_name = "LABEL", value_parser = label)]
     pub label_add: Vec<(String, String)>,
     /// Remove a label
@@ -178,12 +178,12 @@ pub struct UpdateArgs {
 /// Flags of `rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// Names or ids
+    /// Names or IDs
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
 }
 
-/// Does something with secrets.
+/// Runs a `secret` subcommand.
 pub async fn secret(session: &mut Session, command: &SecretCommand) -> Result<()> {
     match command {
         SecretCommand::Create(args) => {
@@ -191,7 +191,7 @@ pub async fn secret(session: &mut Session, command: &SecretCommand) -> Result<()
                 (Some(_), None) => String::new(),
                 (Some(_), Some(_)) => {
                     return Err(Error::usage(
-                        "When using secret driver secret data must be empty: leave the file out",
+                        "When using secret driver secret data must be empty: omit the file",
                     ));
                 }
                 (None, Some(file)) => content(session, SECRETS, file)?,
@@ -208,7 +208,7 @@ pub async fn secret(session: &mut Session, command: &SecretCommand) -> Result<()
     }
 }
 
-/// Does something with configs.
+/// Runs a `config` subcommand.
 pub async fn config(session: &mut Session, command: &ConfigCommand) -> Result<()> {
     match command {
         ConfigCommand::Create(args) => {
@@ -251,11 +251,11 @@ fn driver(name: String) -> Driver {
     }
 }
 
-/// The content as the API wants it: base64.
+/// Reads the content and encodes it as base64 for the API.
 fn content(session: &Session, kind: Kind, file: &str) -> Result<String> {
     let data = read(kind, file)?;
-    for words in surprise::find(kind.name, &data) {
-        session.console.complain(words);
+    for words in warnings::find(kind.name, &data) {
+        session.console.line_err(words);
     }
     Ok(STANDARD.encode(data))
 }
@@ -340,7 +340,7 @@ fn item_row(item: &Secret, now: Timestamp) -> Row {
     ])
 }
 
-/// What the daemon says of one.
+/// Returns the daemon's JSON for one secret or config.
 pub(crate) async fn inspect_one(
     session: &mut Session,
     kind: Kind,
@@ -377,7 +377,7 @@ async fn update(session: &mut Session, kind: Kind, args: &UpdateArgs) -> Result<
     session.console.line(&args.name)
 }
 
-/// The id of the one with exactly this name, as a service's spec needs it.
+/// Returns the ID of the secret or config with exactly this name, for a service spec.
 pub(crate) async fn id_of(session: &Session, kind: Kind, name: &str) -> Result<String> {
     let mut filters = Filters::new();
     filters.add("name", name);
@@ -386,7 +386,7 @@ pub(crate) async fn id_of(session: &Session, kind: Kind, name: &str) -> Result<S
         .client
         .get(kind.path, &[("filters", &query)])
         .await?;
-    // The filter matches beginnings of names.
+    // The filter matches name prefixes.
     let exact = found.into_iter().find(|item| item.spec.name == name);
     exact.map(|item| item.id).ok_or_else(|| {
         Error::usage(format!(

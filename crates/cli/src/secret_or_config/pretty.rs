@@ -1,4 +1,4 @@
-//! The forms of secrets and configs for people, with the headings that Docker's have.
+//! The human-readable formats of secrets and configs, with Docker's headings.
 
 use crate::image::go_time;
 use crate::pretty::Sheet;

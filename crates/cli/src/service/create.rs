@@ -30,45 +30,45 @@ use std::collections::BTreeSet;
     after_help = "Examples:\n  starling service create --name web --replicas 3 nginx:1.27\n  starling service create --name worker --limit-memory 256M \\\n    --constraint node.labels.disk==ssd busybox:1 sh -c 'sleep 1d'\n  starling service create --name agent --network host \\\n    --mount type=bind,source=/proc,target=/host/proc,readonly agent:2"
 )]
 pub struct CreateArgs {
-    /// Name of the service (default: one that the cluster makes up)
+    /// Service name (default: a generated name)
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// replicated, global, replicated-job or global-job
+    /// Service mode: replicated, global, replicated-job or global-job
     #[arg(long, value_name = "MODE", default_value = "replicated")]
     pub mode: String,
-    /// Labels of the service, as NAME=VALUE
+    /// Service labels (NAME=VALUE)
     #[arg(short = 'l', long, value_name = "LABEL", value_parser = lists::label)]
     pub label: Vec<(String, String)>,
-    /// Labels of the containers
+    /// Container labels
     #[arg(long, value_name = "LABEL", value_parser = lists::label)]
     pub container_label: Vec<(String, String)>,
     #[command(flatten)]
     pub(super) setup: SetupFlags,
-    /// Nodes on which tasks may run, e.g. node.labels.disk==ssd
+    /// Placement constraints, e.g. node.labels.disk==ssd
     #[arg(long, value_name = "CONSTRAINT")]
     pub constraint: Vec<String>,
-    /// Spread tasks over the values of a label, e.g. spread=node.labels.zone
+    /// Add a placement preference, e.g. spread=node.labels.zone
     #[arg(long, value_name = "PREFERENCE", value_parser = lists::placement_preference)]
     pub placement_pref: Vec<PlacementPreference>,
-    /// Networks of the containers; 'host' is the host's own
+    /// Network attachments; 'host' uses the host's network
     #[arg(long, value_name = "NETWORK", value_parser = network::attachment)]
     pub network: Vec<NetworkAttachmentConfig>,
     /// Publish a port, e.g. 8080:80 or published=8080,target=80,mode=host
     #[arg(short = 'p', long, value_name = "PORT", value_parser = ports)]
     pub publish: Vec<Ports>,
-    /// Secrets in the containers
+    /// Secrets to expose to the service
     #[arg(long, value_name = "SECRET", value_parser = lists::secret)]
     pub secret: Vec<lists::FileReference>,
-    /// Configs in the containers
+    /// Configs to expose to the service
     #[arg(long, value_name = "CONFIG", value_parser = lists::config)]
     pub config: Vec<lists::FileReference>,
-    /// Groups that the user is in besides its own
+    /// Set supplementary user groups for the container
     #[arg(long, value_name = "GROUP")]
     pub group: Vec<String>,
-    /// Lines of /etc/hosts, as NAME:ADDRESS
+    /// Set custom host-to-IP mappings
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = lists::host)]
     pub host: Vec<String>,
-    /// Resources of your own kind kept free for each task, as KIND=NUMBER
+    /// User-defined resources to reserve for each task
     #[arg(long, value_name = "KIND=NUMBER", value_parser = lists::generic_resource)]
     pub generic_resource: Vec<GenericResource>,
     /// The image, then the command to run in it and its arguments
@@ -80,7 +80,7 @@ pub struct CreateArgs {
     pub(super) own: OwnCreateFlags,
 }
 
-/// Ports of one flag: a range is several.
+/// The ports of one flag, which may be a range.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Ports(pub Vec<PortConfig>);
 
@@ -89,9 +89,9 @@ pub(super) fn ports(text: &str) -> std::result::Result<Ports, String> {
 }
 
 impl CreateArgs {
-    /// The spec, with names of networks, secrets and configs still to be found. `tell` gets what files of variables say
-    /// otherwise than most people expect.
-    pub fn spec(&self, tell: impl Fn(&str)) -> Result<ServiceSpec> {
+    /// Builds the spec, with the names of networks, secrets and configs still unresolved. Calls `warn` for lines in env
+    /// files that are probably mistakes.
+    pub fn spec(&self, warn: impl Fn(&str)) -> Result<ServiceSpec> {
         let (image, args) = self
             .image_and_command
             .split_first()
@@ -100,7 +100,7 @@ impl CreateArgs {
             image: image.clone(),
             args: args.to_vec(),
             labels: lists::map(&self.container_label),
-            env: self.setup.env.variables(tell)?,
+            env: self.setup.env.variables(warn)?,
             groups: self.group.clone(),
             mounts: self.setup.mount.clone(),
             hosts: self.host.clone(),
@@ -206,9 +206,9 @@ impl CreateArgs {
     }
 }
 
-/// Creates a service and waits until it runs, unless told not to.
+/// Creates a service and waits until it converges, unless `--detach` is set.
 pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<()> {
-    let mut spec = args.spec(|warning| session.console.complain(warning))?;
+    let mut spec = args.spec(|warning| session.console.line_err(warning))?;
     spec.task_template.networks = spec::resolve_networks(session, &args.network).await?;
     attach_files(session, &mut spec, &args.secret, &args.config).await?;
     resolve_secret_env(session, &mut spec).await?;
@@ -218,7 +218,7 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
     if spec::pin_image(session, &mut spec, !args.shared.no_resolve_image).await? {
         session
             .console
-            .complain(spec::needs_login(&spec::container(&mut spec).image));
+            .line_err(spec::needs_login(&spec::container(&mut spec).image));
     }
     let plan = &args.shared.own.plan;
     if plan.dry_run {
@@ -237,7 +237,7 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
         .post_json("/services/create", &[], Some(&spec))
         .await?;
     for warning in created.warnings.unwrap_or_default() {
-        session.console.complain(warning);
+        session.console.line_err(warning);
     }
     session.console.line(&created.id)?;
     if args.shared.detach == Some(true) {
@@ -246,7 +246,7 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
     progress::wait(session, Wait::new(&created.id, args.shared.quiet)).await
 }
 
-/// Finds the ids of secrets and configs, as Docker's client does, and puts them into the spec.
+/// Resolves the IDs of secrets and configs, as Docker's client does, and adds them to the spec.
 pub(super) async fn attach_files(
     session: &Session,
     spec: &mut ServiceSpec,
@@ -280,7 +280,7 @@ pub(super) async fn attach_files(
     )
 }
 
-/// Two of a kind cannot be the same file.
+/// Rejects two secrets or two configs with the same target file.
 fn one_file_each<'a>(
     kind: &str,
     files: impl Iterator<Item = (&'a Option<FileTarget>, &'a str)>,

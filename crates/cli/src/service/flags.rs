@@ -27,100 +27,100 @@ fn positive_memory(text: &str) -> std::result::Result<i64, String> {
     parse_bytes(text)
 }
 
-/// What the service does when a batch goes wrong, how many at a time, and so on.
+/// The update and rollback configuration.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Update and rollback")]
 pub(super) struct UpdateFlags {
-    /// Tasks updated at the same time, 0 for all at once (default 1)
+    /// Maximum number of tasks updated simultaneously, 0 for all (default 1)
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub update_parallelism: Option<u64>,
-    /// Time between updates of tasks (default 0s)
+    /// Delay between task updates (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub update_delay: Option<i64>,
-    /// Time for which each updated task is watched for failure (default 5s)
+    /// Duration after each task update to monitor for failure (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub update_monitor: Option<i64>,
-    /// What to do when an update fails (default pause)
+    /// Action on update failure (default pause)
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue", "rollback"])]
     pub update_failure_action: Option<String>,
-    /// Share of failed tasks that an update bears, from 0 to 1 (default 0)
+    /// Failure rate tolerated during an update, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub update_max_failure_ratio: Option<f32>,
-    /// Whether the old task stops before the new one starts, or after (default stop-first)
+    /// Update order (default stop-first)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub update_order: Option<String>,
-    /// Tasks rolled back at the same time, 0 for all at once (default 1)
+    /// Maximum number of tasks rolled back simultaneously, 0 for all (default 1)
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub rollback_parallelism: Option<u64>,
-    /// Time between rollbacks of tasks (default 0s)
+    /// Delay between task rollbacks (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub rollback_delay: Option<i64>,
-    /// Time for which each task that was rolled back is watched (default 5s)
+    /// Duration after each task rollback to monitor for failure (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub rollback_monitor: Option<i64>,
-    /// What to do when a rollback fails (default pause)
+    /// Action on rollback failure (default pause)
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue"])]
     pub rollback_failure_action: Option<String>,
-    /// Share of failed tasks that a rollback bears, from 0 to 1 (default 0)
+    /// Failure rate tolerated during a rollback, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub rollback_max_failure_ratio: Option<f32>,
-    /// Order of starting and stopping in a rollback (default stop-first)
+    /// Rollback order (default stop-first)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub rollback_order: Option<String>,
 }
 
-/// What a container may use.
+/// A task's resource limits and reservations.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Resources")]
 pub(super) struct ResourceFlags {
-    /// Processors that a task may use at most, e.g. 0.5
+    /// Limit CPUs per task, e.g. 0.5
     #[arg(long, value_name = "CPUS", value_parser = parse_cpus)]
     pub limit_cpu: Option<i64>,
-    /// Memory that a task may use at most, e.g. 512M
+    /// Limit memory per task, e.g. 512M
     #[arg(long, value_name = "BYTES", value_parser = positive_memory)]
     pub limit_memory: Option<i64>,
-    /// Processes that a task may have at most, 0 for any number
+    /// Limit the number of processes per task, 0 for unlimited
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub limit_pids: Option<i64>,
-    /// Processors kept free for each task
+    /// Reserve CPUs for each task
     #[arg(long, value_name = "CPUS", value_parser = parse_cpus)]
     pub reserve_cpu: Option<i64>,
-    /// Memory kept free for each task
+    /// Reserve memory for each task
     #[arg(long, value_name = "BYTES", value_parser = positive_memory)]
     pub reserve_memory: Option<i64>,
 }
 
-/// When a task that ended gets a successor.
+/// The restart policy.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Restart")]
 pub(super) struct RestartFlags {
-    /// When to restart a task that ended (default any)
+    /// Restart a task when this condition is met (default any)
     #[arg(long, value_name = "CONDITION", value_parser = ["none", "on-failure", "any"])]
     pub restart_condition: Option<String>,
-    /// Time before a restart (default 5s)
+    /// Delay between restart attempts (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub restart_delay: Option<i64>,
-    /// Restarts before giving up, 0 for any number
+    /// Maximum number of restarts before giving up, 0 for unlimited
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub restart_max_attempts: Option<u64>,
-    /// Time in which the attempts are counted, 0 for ever
+    /// Window in which restart attempts are counted, 0 for unlimited
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub restart_window: Option<i64>,
 }
 
-/// What runs in the container.
+/// The container's settings.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
 pub(super) struct TaskFlags {
     #[command(flatten)]
     common: ContainerFlags,
-    /// Replace the image's entrypoint; one text, cut into words as a shell does
+    /// Overwrite the image's ENTRYPOINT; the value is split into words as in a shell
     #[arg(long, value_name = "COMMAND", value_parser = words::split_all, allow_hyphen_values = true)]
     pub entrypoint: Option<words::Words>,
-    /// Time before the container is killed (default 10s)
+    /// Time to wait before force killing a container (default 10s)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub stop_grace_period: Option<i64>,
-    /// Account of a service on Windows; refused, as containers here are Linux ones
+    /// Credential spec for a Windows service account; not supported for Linux containers
     #[arg(long, value_name = "SPEC")]
     pub credential_spec: Option<String>,
 }
@@ -128,34 +128,34 @@ pub(super) struct TaskFlags {
 /// All flags that both commands have.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct SharedFlags {
-    /// Return at once, do not wait for the service to converge
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub detach: Option<bool>,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short = 'q', long)]
     pub quiet: bool,
     /// Number of tasks
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub replicas: Option<u64>,
-    /// Tasks of a job that run at the same time (default: as many as --replicas)
+    /// Number of job tasks to run concurrently (default: equal to --replicas)
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub max_concurrent: Option<u64>,
-    /// Most tasks on one node, 0 for any number
+    /// Maximum number of tasks per node, 0 for unlimited
     #[arg(long, value_name = "N", value_parser = unsigned)]
     pub replicas_max_per_node: Option<u64>,
-    /// How other containers find the service: vip or dnsrr (default vip)
+    /// Endpoint mode: vip or dnsrr (default vip)
     #[arg(long, value_name = "MODE")]
     pub endpoint_mode: Option<String>,
-    /// Driver for the containers' output: json-file, local, syslog, journald or none
+    /// Logging driver: json-file, local, syslog, journald or none
     #[arg(long, value_name = "DRIVER")]
     pub log_driver: Option<String>,
-    /// Options of that driver: max-size=10m and max-file=3 bound the files of a container
+    /// Logging driver options, e.g. max-size=10m and max-file=3 to limit a container's log files
     #[arg(long, value_name = "OPTION", value_parser = crate::parse::lists::key_value)]
     pub log_opt: Vec<(String, String)>,
-    /// Do not ask the registry for the image's digest and platforms
+    /// Do not query the registry to resolve the image digest and supported platforms
     #[arg(long)]
     pub no_resolve_image: bool,
-    /// Send the credentials for the registry to the nodes
+    /// Send registry authentication details to swarm agents
     #[arg(long)]
     pub with_registry_auth: bool,
     #[command(flatten)]
@@ -173,7 +173,7 @@ pub(super) struct SharedFlags {
 }
 
 impl SharedFlags {
-    /// Changes what was asked for, and nothing else. Replicas are the callers' business.
+    /// Applies only the flags that were given. The caller handles replicas.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
         self.container.apply(spec::container(spec))?;
         self.resources.apply(spec);
@@ -246,9 +246,9 @@ impl TaskFlags {
     fn apply_credentials(&self, container: &mut ContainerSpec, text: &str) -> Result<()> {
         match text.split_once("://") {
             Some(("config" | "file" | "registry", _)) => Err(Error::usage(
-                "--credential-spec names an account of Windows, and containers here are Linux ones: leave the flag out",
+                "--credential-spec is for Windows accounts and is not supported for Linux containers: remove the flag",
             )),
-            // What another client set can be taken away.
+            // An empty value clears a spec that another client set.
             _ if text.is_empty() => {
                 if let Some(privileges) = &mut container.privileges {
                     privileges.credential_spec = None;
@@ -299,7 +299,7 @@ impl RestartFlags {
 }
 
 impl UpdateFlags {
-    /// Whether one of the flags for updates or rollbacks was given, which jobs do not have.
+    /// Returns whether any update or rollback flag was given. Jobs do not support them.
     pub(super) fn any(&self) -> bool {
         self.any_update() || self.any_rollback()
     }

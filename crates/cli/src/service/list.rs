@@ -22,7 +22,7 @@ const LAYOUT: Layout = Layout {
     table: r"{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}",
 };
 
-/// What tasks can be chosen by; Docker's client does not know `label` here.
+/// The supported task filters. Docker's client does not support `label` here.
 const FILTERS: [&str; 5] = ["id", "name", "node", "desired-state", "label"];
 
 pub(super) async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
@@ -114,7 +114,7 @@ fn replicas(service: &Service) -> String {
     }
 }
 
-/// Ports on all hosts, neighbours put together: `*:8000-8002->80-82/tcp`.
+/// Formats the ingress ports, merging consecutive ones: `*:8000-8002->80-82/tcp`.
 fn ports(ports: &[PortConfig]) -> String {
     let mut ports: Vec<&PortConfig> = ports
         .iter()
@@ -146,7 +146,7 @@ fn ports(ports: &[PortConfig]) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-/// Whether a port is the next of a range: of one target, or of targets that grow as well.
+/// Returns whether a port continues a range, with either the same target port or the next one.
 fn continues((first, last): &(&PortConfig, &PortConfig), port: &PortConfig) -> bool {
     let grows = last.target_port + 1 == port.target_port;
     let same = first.target_port == last.target_port && last.target_port == port.target_port;
@@ -158,28 +158,28 @@ fn continues((first, last): &(&PortConfig, &PortConfig), port: &PortConfig) -> b
 
 pub(super) async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
     let mut wanted = Filters::new();
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     for name in &args.services {
         match service_id(session, name).await? {
             Some(id) => {
                 wanted.add("service", id);
             }
-            None => complaints.push(format!("no such service: {name}")),
+            None => errors.push(format!("no such service: {name}")),
         }
     }
     if wanted.is_empty() {
-        return Err(Error::Failed(complaints.join("\n")));
+        return Err(Error::Failed(errors.join("\n")));
     }
     let found = find_tasks(session, wanted, &args.flags.filter).await?;
     tasks::write(session, found, &args.flags).await?;
-    if complaints.is_empty() {
+    if errors.is_empty() {
         Ok(())
     } else {
-        Err(Error::Failed(complaints.join("\n")))
+        Err(Error::Failed(errors.join("\n")))
     }
 }
 
-/// The tasks that are `wanted` and pass the user's filters.
+/// Returns the tasks that match both `wanted` and the user's filters.
 pub(crate) async fn find_tasks(
     session: &Session,
     mut wanted: Filters,
@@ -200,7 +200,7 @@ pub(crate) async fn find_tasks(
         .await
 }
 
-/// A service by id, by name, or by the beginning of its id, as long as there is only one.
+/// Finds a service by ID, name, or unique ID prefix.
 async fn service_id(session: &Session, name: &str) -> Result<Option<String>> {
     let mut found = Vec::new();
     for key in ["id", "name"] {

@@ -1,4 +1,4 @@
-//! The flags of `service update` that add to lists and take out of them.
+//! The flags of `service update` that add and remove list entries.
 
 use super::create::{Ports, ports};
 use super::spec;
@@ -13,44 +13,44 @@ use api_types::service::{PortConfig, ServiceSpec};
 use api_types::task::{GenericResource, PlacementPreference};
 use clap::Args;
 
-/// What is added to lists and taken out of them.
+/// The entries to add and remove.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Lists")]
 pub(super) struct ListFlags {
-    /// Add or change a label of the service
+    /// Add or update a service label
     #[arg(long, value_name = "LABEL", value_parser = lists::label)]
     pub label_add: Vec<(String, String)>,
-    /// Remove a label of the service
+    /// Remove a service label by its key
     #[arg(long, value_name = "NAME")]
     pub label_rm: Vec<String>,
-    /// Add or change a label of the containers
+    /// Add or update a container label
     #[arg(long, value_name = "LABEL", value_parser = lists::label)]
     pub container_label_add: Vec<(String, String)>,
-    /// Remove a label of the containers
+    /// Remove a container label by its key
     #[arg(long, value_name = "NAME")]
     pub container_label_rm: Vec<String>,
-    /// Add or change an environment variable
+    /// Add or update an environment variable
     #[arg(long, value_name = "VARIABLE", value_parser = lists::env)]
     pub env_add: Vec<String>,
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     pub env_rm: Vec<String>,
-    /// Add or change a mount
+    /// Add or update a mount
     #[arg(long, value_name = "MOUNT", value_parser = mount::mount)]
     pub mount_add: Vec<Mount>,
-    /// Remove the mount at a target
+    /// Remove a mount by its target path
     #[arg(long, value_name = "TARGET")]
     pub mount_rm: Vec<String>,
-    /// Add a constraint
+    /// Add a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     pub constraint_add: Vec<String>,
-    /// Remove a constraint
+    /// Remove a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     pub constraint_rm: Vec<String>,
-    /// Add a preference
+    /// Add a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = lists::placement_preference)]
     pub placement_pref_add: Vec<PlacementPreference>,
-    /// Remove a preference
+    /// Remove a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = lists::placement_preference)]
     pub placement_pref_rm: Vec<PlacementPreference>,
     /// Add a network
@@ -59,10 +59,10 @@ pub(super) struct ListFlags {
     /// Remove a network
     #[arg(long, value_name = "NETWORK")]
     pub network_rm: Vec<String>,
-    /// Add or change a published port
+    /// Add or update a published port
     #[arg(long, value_name = "PORT", value_parser = ports)]
     pub publish_add: Vec<Ports>,
-    /// Remove a published port by the port in the container
+    /// Remove a published port by its target port
     #[arg(long, value_name = "TARGET PORT", value_parser = ports)]
     pub publish_rm: Vec<Ports>,
     /// Add a secret
@@ -77,52 +77,52 @@ pub(super) struct ListFlags {
     /// Remove a config
     #[arg(long, value_name = "NAME")]
     pub config_rm: Vec<String>,
-    /// Add a group
+    /// Add a supplementary user group
     #[arg(long, value_name = "GROUP")]
     pub group_add: Vec<String>,
-    /// Remove a group
+    /// Remove a supplementary user group
     #[arg(long, value_name = "GROUP")]
     pub group_rm: Vec<String>,
-    /// Add a line of /etc/hosts, as NAME:ADDRESS
+    /// Add a custom host-to-IP mapping
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = lists::host)]
     pub host_add: Vec<String>,
-    /// Remove a name from /etc/hosts, of one address or of all
+    /// Remove a custom host-to-IP mapping, or all mappings of a name
     #[arg(long, value_name = "NAME[:ADDRESS]")]
     pub host_rm: Vec<String>,
-    /// Add a name server
+    /// Add a custom DNS server
     #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
     pub dns_add: Vec<String>,
-    /// Remove a name server
+    /// Remove a custom DNS server
     #[arg(long, value_name = "ADDRESS")]
     pub dns_rm: Vec<String>,
-    /// Add an option of the resolver
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION")]
     pub dns_option_add: Vec<String>,
-    /// Remove an option of the resolver
+    /// Remove a DNS option
     #[arg(long, value_name = "OPTION")]
     pub dns_option_rm: Vec<String>,
-    /// Add a domain that the resolver searches
+    /// Add a custom DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     pub dns_search_add: Vec<String>,
-    /// Remove a domain that the resolver searches
+    /// Remove a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     pub dns_search_rm: Vec<String>,
-    /// Add or change a kernel parameter
+    /// Add or update a sysctl option
     #[arg(long, value_name = "PARAMETER", value_parser = lists::key_value)]
     pub sysctl_add: Vec<(String, String)>,
-    /// Remove a kernel parameter
+    /// Remove a sysctl option
     #[arg(long, value_name = "NAME")]
     pub sysctl_rm: Vec<String>,
-    /// Add or change a limit of processes
+    /// Add or update a ulimit
     #[arg(long, value_name = "LIMIT", value_parser = lists::ulimit)]
     pub ulimit_add: Vec<Ulimit>,
-    /// Remove a limit of processes
+    /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     pub ulimit_rm: Vec<String>,
-    /// Add or change a resource of your own kind
+    /// Add or update a generic resource
     #[arg(long, value_name = "KIND=NUMBER", value_parser = lists::generic_resource)]
     pub generic_resource_add: Vec<GenericResource>,
-    /// Remove a resource of your own kind
+    /// Remove a generic resource
     #[arg(long, value_name = "KIND")]
     pub generic_resource_rm: Vec<String>,
 }
@@ -134,7 +134,7 @@ fn update_map(map: &mut StringMap, add: &[(String, String)], remove: &[String]) 
     map.extend(add.iter().cloned());
 }
 
-/// Adds what is not there, replaces what has the same key, then takes out.
+/// Adds or replaces entries by key, then removes entries.
 fn update_list<T: Clone>(
     list: &mut Vec<T>,
     add: &[T],
@@ -145,7 +145,7 @@ fn update_list<T: Clone>(
     list.retain(|item| !remove.contains(&key(item)));
 }
 
-/// Takes out, then adds, so that a key in both is there in the end. Docker's client does this where others can be replaced.
+/// Removes entries, then adds, so that a key in both lists is kept. Docker's client does this for replaceable entries.
 fn replace_in_list<T: Clone>(
     list: &mut Vec<T>,
     add: &[T],
@@ -165,7 +165,7 @@ fn merge<T: Clone>(list: &mut Vec<T>, add: &[T], key: &impl Fn(&T) -> String) {
     }
 }
 
-/// Takes names out of lines of /etc/hosts (`address name alias…`); lines that lose all their names go.
+/// Removes names from lines of /etc/hosts (`address name alias…`), and drops lines that have no name left.
 fn remove_hosts(hosts: &mut Vec<String>, remove: &[String]) {
     for gone in remove {
         let (name, address) = gone.split_once([':', '=']).unwrap_or((gone, ""));
@@ -185,7 +185,7 @@ fn remove_hosts(hosts: &mut Vec<String>, remove: &[String]) {
     }
 }
 
-/// Whether a port is the one that `--publish-rm` means.
+/// Returns whether a port matches a `--publish-rm` value.
 fn is_port(port: &PortConfig, gone: &PortConfig) -> bool {
     let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
     gone.target_port == port.target_port
@@ -278,7 +278,7 @@ impl ListFlags {
                 String::clone,
                 &self.constraint_rm,
             );
-            // The order means nothing, so the same constraints make the same spec.
+            // The order is irrelevant, so sort to get the same spec for the same constraints.
             constraints.sort();
         }
         if !self.placement_pref_add.is_empty() || !self.placement_pref_rm.is_empty() {
@@ -304,7 +304,7 @@ impl ListFlags {
                 list.push(port.clone());
             }
         }
-        // By the text, as Docker's client does, so that the same ports make the same spec.
+        // Sort by text, as Docker's client does, to get the same spec for the same ports.
         list.sort_by_cached_key(|port| {
             format!(
                 "{}:{}/{}/{}",

@@ -22,39 +22,39 @@ pub struct LogsArgs {
     /// A service or a task
     #[arg(value_name = "SERVICE|TASK")]
     pub target: String,
-    /// Go on with what is written from now on
+    /// Follow log output
     #[arg(short, long)]
     pub follow: bool,
-    /// Only the last lines of each task
+    /// Number of lines to show from the end of each task's logs
     #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail, allow_hyphen_values = true)]
     pub tail: String,
-    /// Only what is newer: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    /// Show logs since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub since: Option<String>,
-    /// Only what is older: a time or a duration
+    /// Show logs before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub until: Option<String>,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
-    /// Show what else the log driver knows
+    /// Show extra details provided to logs
     #[arg(long)]
     pub details: bool,
-    /// Show IDs in place of names
+    /// Do not map IDs to names
     #[arg(long)]
     pub no_resolve: bool,
-    /// Do not show the IDs of tasks
+    /// Do not include task IDs in output
     #[arg(long)]
     pub no_task_ids: bool,
-    /// Do not shorten IDs
+    /// Do not truncate IDs
     #[arg(long)]
     pub no_trunc: bool,
-    /// Only the lines, without saying whose they are
+    /// Print only the log lines, without the task prefix
     #[arg(long)]
     pub raw: bool,
 }
 
-/// `all`, or a number; a negative one means all, too.
+/// Parses `all` or a number. A negative number also means all.
 fn tail(text: &str) -> std::result::Result<String, String> {
     match text.parse::<i64>() {
         Ok(lines) if lines >= 0 => Ok(lines.to_string()),
@@ -67,7 +67,7 @@ fn tail(text: &str) -> std::result::Result<String, String> {
 struct Target {
     path: String,
     tty: bool,
-    /// Digits of the largest slot.
+    /// The number of digits in the largest slot.
     width: usize,
 }
 
@@ -195,16 +195,16 @@ async fn frames(
             }
         }
     }
-    if decoder.is_torn() {
+    if decoder.has_partial_frame() {
         Err(Error::Transport(
-            "the stream of logs broke off in the middle of a line".to_owned(),
+            "the log stream ended in the middle of a line".to_owned(),
         ))
     } else {
         Ok(())
     }
 }
 
-/// Where a line comes from, cut from its details.
+/// A log line, split into its timestamp, details and text.
 #[derive(Debug, PartialEq)]
 struct Line<'a> {
     timestamp: Option<&'a [u8]>,
@@ -305,12 +305,12 @@ async fn line(
 struct TaskNames {
     resolver: Resolver,
     width: usize,
-    /// By the task's id.
+    /// The prefixes by task ID.
     known: BTreeMap<String, String>,
 }
 
 impl TaskNames {
-    /// `web.1.0123456789ab@h1`, filled with blanks so that the bars stand in a line.
+    /// Returns `web.1.0123456789ab@h1`, padded so that the separators line up.
     async fn prefix(
         &mut self,
         session: &Session,

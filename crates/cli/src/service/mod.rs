@@ -1,4 +1,4 @@
-//! `service`: everything about services.
+//! `service`: manages swarm services.
 
 mod create;
 mod flags;
@@ -33,42 +33,42 @@ use crate::tasks::PsFlags;
 use api_types::service::Service;
 use clap::{Args, Subcommand};
 
-/// The verbs of services.
+/// The subcommands for services.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ServiceCommand {
-    /// Create a service
+    /// Create a new service
     Create(Box<CreateArgs>),
     /// List services
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// List the tasks of services, with those before them
+    /// List the current and previous tasks of one or more services
     Ps(PsArgs),
-    /// Show all details of services
+    /// Display detailed information on one or more services
     Inspect(InspectArgs),
-    /// Change a service
+    /// Update a service
     Update(Box<UpdateArgs>),
-    /// Set the number of tasks of services
+    /// Scale one or more replicated services
     #[command(after_help = "Example:\n  starling service scale web=5 worker=2")]
     Scale(ScaleArgs),
-    /// Remove services and their tasks
+    /// Remove one or more services and their tasks
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Show what a service or a task wrote
+    /// Fetch the logs of a service or task
     Logs(LogsArgs),
-    /// Reach into tasks
+    /// Container commands for tasks
     #[command(flatten)]
     Reach(ReachCommand),
-    /// Go back to the spec before the last update, or to an older one
+    /// Revert a service to its previous spec or to an older revision
     Rollback(RollbackArgs),
-    /// List the specs that a service had
+    /// List the revisions of a service
     History(HistoryArgs),
-    /// Replace tasks by new ones of the same spec
+    /// Replace tasks without changing the spec
     Restart(RestartArgs),
-    /// End all tasks of services; 'start' brings them back, and runs jobs anew
+    /// Stop all tasks of one or more services; 'start' restores them, and reruns jobs
     Stop(RunArgs),
-    /// Run stopped services again
+    /// Start one or more stopped services
     Start(RunArgs),
-    /// Even tasks out over the nodes
+    /// Spread tasks evenly across the nodes
     #[command(after_help = "Example:\n  starling service rebalance --dry-run")]
     Rebalance(RebalanceArgs),
 }
@@ -76,7 +76,7 @@ pub enum ServiceCommand {
 /// Flags of `service ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Only those that match, as id=, name=, label= or mode=
+    /// Filter by id=, name=, label= or mode=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     #[command(flatten)]
@@ -99,7 +99,7 @@ pub struct InspectArgs {
     /// The services
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
-    /// A form for people
+    /// Print the information in a human friendly format
     #[arg(long)]
     pub pretty: bool,
     #[command(flatten)]
@@ -112,7 +112,7 @@ pub struct ScaleArgs {
     /// Services and their number of tasks
     #[arg(required = true, value_name = "SERVICE=REPLICAS")]
     pub services: Vec<String>,
-    /// Return at once, do not wait for the services to converge
+    /// Exit immediately instead of waiting for the services to converge
     #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
     pub detach: Option<bool>,
 }
@@ -125,7 +125,7 @@ pub struct RmArgs {
     pub services: Vec<String>,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &ServiceCommand) -> Result<()> {
     match command {
         ServiceCommand::Create(args) => create::create(session, args).await,
@@ -169,7 +169,7 @@ pub async fn run(session: &mut Session, command: &ServiceCommand) -> Result<()> 
     }
 }
 
-/// With the defaults of what the spec does not say, as Docker's client asks for it.
+/// Fetches a service with defaults inserted, as Docker's client does.
 pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {
     session
         .client
@@ -180,7 +180,7 @@ pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<byt
         .await
 }
 
-/// A service whose networks are named. What is gone keeps its id.
+/// Replaces a service's network IDs with names. A network that no longer exists keeps its ID.
 async fn with_network_names(session: &Session, bytes: &bytes::Bytes) -> Result<bytes::Bytes> {
     let wrong = |why: String| Error::Answer {
         path: "/services".to_owned(),

@@ -9,61 +9,61 @@ use api_types::service::ServiceSpec;
 use api_types::starling::{Change, Device, SecretEnv, ServiceDependency, StarlingServiceSpec};
 use clap::Args;
 
-/// What both commands have.
+/// The flags of both commands.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Beyond Docker")]
 pub(super) struct OwnFlags {
-    /// Give the containers all rights on their hosts, whose daemons must allow it
+    /// Give extended privileges to the containers; each host's daemon must allow it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub privileged: Option<bool>,
-    /// Time without progress after which an update has failed, 0 for none (default 0s)
+    /// Time without progress after which an update fails, 0 for no deadline (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub progress_deadline: Option<i64>,
-    /// Time for clients that wait for an answer before a task is stopped; new ones go elsewhere by then (default 2s)
+    /// Time for in-flight requests to finish before a task is stopped; new ones go to other tasks (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub drain_period: Option<i64>,
-    /// Time that tasks wait for a host that is down before they are replaced, or 'forever' (default 0s)
+    /// Time to wait for a host that is down before replacing its tasks, or 'forever' (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = compose::stack::host_wait)]
     pub host_wait: Option<i64>,
-    /// Let tasks move, slowly, to nodes that join later (default false)
+    /// Gradually move tasks to nodes that join later (default false)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub auto_rebalance: Option<bool>,
-    /// All services that the first start and updates wait for, as NAME[:healthy|started|completed]; '' for none
+    /// Set the services that the first start and updates wait for (NAME[:healthy|started|completed]); '' for none
     #[arg(long, value_name = "SERVICE")]
     pub depends_on: Vec<String>,
     #[command(flatten)]
     pub plan: PlanFlags,
 }
 
-/// What only `service create` has.
+/// The flags of `service create` only.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Beyond Docker")]
 pub(super) struct OwnCreateFlags {
-    /// Devices of the hosts, as HOST[:CONTAINER[:rwm]]; the hosts' daemons must allow it
+    /// Add a host device (HOST[:CONTAINER[:rwm]]); each host's daemon must allow it
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device: Vec<Device>,
-    /// Secrets in environment variables, as SECRET=VARIABLE
+    /// Expose a secret as an environment variable
     #[arg(long, value_name = "SECRET=VARIABLE", value_parser = secret_env)]
     pub secret_env: Vec<SecretEnv>,
 }
 
-/// What only `service update` has.
+/// The flags of `service update` only.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Beyond Docker")]
 pub(super) struct OwnUpdateFlags {
-    /// Update only if the service still has this version, as a dry run or 'service inspect' shows it
+    /// Update only if the service is still at this version, as shown by a dry run or 'service inspect'
     #[arg(long, value_name = "N")]
     pub if_version: Option<u64>,
-    /// Add or change a device of the hosts, as HOST[:CONTAINER[:rwm]]
+    /// Add or update a host device (HOST[:CONTAINER[:rwm]])
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device_add: Vec<Device>,
     /// Remove a device by its path in the container
     #[arg(long, value_name = "PATH")]
     pub device_rm: Vec<String>,
-    /// Add or change a secret in an environment variable, as SECRET=VARIABLE
+    /// Add or update a secret that is exposed as an environment variable
     #[arg(long, value_name = "SECRET=VARIABLE", value_parser = secret_env)]
     pub secret_env_add: Vec<SecretEnv>,
-    /// Remove a secret from its environment variable
+    /// Remove a secret by its environment variable
     #[arg(long, value_name = "VARIABLE")]
     pub secret_env_rm: Vec<String>,
 }
@@ -82,11 +82,11 @@ fn device(text: &str) -> std::result::Result<Device, String> {
         [host, mode] if is_mode(mode) => (*host, *host, *mode),
         [host, container] => (*host, *container, "rwm"),
         [host, container, mode] if is_mode(mode) => (*host, *container, *mode),
-        [_, _, _] => return Err(wrong("the permissions are some of r, w and m")),
+        [_, _, _] => return Err(wrong("the permissions must be a combination of r, w and m")),
         _ => return Err(wrong("expected HOST[:CONTAINER[:PERMISSIONS]]")),
     };
     if !host.starts_with('/') || !container.starts_with('/') {
-        return Err(wrong("paths are absolute"));
+        return Err(wrong("paths must be absolute"));
     }
     Ok(Device {
         host_path: host.to_owned(),
@@ -95,7 +95,7 @@ fn device(text: &str) -> std::result::Result<Device, String> {
     })
 }
 
-/// `SECRET=VARIABLE`, the secret's id still unknown.
+/// Parses `SECRET=VARIABLE`. The secret's ID is resolved later.
 fn secret_env(text: &str) -> std::result::Result<SecretEnv, String> {
     let (secret, variable) = text.split_once('=').ok_or_else(|| {
         format!("invalid value {text:?}: write SECRET=VARIABLE, for example db-password=PGPASSWORD")
@@ -163,7 +163,7 @@ impl OwnCreateFlags {
     }
 }
 
-/// Takes out what is to go, then puts in what is new, in place of what has the same key.
+/// Removes entries, then adds or replaces entries by key.
 fn changed<T: Clone>(
     old: &Change<Vec<T>>,
     add: &[T],
@@ -210,7 +210,7 @@ impl OwnUpdateFlags {
     }
 }
 
-/// Finds the ids of secrets that are to be variables and do not have theirs yet.
+/// Resolves the missing IDs of secrets that are exposed as environment variables.
 pub(super) async fn resolve_secret_env(session: &Session, spec: &mut ServiceSpec) -> Result<()> {
     let Some(Change::Set(list)) = spec.starling.as_mut().map(|ours| &mut ours.secret_env) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The form of a service for people, with the headings that Docker's has, and what Docker does not have.
+//! The human-readable format of a service, with Docker's headings and Starling's extensions.
 
 use crate::pretty::{Sheet, pair};
 use crate::units::{binary_size, format_duration, human_duration};
@@ -41,7 +41,7 @@ fn text(service: &Service, now: Timestamp) -> String {
     endpoint(&mut sheet, service);
     health(&mut sheet, container.unwrap_or(&nothing));
     ours(&mut sheet, service);
-    // Docker's form ends with an empty line.
+    // Docker's output ends with an empty line.
     sheet.line("");
     sheet.finish()
 }
@@ -137,7 +137,7 @@ fn update_config(sheet: &mut Sheet, what: &str, config: &UpdateConfig) {
 }
 
 fn container_spec(sheet: &mut Sheet, container: &ContainerSpec) {
-    // Docker ends each word of a list with a blank.
+    // Docker prints a space after each word of a list.
     let words = |list: &[String]| {
         list.iter()
             .map(|word| format!("{word} "))
@@ -300,7 +300,7 @@ fn health(sheet: &mut Sheet, container: &ContainerSpec) {
     }
 }
 
-/// What Docker does not have.
+/// Adds Starling's extensions.
 fn ours(sheet: &mut Sheet, service: &Service) {
     let mut own = Sheet::default();
     if let Some(spec) = &service.spec.starling {

@@ -1,4 +1,4 @@
-//! `service rollback` and `service history`: specs of before.
+//! `service rollback` and `service history`: earlier revisions of a spec.
 
 use super::progress::{self, Wait};
 use super::update;
@@ -22,13 +22,13 @@ pub struct RollbackArgs {
     /// The service
     #[arg(value_name = "SERVICE")]
     pub service: String,
-    /// Go back to this revision (default: the spec before the last update)
+    /// Roll back to this revision (default: the spec before the last update)
     #[arg(long, value_name = "N")]
     pub to: Option<u64>,
-    /// Return at once, do not wait for the service to converge
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub detach: Option<bool>,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short = 'q', long)]
     pub quiet: bool,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub struct HistoryArgs {
     /// The service
     #[arg(value_name = "SERVICE")]
     pub service: String,
-    /// Do not shorten anything
+    /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ const LAYOUT: Layout = Layout {
     table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}",
 };
 
-/// Goes back, and waits until the old spec runs.
+/// Rolls back a service and waits until it converges.
 pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Result<()> {
     let service = update::read(session, &args.service).await?;
     let revision = args.to.map(|number| number.to_string());
@@ -82,7 +82,7 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
             .await;
     }
     if !args.quiet {
-        say_where(session, args).await;
+        print_target(session, args).await;
     }
     update::write(session, &service, &query).await?;
     session.console.line(&args.service)?;
@@ -92,16 +92,16 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     progress::wait(session, Wait::new(&args.service, args.quiet).of_rollback()).await
 }
 
-/// More changes of a spec are only counted.
-const MOST_CHANGES: usize = 5;
+/// Further changes to a spec are only counted.
+const MAX_CHANGES: usize = 5;
 
-/// Says what it goes back to, before it does. A daemon without a history, as Docker's, leaves that open.
-async fn say_where(session: &Session, args: &RollbackArgs) {
+/// Prints the target revision before the rollback. Prints nothing if the daemon has no history, like Docker's.
+async fn print_target(session: &Session, args: &RollbackArgs) {
     let Ok(revisions) = read(session, &args.service).await else {
         return;
     };
     for line in destination(&revisions, &args.service, args.to) {
-        session.console.complain(line);
+        session.console.line_err(line);
     }
 }
 
@@ -118,17 +118,13 @@ fn destination(revisions: &[Revision], service: &str, to: Option<u64>) -> Vec<St
     let diff = rollback.map_or(&[][..], |rollback| &rollback.diff);
     let is_current = revisions.last().is_some_and(|last| last == revision);
     let mut lines = vec![if is_current && to.is_none() {
-        format!("{service} stays at {target}; its last change is taken back:")
+        format!("{service} stays at {target}; its last change is reverted:")
     } else {
         format!("{service} goes back to {target}")
     }];
-    let shown = diff.iter().take(MOST_CHANGES);
+    let shown = diff.iter().take(MAX_CHANGES);
     lines.extend(shown.map(|difference| format!("  {}", changed(difference))));
-    if let Some(more) = diff
-        .len()
-        .checked_sub(MOST_CHANGES)
-        .filter(|more| *more > 0)
-    {
+    if let Some(more) = diff.len().checked_sub(MAX_CHANGES).filter(|more| *more > 0) {
         lines.push(format!("  and {more} more"));
     }
     lines
@@ -159,7 +155,7 @@ pub(super) async fn history(session: &mut Session, args: &HistoryArgs) -> Result
     if let Some(target) = target.filter(|_| session.console.terminal && args.format.is_table()) {
         let stays = revisions.last() == Some(target);
         let what = match stays {
-            true => "takes back the last change within revision",
+            true => "reverts the last change within revision",
             false => "goes to revision",
         };
         let (program, service, number) = (program::name(), &args.service, target.number);
@@ -228,7 +224,7 @@ mod tests {
         let back = "web goes back to revision 1 (app:1)";
         check(&[revision(1, 1), revision(2, 0)], None, &[back, change]);
         check(&[revision(1, 0), revision(2, 1)], Some(1), &[back]);
-        let stays = "web stays at revision 2 (app:2); its last change is taken back:";
+        let stays = "web stays at revision 2 (app:2); its last change is reverted:";
         check(&[revision(1, 0), revision(2, 1)], None, &[stays, change]);
         let many = destination(&[revision(1, 7), revision(2, 0)], "web", None);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `service restart`, `stop`, `start` and `rebalance`: the same spec, other tasks.
+//! `service restart`, `stop`, `start` and `rebalance`: commands that change tasks but not their spec.
 
 use super::progress::{self, Wait};
 use super::update;
@@ -26,7 +26,7 @@ pub struct RestartArgs {
     /// The services
     #[arg(value_name = "SERVICE", required_unless_present = "task")]
     pub services: Vec<String>,
-    /// Only these tasks, by id
+    /// Restart only these tasks, by ID
     #[arg(long, value_name = "TASK", conflicts_with = "services")]
     pub task: Vec<String>,
     #[command(flatten)]
@@ -49,20 +49,20 @@ pub struct RebalanceArgs {
     /// The services (default: all)
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
-    /// Move nothing, only show what would move
+    /// Only show which tasks would move
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
     pub(crate) wait: WaitFlags,
 }
 
-/// How long a command stays.
+/// The flags that control waiting.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct WaitFlags {
-    /// Return at once, do not wait for the services to converge
+    /// Exit immediately instead of waiting for the services to converge
     #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub detach: Option<bool>,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short = 'q', long)]
     pub quiet: bool,
 }
@@ -73,7 +73,7 @@ impl WaitFlags {
     }
 }
 
-/// Replaces tasks by new ones of the same spec.
+/// Replaces tasks with new ones that have the same spec.
 pub(super) async fn restart(session: &mut Session, args: &RestartArgs) -> Result<()> {
     let mut targets: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for name in &args.services {
@@ -107,12 +107,12 @@ pub(super) async fn restart(session: &mut Session, args: &RestartArgs) -> Result
     each(session, &names, &args.wait, write, progress::wait).await
 }
 
-/// Ends all tasks of services; the cluster remembers how many there were.
+/// Stops all tasks of services. The swarm records the number of replicas.
 pub(super) async fn stop(session: &mut Session, args: &RunArgs) -> Result<()> {
     let write = async |session: &mut Session, name: &str| {
         let mut service = update::read(session, name).await?;
         if stopped(&service).is_some() {
-            session.console.line(format!("{name} is stopped already"))?;
+            session.console.line(format!("{name} is already stopped"))?;
             return Ok(None);
         }
         let replicas = match &mut service.spec.mode.replicated {
@@ -130,7 +130,7 @@ pub(super) async fn stop(session: &mut Session, args: &RunArgs) -> Result<()> {
     each(session, &args.services, &args.wait, write, wait).await
 }
 
-/// Runs stopped services again, as many tasks as there were.
+/// Starts stopped services with their previous number of replicas.
 pub(super) async fn start(session: &mut Session, args: &RunArgs) -> Result<()> {
     let write = async |session: &mut Session, name: &str| {
         let mut service = update::read(session, name).await?;
@@ -155,7 +155,7 @@ pub(super) fn stopped(service: &Service) -> Option<u64> {
     ours.stopped.value().map(|stopped| stopped.replicas)
 }
 
-/// Evens the tasks of services out over the nodes.
+/// Spreads the tasks of services evenly across the nodes.
 pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<()> {
     let mut request = RebalanceRequest::default();
     for name in &args.services {
@@ -182,7 +182,7 @@ pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Re
         of_service.push(one.task_id.clone());
     }
     let names: Vec<String> = leaving.keys().map(|name| (*name).to_owned()).collect();
-    // All of them move already, so that there is nothing more to write.
+    // The tasks are already moving, so there is nothing more to write.
     let moving = async |_: &mut Session, name: &str| {
         let tasks = leaving.remove(name).unwrap_or_default();
         Ok(Some(Wait::new(name, args.wait.quiet).replacing(tasks)))
@@ -206,8 +206,8 @@ async fn moves(session: &Session, moves: &[Move]) -> Result<String> {
     Ok(align(&text))
 }
 
-/// Writes all, and only then waits for them one after the other: an interrupted wait must not leave the others untouched.
-/// What goes wrong with one does not keep the others from being done.
+/// Updates all services first and then waits for each, so that an interrupted wait does not leave some unchanged. A
+/// failure of one service does not stop the others.
 async fn each<T>(
     session: &mut Session,
     names: &[String],
@@ -216,7 +216,7 @@ async fn each<T>(
     mut wait: impl AsyncFnMut(&mut Session, T) -> Result<()>,
 ) -> Result<()> {
     let (mut written, mut waits) = (Vec::new(), VecDeque::new());
-    let said = session
+    let result = session
         .each(names, async |session: &mut Session, name: &str| {
             if let Some(what) = write(session, name).await.map_err(of(name))? {
                 written.push(name.to_owned());
@@ -226,11 +226,11 @@ async fn each<T>(
         })
         .await;
     if !flags.stays()
-        || said
+        || result
             .as_ref()
             .is_err_and(|err| !matches!(err, Error::Silent))
     {
-        return said;
+        return result;
     }
     let waited = session
         .each(&written, async |session: &mut Session, name: &str| {
@@ -240,11 +240,11 @@ async fn each<T>(
             Ok(String::new())
         })
         .await;
-    // What could not be written is no less a failure when the user leaves the wait for the rest.
-    said.and(waited)
+    // A failed update is still an error if the user interrupts the wait for the others.
+    result.and(waited)
 }
 
-/// Says which service it was.
+/// Adds the service's name to an error.
 fn of(name: &str) -> impl Fn(Error) -> Error {
     move |err| match err {
         Error::Failed(why) => Error::Failed(format!("{name}: {why}")),

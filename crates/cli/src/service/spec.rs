@@ -9,7 +9,7 @@ use api_types::service::{ServiceSpec, UpdateConfig};
 use api_types::swarm::Platform;
 use api_types::task::{ContainerSpec, ResourceRequirements, RestartPolicy};
 
-/// The defaults of swarm mode, which a client sends whole as soon as one of them is changed. Nanoseconds.
+/// Swarm mode's defaults in nanoseconds. A client sends all defaults of a section if it changes one value.
 const RESTART_DELAY: i64 = 5_000_000_000;
 const MONITOR: i64 = 5_000_000_000;
 
@@ -44,7 +44,7 @@ pub(super) fn resources(spec: &mut ServiceSpec) -> &mut ResourceRequirements {
     resources
 }
 
-/// The networks with their ids in place of names, in the order of the ids, so that the same networks make the same spec.
+/// Resolves network names to IDs and sorts by ID, to get the same spec for the same networks.
 pub(super) async fn resolve_networks(
     session: &Session,
     networks: &[NetworkAttachmentConfig],
@@ -77,41 +77,45 @@ pub(crate) async fn network_id(session: &Session, name: &str) -> Result<String> 
     Ok(network.id)
 }
 
-pub(crate) async fn look(session: &Session, image: &Reference) -> Result<DistributionInspect> {
+pub(crate) async fn lookup_image(
+    session: &Session,
+    image: &Reference,
+) -> Result<DistributionInspect> {
     let path = object("/distribution", &image.to_string(), "/json")?;
     session.client.get(&path, &[]).await
 }
 
-/// Asks the registry about an image; when it wants to know who asks, with the user's credentials. Whether it did.
-pub(crate) async fn look_with_rights(
+/// Looks up an image in its registry, and retries with the user's credentials if needed. Also returns whether they were
+/// needed.
+pub(crate) async fn lookup_with_credentials(
     session: &Session,
     image: &Reference,
 ) -> (Result<DistributionInspect>, bool) {
-    retry_with_rights(session, image, look(session, image).await).await
+    retry_with_credentials(session, image, lookup_image(session, image).await).await
 }
 
-/// The second half of [`look_with_rights`].
-pub(crate) async fn retry_with_rights(
+/// The second half of [`lookup_with_credentials`].
+pub(crate) async fn retry_with_credentials(
     session: &Session,
     image: &Reference,
     found: Result<DistributionInspect>,
 ) -> (Result<DistributionInspect>, bool) {
-    let may_lack_rights = matches!(
+    let may_lack_credentials = matches!(
         found,
         Err(Error::Api {
             status: 401 | 403 | 404,
             ..
         })
     );
-    if !may_lack_rights || session.client.has_registry_auth() {
+    if !may_lack_credentials || session.client.has_registry_auth() {
         return (found, false);
     }
     match session.registry_auth(&image.to_string()) {
         Ok(header) if header != crate::registry::NONE => {
-            if let Err(err) = session.client.use_registry_auth_to_look(&header) {
+            if let Err(err) = session.client.use_registry_auth_for_lookup(&header) {
                 return (Err(err), false);
             }
-            let again = look(session, image).await;
+            let again = lookup_image(session, image).await;
             let helped = again.is_ok();
             (if helped { again } else { found }, helped)
         }
@@ -119,8 +123,8 @@ pub(crate) async fn retry_with_rights(
     }
 }
 
-/// Writes the image's name out with a tag, and asks the registry for its digest and platforms unless `resolve` is false. A
-/// registry that does not answer is no reason to stop. Whether it took credentials that the service does not get.
+/// Adds the default tag to the image and, if `resolve` is set, looks up its digest and platforms. An unreachable
+/// registry is only a warning. Returns whether the lookup needed credentials that the service does not get.
 pub(super) async fn pin_image(
     session: &mut Session,
     spec: &mut ServiceSpec,
@@ -131,10 +135,10 @@ pub(super) async fn pin_image(
         return Ok(false);
     };
     container(spec).image = reference.to_string();
-    if !resolve || !session.client.speaks("1.30").await? {
+    if !resolve || !session.client.supports_version("1.30").await? {
         return Ok(false);
     }
-    let (found, needs_credentials) = look_with_rights(session, &reference).await;
+    let (found, needs_credentials) = lookup_with_credentials(session, &reference).await;
     match found {
         Ok(found) => {
             let (image, platforms) = pinned(reference, found);
@@ -147,13 +151,13 @@ pub(super) async fn pin_image(
         }
         Err(err @ (Error::Connect { .. } | Error::Permission { .. })) => Err(err),
         Err(err) => {
-            session.console.complain(not_pinned(&reference, &err));
+            session.console.line_err(not_pinned(&reference, &err));
             Ok(false)
         }
     }
 }
 
-/// The image's name with its digest, and its platforms.
+/// Returns the image's name with its digest, and its platforms.
 pub(crate) fn pinned(
     mut reference: Reference,
     found: DistributionInspect,
@@ -171,12 +175,12 @@ pub(crate) fn pinned(
 
 pub(crate) fn not_pinned(reference: &Reference, err: &Error) -> String {
     format!(
-        "image {reference} could not be pinned to a digest ({err}): each node uses the copy that it has or pulls by itself, so that nodes may run different versions"
+        "image {reference} could not be pinned to a digest ({err}): each node uses its local copy or pulls its own, so nodes may run different versions"
     )
 }
 
 pub(crate) fn needs_login(image: &str) -> String {
     format!(
-        "the registry gives {image} only to those who are logged in, and the hosts are not: add --with-registry-auth"
+        "the registry requires authentication for {image}, and the nodes have no credentials: add --with-registry-auth"
     )
 }

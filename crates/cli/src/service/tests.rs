@@ -1,4 +1,4 @@
-//! From flags to the JSON of specs, next to captures of docker 28.2.2.
+//! Compares the specs built from flags with captures from docker 28.2.2.
 
 use super::{ServiceCommand, UpdateArgs};
 use crate::{Cli, TopCommand};
@@ -162,7 +162,7 @@ fn force_only_counts_up() {
 }
 
 #[test]
-fn update_changes_what_it_is_told_to() {
+fn update_changes_only_the_given_flags() {
     let before = created(
         "--name web -l a=1 -e A=1 -e B=2 --mount type=bind,source=/a,target=/x --constraint node.role==worker --limit-cpu 1 -p 80:80 --cap-add SYS_TIME nginx x",
     );

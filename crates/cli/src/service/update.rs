@@ -24,16 +24,16 @@ pub struct UpdateArgs {
     /// The service
     #[arg(value_name = "SERVICE")]
     pub service: String,
-    /// Replace every task even when nothing changed
+    /// Force the update and replace every task, even if nothing has changed
     #[arg(short = 'f', long)]
     pub force: bool,
-    /// Go back to the spec before the last update; excludes all other changes
+    /// Roll back to the previous spec; cannot be combined with other changes
     #[arg(long)]
     pub rollback: bool,
-    /// Another image
+    /// Service image
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
-    /// Another command; one text, cut into words as a shell does
+    /// Service command and arguments; the value is split into words as in a shell
     #[arg(long, value_name = "COMMAND", value_parser = words::split_all, allow_hyphen_values = true)]
     pub args: Option<words::Words>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub struct UpdateArgs {
 }
 
 impl UpdateArgs {
-    /// Changes the spec as far as that needs no daemon.
+    /// Applies the changes that need no daemon.
     pub fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
         if let Some(image) = &self.image {
             spec::container(spec).image.clone_from(image);
@@ -71,14 +71,14 @@ impl UpdateArgs {
         }
         self.lists.apply(spec)?;
         if self.force {
-            // Only its difference counts; a counter that turns around differs too.
+            // The value only has to differ, so wrapping around is fine.
             spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
         }
         Ok(())
     }
 }
 
-/// Whoever says how many tasks a stopped service has wants it to run.
+/// Clears the stopped state, since setting the replicas of a stopped service starts it.
 fn no_longer_stopped(spec: &mut ServiceSpec) {
     if let Some(ours) = &mut spec.starling
         && ours.stopped.value().is_some()
@@ -126,7 +126,7 @@ pub(super) async fn read(session: &Session, name: &str) -> Result<Service> {
         .await
 }
 
-/// Posts the spec of a service under its version, and answers what came back.
+/// Posts a service's spec with its version, and returns the response.
 pub(super) async fn post(
     session: &Session,
     service: &Service,
@@ -141,7 +141,7 @@ pub(super) async fn post(
         .await
 }
 
-/// As [`post`], and passes the daemon's warnings on.
+/// Like [`post`], but prints the daemon's warnings.
 pub(super) async fn write(
     session: &mut Session,
     service: &Service,
@@ -154,12 +154,12 @@ pub(super) async fn write(
             why: err.to_string(),
         })?;
     for warning in answer.warnings.unwrap_or_default() {
-        session.console.complain(warning);
+        session.console.line_err(warning);
     }
     Ok(())
 }
 
-/// Changes a service, and waits until it runs again, unless told not to.
+/// Updates a service and waits until it converges, unless `--detach` is set.
 pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     if args.rollback {
         return rollback(session, &only_rollback(args)?).await;
@@ -169,13 +169,13 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
         && wanted != service.version.index
     {
         return Err(Error::Failed(format!(
-            "service {} changed since version {wanted}, it is at version {} now: nothing was done; look at it again with 'starling service update --dry-run'",
+            "service {} changed since version {wanted}, it is at version {} now: nothing was changed; review it again with 'starling service update --dry-run'",
             args.service, service.version.index
         )));
     }
     args.apply(&mut service.spec)?;
     complete(session, args, &mut service.spec).await?;
-    // With new credentials there is no question where the old ones come from.
+    // New credentials replace the old ones, so `registryAuthFrom` is not needed.
     let keep: &[(&str, &str)] = if args.shared.with_registry_auth {
         &[]
     } else {
@@ -186,7 +186,7 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
         let answer = post(session, &service, &[keep, &[DRY_RUN]].concat()).await?;
         let apply = |plan: &Plan| {
             format!(
-                "To do this unless the service was changed meanwhile: the same command with --if-version {} in place of --dry-run. Where tasks go also depends on nodes and other services, which may change.",
+                "To apply this only if the service has not changed since, run the same command with --if-version {} instead of --dry-run. Task placement also depends on nodes and other services, which may change.",
                 plan.version
             )
         };
@@ -201,7 +201,7 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     progress::wait(session, Wait::new(&args.service, args.shared.quiet)).await
 }
 
-/// What of the update needs the daemon: ids of networks, secrets and configs, and the image's digest.
+/// Applies the changes that need the daemon: the IDs of networks, secrets and configs, and the image's digest.
 async fn complete(session: &mut Session, args: &UpdateArgs, spec: &mut ServiceSpec) -> Result<()> {
     args.lists.apply_networks(session, spec).await?;
     let (secrets, configs) = (&args.lists.secret_add, &args.lists.config_add);
@@ -216,7 +216,7 @@ async fn complete(session: &mut Session, args: &UpdateArgs, spec: &mut ServiceSp
     Ok(())
 }
 
-/// `--rollback` allows next to nothing beside it.
+/// Rejects the flags that cannot be combined with `--rollback`.
 fn only_rollback(args: &UpdateArgs) -> Result<RollbackArgs> {
     let mut allowed = UpdateArgs {
         service: args.service.clone(),
@@ -247,7 +247,7 @@ pub(super) async fn scale(
     detach: Option<bool>,
 ) -> Result<()> {
     let mut scaled = Vec::new();
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     for pair in wanted {
         match scale_one(session, pair).await {
             Ok((name, replicas)) => {
@@ -259,9 +259,7 @@ pub(super) async fn scale(
             Err(err @ (Error::Connect { .. } | Error::Permission { .. } | Error::Output(_))) => {
                 return Err(err);
             }
-            Err(err) => {
-                complaints.push(format!("{}: {err}", pair.split('=').next().unwrap_or(pair)))
-            }
+            Err(err) => errors.push(format!("{}: {err}", pair.split('=').next().unwrap_or(pair))),
         }
     }
     if detach != Some(true) {
@@ -269,14 +267,14 @@ pub(super) async fn scale(
             match progress::wait(session, Wait::new(&name, false)).await {
                 Ok(()) => {}
                 Err(Error::Detached) => break,
-                Err(err) => complaints.push(format!("{name}: {err}")),
+                Err(err) => errors.push(format!("{name}: {err}")),
             }
         }
     }
-    if complaints.is_empty() {
+    if errors.is_empty() {
         Ok(())
     } else {
-        Err(Error::Failed(complaints.join("\n")))
+        Err(Error::Failed(errors.join("\n")))
     }
 }
 

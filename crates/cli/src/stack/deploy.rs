@@ -1,4 +1,4 @@
-//! `stack deploy`: all is read and tried before the first write, and only what differs is written.
+//! `stack deploy`. Everything is read and dry-run before the first write, and only differences are written.
 
 use api_types::network::CreateResponse;
 use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
@@ -16,11 +16,11 @@ use crate::session::{Session, object};
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
     let project = project::load(session, &args.files.options(Some(&args.stack))?)?;
-    // It may have been found in a directory above.
+    // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session
             .console
-            .complain(format!("Using {}", project.files.join(", ")));
+            .line_err(format!("Using {}", project.files.join(", ")));
     }
     let mut warnings = Vec::new();
     let stack = stack::convert(&project, &Disk, &mut warnings)?;
@@ -30,7 +30,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
-        session.console.complain(format!(
+        session.console.line_err(format!(
             "WARNING: not in the files, and left running without --prune: {}",
             plan.orphans.join(", ")
         ));
@@ -39,12 +39,12 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         return trial::show(session, args, &survey, &plan, &outcomes).await;
     }
     for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
-        session.console.complain(format!(
+        session.console.line_err(format!(
             "WARNING: service {}: {}",
             task.service_name, task.reason
         ));
     }
-    make_shared(session, &mut survey).await?;
+    create_shared(session, &mut survey).await?;
     write_services(session, args, &stack, &survey, &outcomes).await?;
     if args.detach == Some(false) {
         let services = stack
@@ -56,8 +56,8 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     survey.secrets_and_configs.sweep(session, &stack.name).await
 }
 
-/// Makes networks, secrets and configs, and notes their ids.
-async fn make_shared(session: &mut Session, survey: &mut Survey) -> Result<()> {
+/// Creates networks, secrets and configs, and records their IDs.
+async fn create_shared(session: &mut Session, survey: &mut Survey) -> Result<()> {
     for network in &survey.networks {
         session
             .console
@@ -94,7 +94,7 @@ async fn write_services(
     survey: &Survey,
     outcomes: &Outcomes,
 ) -> Result<()> {
-    // Again, now that all ids are known.
+    // Plan again, now that all IDs are known.
     let plan = stack::plan(stack, &survey.found, args.prune)?;
     for orphan in plan
         .orphans
@@ -119,13 +119,13 @@ async fn write_services(
         })?;
         let answer: ServiceUpdateResponse = send(session, args, current, &step.spec, &[]).await?;
         for warning in answer.warnings.unwrap_or_default() {
-            session.console.complain(warning);
+            session.console.line_err(warning);
         }
     }
     Ok(())
 }
 
-/// Creates or updates a service, with the credentials for its own image alone.
+/// Creates or updates a service, sending only the credentials for its own image.
 pub(super) async fn send<T: DeserializeOwned>(
     session: &Session,
     args: &DeployArgs,

@@ -1,4 +1,4 @@
-//! The digests of a stack's images. Each registry is asked once for each image, and all at the same time.
+//! Resolves the digests of a stack's images. Each image is looked up once, and all lookups run concurrently.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use super::{DeployArgs, Resolve};
 use crate::error::{Error, Result};
 use crate::reference::Reference;
-use crate::service::spec::{self, look, retry_with_rights};
+use crate::service::spec::{self, lookup_image, retry_with_credentials};
 use crate::session::Session;
 
 pub(super) async fn resolve(
@@ -42,15 +42,20 @@ pub(super) async fn resolve(
             },
         );
     }
-    let answers = join_all(asked.values().map(|(image, _)| look(session, image))).await;
+    let answers = join_all(
+        asked
+            .values()
+            .map(|(image, _)| lookup_image(session, image)),
+    )
+    .await;
     for ((name, (image, services)), answer) in asked.into_iter().zip(answers) {
-        let (answer, needs_credentials) = retry_with_rights(session, &image, answer).await;
+        let (answer, needs_credentials) = retry_with_credentials(session, &image, answer).await;
         session.client.forget_registry_auth();
         if needs_credentials
             && !args.with_registry_auth
             && services.iter().any(|it| found.service(it).is_none())
         {
-            session.console.complain(spec::needs_login(&name));
+            session.console.line_err(spec::needs_login(&name));
         }
         let is_pinned = |service: &&String| {
             found
@@ -66,11 +71,11 @@ pub(super) async fn resolve(
                     .extend(services.into_iter().map(|it| (it.clone(), image.clone())));
             }
             Err(err) if services.iter().all(is_pinned) => {
-                session.console.complain(format!(
-                    "image {name} could not be looked up ({err}): it keeps the digest that it has"
+                session.console.line_err(format!(
+                    "image {name} could not be looked up ({err}): it keeps its current digest"
                 ));
             }
-            Err(err) => session.console.complain(spec::not_pinned(&image, &err)),
+            Err(err) => session.console.line_err(spec::not_pinned(&image, &err)),
         }
     }
     Ok(())

@@ -50,7 +50,7 @@ pub(super) async fn tasks(session: &mut Session, stack: &str, flags: &PsFlags) -
     if found.is_empty() {
         return Err(Error::Failed(format!("nothing found in stack: {stack}")));
     }
-    // Unlike those of `service ps`, these ids are short in Docker.
+    // Unlike `service ps`, Docker truncates these IDs.
     let mut flags = flags.clone();
     if std::mem::take(&mut flags.format.quiet) {
         flags.format.format.get_or_insert("{{.ID}}".to_owned());
@@ -65,7 +65,7 @@ pub(super) async fn services(session: &mut Session, stack: &str, flags: &ListArg
     if found.is_empty() {
         session
             .console
-            .complain(format!("Nothing found in stack: {stack}"));
+            .line_err(format!("Nothing found in stack: {stack}"));
         return Ok(());
     }
     service::list::write(session, &flags, found)

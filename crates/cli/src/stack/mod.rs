@@ -1,4 +1,4 @@
-//! `stack`: the services of a Compose file in the cluster.
+//! `stack`: runs the services of a Compose file in the swarm.
 
 mod deploy;
 mod images;
@@ -21,10 +21,10 @@ use crate::service::ListArgs;
 use crate::session::Session;
 use crate::tasks::PsFlags;
 
-/// The verbs of stacks.
+/// The subcommands for stacks.
 #[derive(Debug, Clone, Subcommand)]
 pub enum StackCommand {
-    /// Make a stack, or change it to what its files say
+    /// Deploy a new stack or update an existing stack
     #[command(visible_alias = "up")]
     Deploy(DeployArgs),
     /// List stacks
@@ -38,7 +38,7 @@ pub enum StackCommand {
     Ps {
         /// The stack
         stack: String,
-        /// Which, and how
+        /// The filters and output format
         #[command(flatten)]
         flags: PsFlags,
     },
@@ -46,26 +46,26 @@ pub enum StackCommand {
     Services {
         /// The stack
         stack: String,
-        /// Which, and how
+        /// The filters and output format
         #[command(flatten)]
         flags: ListArgs,
     },
-    /// Remove stacks; their volumes stay
+    /// Remove one or more stacks, but keep their volumes
     #[command(visible_aliases = ["remove", "down"])]
     Rm {
         /// The stacks
         #[arg(required = true, value_name = "STACK")]
         stacks: Vec<String>,
-        /// Return at once (default); with --detach=false, wait until the tasks have ended
+        /// Exit immediately (default); with --detach=false, wait until the tasks have stopped
         #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
         detach: Option<bool>,
     },
-    /// Print the files as one, with variables replaced
+    /// Print the final config file, after merging and interpolation
     Config {
-        /// Which files
+        /// The Compose files
         #[command(flatten)]
         files: FileFlags,
-        /// Only merge the files, and leave variables as they are
+        /// Skip interpolation and print only the merged config
         #[arg(long)]
         skip_interpolation: bool,
     },
@@ -74,10 +74,10 @@ pub enum StackCommand {
 /// The flags that name a stack's files.
 #[derive(Debug, Clone, Args)]
 pub struct FileFlags {
-    /// Compose files, or "-" for standard input (default: compose.yaml, here or above)
+    /// Path to a Compose file, or "-" for STDIN (default: compose.yaml in this or a parent directory)
     #[arg(short, long, value_name = "FILE", value_delimiter = ',')]
     compose_file: Vec<String>,
-    /// Files of variables, instead of .env
+    /// Environment files to use instead of .env
     #[arg(long, value_name = "FILE")]
     env_file: Vec<String>,
     /// Profiles to enable
@@ -95,22 +95,22 @@ pub struct DeployArgs {
     stack: String,
     #[command(flatten)]
     files: FileFlags,
-    /// Return at once (default); with --detach=false, wait until all services run
+    /// Exit immediately (default); with --detach=false, wait for the services to converge
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
     detach: Option<bool>,
-    /// Remove the services that the files no longer have
+    /// Prune services that are no longer referenced
     #[arg(long)]
     prune: bool,
-    /// Show no progress while waiting
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    /// When registries are asked for the digests of images
+    /// When to query the registry to resolve image digests
     #[arg(long, value_name = "WHEN", default_value = "always")]
     resolve_image: Resolve,
-    /// Give the nodes the credentials for the images' registries
+    /// Send registry authentication details to swarm agents
     #[arg(long)]
     with_registry_auth: bool,
-    /// Change nothing; show what would change. The exit code is 3 when a task would find no node, or an update would fail
+    /// Only show what would change. The exit code is 3 if a task would find no node or an update would fail
     #[arg(long)]
     dry_run: bool,
 }
@@ -138,7 +138,7 @@ impl FileFlags {
     }
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
     match command {
         StackCommand::Deploy(args) => deploy::deploy(session, args).await,
@@ -165,7 +165,7 @@ pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
     }
 }
 
-/// The value of the filter `label` that finds a stack.
+/// Returns the `label` filter value that matches a stack.
 fn label(stack: &str) -> Result<String> {
     match stack.trim_matches([' ', '"', '\'']).is_empty() {
         true => Err(Error::usage(format!("invalid stack name: {stack:?}"))),
@@ -184,12 +184,12 @@ async fn filtered<T: DeserializeOwned>(
         .await
 }
 
-/// What a stack has of the things that `path` lists.
+/// Lists the objects at `path` that belong to a stack.
 async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) -> Result<Vec<T>> {
     filtered(session, path, Filters::new().add("label", label(stack)?)).await
 }
 
-/// For `map_err`: names what the daemon has refused.
+/// Returns a `map_err` callback that names the object that the daemon rejected.
 fn about(kind: &str, name: &str) -> impl FnOnce(Error) -> Error {
     move |err| match err {
         Error::Api { message, .. } => {

@@ -1,4 +1,5 @@
-//! Images without a digest that have changed under their name. No spec shows that; the containers of this host do.
+//! Detects unpinned images whose tag now points to another image. The specs do not show this, but this host's
+//! containers do.
 
 use notation::reference::never_a_short_id;
 use std::collections::BTreeMap;
@@ -12,10 +13,11 @@ use super::{DeployArgs, Resolve, label};
 use crate::error::Result;
 use crate::session::{Session, object};
 
-/// The label of a task's container with the id of its service.
+/// The container label that holds the ID of a task's service.
 const SERVICE: &str = "com.docker.swarm.service.id";
 
-/// Notes their services in `found` if this host is the only node. Others would start their old copies again.
+/// Records the affected services in `found` if this host is the only node. Other nodes would start their old copies
+/// again.
 pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Found) -> Result<()> {
     let mut users = BTreeMap::<&str, Vec<_>>::new();
     for (service, image) in &found.images {
@@ -50,7 +52,7 @@ pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Fou
         if !services.iter().any(|it| verdict(&it.id) == Some(true)) {
             continue;
         }
-        // A migration whose container was pruned must not be left out.
+        // Keep services without a container, such as a migration whose container was pruned.
         services.retain(|it| verdict(&it.id) != Some(false));
         let names = Vec::from_iter(services.iter().map(|it| it.spec.name.clone()));
         let (news, list) = (
@@ -61,18 +63,19 @@ pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Fou
         if nodes.len() == 1 && args.resolve_image == Resolve::Always {
             session
                 .console
-                .complain(format!("{news}, which counts as a change of {list}"));
+                .line_err(format!("{news}, which counts as a change of {list}"));
             found.rebuilt.extend(names);
         } else {
-            session.console.complain(format!(
-                "WARNING: {news}, but that does not update {list}: push it to a registry, or bring it to each node and use `service update --force`"
+            session.console.line_err(format!(
+                "WARNING: {news}, but that does not update {list}: push it to a registry, or load it on each node and use `service update --force`"
             ));
         }
     }
     Ok(())
 }
 
-/// Whether a service runs another image, or did so last. None if it has no container here. The newest come first.
+/// Returns whether a service runs, or last ran, another image, or `None` if it has no container on this host.
+/// `containers` are sorted newest first.
 fn is_behind(containers: &[Summary], service: &str, image: &str) -> Option<bool> {
     let mut own = containers
         .iter()

@@ -20,11 +20,11 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
         if found.is_empty() {
             session
                 .console
-                .complain(format!("Nothing found in stack: {stack}"));
+                .line_err(format!("Nothing found in stack: {stack}"));
         }
         doomed.extend(found);
     }
-    // One stack's services may use what another one has.
+    // Remove all services first, since one stack's services may use another's objects.
     doomed.sort_by_key(|(kind, name, _)| {
         (
             ["service", "secret", "config", "network"]
@@ -37,7 +37,7 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
     for (kind, name, id) in &doomed {
         match one(session, kind, name, id).await {
             Err(Error::Failed(why)) => {
-                session.console.complain(format!("Failed to remove {why}"));
+                session.console.line_err(format!("Failed to remove {why}"));
                 has_failed = true;
             }
             other => other?,
@@ -50,15 +50,15 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
         let gone = poll(session, async |session: &mut Session| {
             let tasks: Vec<Task> = parts(session, "/tasks", stack).await?;
             let nodes: Vec<api_types::swarm::Node> = session.client.get("/nodes", &[]).await?;
-            // A node that is down tells of no end.
-            let is_heard = |task: &&Task| {
+            // A node that is down does not report that its tasks have stopped.
+            let is_on_live_node = |task: &&Task| {
                 nodes
                     .iter()
                     .any(|it| it.id == task.node_id && it.status.state != "down")
             };
             Ok(tasks
                 .iter()
-                .filter(is_heard)
+                .filter(is_on_live_node)
                 .all(|it| ended(&it.status.state))
                 .then_some(()))
         });
@@ -67,7 +67,7 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
     Ok(())
 }
 
-/// The kind, the name and the id of all that a stack has.
+/// Returns the kind, name and ID of every object in a stack.
 async fn contents(session: &Session, stack: &str) -> Result<Vec<(&'static str, String, String)>> {
     let services: Vec<Service> = parts(session, "/services", stack).await?;
     let mut all = Vec::from_iter(
@@ -88,7 +88,7 @@ async fn contents(session: &Session, stack: &str) -> Result<Vec<(&'static str, S
     Ok(all)
 }
 
-/// Removes one thing, and says so.
+/// Removes one object and prints its name.
 pub(super) async fn one(session: &mut Session, kind: &str, name: &str, id: &str) -> Result<()> {
     session.console.line(format!("Removing {kind} {name}"))?;
     match session

@@ -1,4 +1,4 @@
-//! Secrets and configs of a stack: which version has the content of the files, and when the others go.
+//! A stack's secrets and configs: finds the version that matches the files, and removes superseded versions.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::plan::DRY_RUN;
 use crate::service::ended;
 use crate::session::{Session, object};
 
-/// How the daemon refuses an update with other content.
+/// The daemon's error for an update that changes the content.
 const OTHER_CONTENT: &str = "only updates to Labels are allowed";
 
-/// A version to make, or to give other labels.
+/// A version to create or relabel.
 pub(super) struct Write {
     pub(super) kind: Kind,
     /// The name of the first version.
@@ -26,11 +26,11 @@ pub(super) struct Write {
     pub(super) current: Option<Secret>,
 }
 
-/// What is to be done with secrets and configs.
+/// The planned changes to secrets and configs.
 #[derive(Default)]
 pub(super) struct SecretsAndConfigs {
     pub(super) writes: Vec<Write>,
-    /// Versions with other content than the files have.
+    /// The versions whose content differs from the files.
     superseded: Vec<(Kind, Secret)>,
 }
 
@@ -59,7 +59,7 @@ async fn update(
 }
 
 impl Write {
-    /// Gives the id, which a dry run of a new one does not have.
+    /// Sends the write and returns the ID, which is empty for the dry run of a new version.
     pub(super) async fn send(&self, session: &Session, query: &[(&str, &str)]) -> Result<String> {
         let id = match &self.current {
             Some(current) => update(session, self.kind, current, &self.spec, query)
@@ -104,7 +104,7 @@ async fn has_content(
 }
 
 impl SecretsAndConfigs {
-    /// Notes in `found` which versions the services get.
+    /// Records in `found` which versions the services use.
     pub(super) async fn survey(
         session: &Session,
         stack: &Stack,
@@ -136,7 +136,7 @@ impl SecretsAndConfigs {
         Ok(secrets_and_configs)
     }
 
-    /// The name and the id of the version to use.
+    /// Returns the name and ID of the version to use.
     async fn choose(
         &mut self,
         session: &Session,
@@ -157,7 +157,7 @@ impl SecretsAndConfigs {
             None if wanted.is_external => {
                 let kind = kind.name();
                 return Err(Error::Failed(format!(
-                    "{kind} not found: {first}: it is declared as external, so make it with `{kind} create`"
+                    "{kind} not found: {first}: it is declared as external, so create it with `{kind} create`"
                 )));
             }
             None => {
@@ -189,7 +189,7 @@ impl SecretsAndConfigs {
         Ok(version)
     }
 
-    /// Removes the superseded versions that no service has or would roll back to, and no task of the stack has.
+    /// Removes the superseded versions that no service uses or would roll back to, and that no task of the stack uses.
     pub(super) async fn sweep(&self, session: &mut Session, stack: &str) -> Result<()> {
         if self.superseded.is_empty() {
             return Ok(());
@@ -227,7 +227,7 @@ impl SecretsAndConfigs {
                     kind.name(),
                     version.spec.name
                 ))?,
-                // The daemon knows of another use, or it is gone already.
+                // The version is still in use elsewhere, or was already removed.
                 Err(Error::Api {
                     status: 400 | 404, ..
                 }) => {}

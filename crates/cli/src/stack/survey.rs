@@ -1,4 +1,4 @@
-//! What the cluster has of a stack, and what it lacks. Nothing is changed here.
+//! Finds which parts of a stack exist in the swarm and which are missing, without changing anything.
 
 use api_types::network::{CreateRequest, Network};
 use api_types::service::Service;
@@ -14,13 +14,13 @@ use crate::session::Session;
 
 pub(super) struct Survey {
     pub(super) found: Found,
-    /// Those to make.
+    /// The networks to create.
     pub(super) networks: Vec<CreateRequest>,
     pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
 pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) -> Result<Survey> {
-    // Other daemons would take a dry run for the real thing.
+    // Other daemons would execute a dry run for real.
     let daemon: VersionInfo = session.client.get("/version", &[]).await?;
     if daemon.platform.name != crate::plan::OUR_PLATFORM || daemon.version.starts_with("0.1.") {
         return Err(Error::usage(
@@ -47,14 +47,14 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
     })
 }
 
-/// Why a service gets no further unless it is written again.
+/// Returns why a service cannot make progress unless it is updated again.
 async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
     if service.job_status.is_some() {
         let has_failed = progress::has_given_up(session, &service.id).await?;
         return Ok(has_failed.then_some("its last run has failed"));
     }
     let status = service.update_status.clone().unwrap_or_default();
-    // One that waits for another goes on by itself, and a one-shot pauses its update just by ending.
+    // A held service resumes by itself, and a one-shot pauses its update simply by exiting.
     let is_paused = status.state.ends_with("paused")
         && !status.message.starts_with("waits for ")
         && !progress::has_completed(session, &service.id).await?;

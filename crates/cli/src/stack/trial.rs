@@ -1,4 +1,4 @@
-//! A deploy as the daemon's dry runs see it. Each service is tried alone against the cluster as it is.
+//! Dry-runs a deploy. Each service is tested separately against the current state of the swarm.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use crate::error::{Error, Result};
 use crate::plan::{self, DRY_RUN};
 use crate::session::Session;
 
-/// The path of the difference by which a dry run tells of other credentials.
+/// The path of the difference with which a dry run reports changed credentials.
 const CREDENTIALS: &str = "RegistryAuth";
 
-/// By name, of the services that have to be written.
+/// The dry run results of the services that must be written, by name.
 pub(super) type Outcomes = BTreeMap<String, Outcome>;
 
-/// Fails with the first thing that the daemon would refuse.
+/// Fails with the first change that the daemon would reject.
 pub(super) async fn try_all(
     session: &Session,
     args: &DeployArgs,
@@ -43,7 +43,7 @@ pub(super) async fn try_all(
     } in &plan.steps
     {
         let current = survey.found.service(&spec.name);
-        // Credentials expire, so new ones are worth a write; but not another run of a job.
+        // Credentials expire, so new ones justify an update, but not another run of a job.
         let may_renew =
             args.with_registry_auth && current.is_some_and(|it| it.job_status.is_none());
         if *action == Action::Keep && !may_renew {
@@ -117,7 +117,7 @@ pub(super) async fn show(
     match failing.is_empty() {
         true => Ok(()),
         false => Err(Error::WouldFail(format!(
-            "would not come to run: {}",
+            "would fail to run: {}",
             failing.join(", ")
         ))),
     }

@@ -1,4 +1,4 @@
-//! `swarm doctor`: what is wrong between hosts, and what helps.
+//! `swarm doctor`: diagnoses problems between hosts and suggests fixes.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
@@ -45,7 +45,7 @@ pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> 
     }
 }
 
-/// A table of what was found; one line when that is nothing.
+/// Renders the findings as a table, or as one line if there are none.
 fn text(diagnosis: &Diagnosis) -> String {
     let Diagnosis {
         hosts,

@@ -1,4 +1,4 @@
-//! `swarm`: the cluster as a whole.
+//! `swarm`: manages the swarm.
 
 mod doctor;
 mod token;
@@ -20,43 +20,43 @@ Examples:
   starling swarm init --advertise-addr 10.0.0.1
   starling swarm init --force-new-cluster
 
-When more than half of the managers are gone for good, nothing can be changed any more, though containers run on.
---force-new-cluster, on a manager that is left, makes it the only one, with all services, nodes, secrets and tasks
-that it knows. Its containers are not disturbed, and workers find it again by its address. What only the lost managers
-knew is lost with them. Should they come back, they become workers; 'starling node promote' makes managers of them.";
+If more than half of the managers are permanently lost, the swarm cannot be changed, although containers keep running.
+Run --force-new-cluster on a surviving manager to make it the only manager, with all services, nodes, secrets and tasks
+in its state. Its containers are not affected, and workers reconnect to its address. Changes that only the lost managers
+had are lost. If those managers return, they become workers; use 'starling node promote' to promote them.";
 
 const DOCTOR_HELP: &str = "\
-On a manager. All hosts try their ways to one another at the same time, for some seconds, and change nothing: tunnels with
-small and with large packets, the ports of managers and published ones, the names that containers ask for, clocks.
-The exit code is 1 when something is wrong.
+Run this on a manager. For a few seconds, all hosts test their connectivity to each other without changing anything:
+tunnels with small and large packets, manager ports, published ports, container DNS names, and clocks.
+The exit code is 1 if a problem is found.
 
 Examples:
   starling swarm doctor
   starling swarm doctor --format json";
 
-/// The verbs of the cluster.
+/// The subcommands for the cluster.
 #[derive(Debug, Clone, Subcommand)]
 pub enum SwarmCommand {
-    /// Begin a cluster on this host, or rescue one that has lost most of its managers
+    /// Initialize a swarm, or recover one that has lost its quorum
     #[command(after_help = INIT_HELP)]
     Init(InitArgs),
-    /// Join a cluster, as what the token allows
+    /// Join a swarm as a worker or manager, depending on the token
     #[command(after_help = "Example:\n  starling swarm join --token SWMTKN-1-... 10.0.0.1:2377")]
     Join(JoinArgs),
-    /// Show or change the tokens with which hosts join
+    /// Display or rotate the join tokens
     JoinToken(JoinTokenArgs),
-    /// Make, list and remove tokens that bring labels along
+    /// Manage named join tokens that assign node labels
     Token {
-        /// The verb
+        /// The subcommand
         #[command(subcommand)]
         command: token::TokenCommand,
     },
-    /// Find what is wrong between hosts, such as closed ports and lost packets, and what helps
+    /// Diagnose problems between hosts, such as closed ports and packet loss, and suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(doctor::DoctorArgs),
-    /// Change the cluster
+    /// Update the swarm
     Update(UpdateArgs),
-    /// Leave the cluster
+    /// Leave the swarm
     Leave(LeaveArgs),
 }
 
@@ -71,7 +71,7 @@ fn availability(text: &str) -> std::result::Result<String, String> {
     }
 }
 
-/// An address with a port, ours when none is named.
+/// Parses an address, and adds the default port if it has none.
 fn listen_address(text: &str) -> std::result::Result<String, String> {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port),
@@ -79,14 +79,14 @@ fn listen_address(text: &str) -> std::result::Result<String, String> {
     };
     if host.is_empty() || port.parse::<u16>().is_err() {
         return Err(format!(
-            "{text:?} is no address: write for example 0.0.0.0:2377 or eth0"
+            "{text:?} is not a valid address: write for example 0.0.0.0:2377 or eth0"
         ));
     }
     Ok(format!("{host}:{port}"))
 }
 
 fn cidr(text: &str) -> std::result::Result<String, String> {
-    let wrong = || format!("{text:?} is no address pool: write for example 10.10.0.0/16");
+    let wrong = || format!("{text:?} is not a valid address pool: write for example 10.10.0.0/16");
     let (address, bits) = text.split_once('/').ok_or_else(wrong)?;
     let (address, bits) = (
         address.parse::<std::net::IpAddr>().map_err(|_| wrong())?,
@@ -128,28 +128,29 @@ fn external_ca(text: &str) -> std::result::Result<ExternalCa, String> {
     }
 }
 
-/// What of the cluster's spec both `init` and `update` can set.
+/// The settings of the swarm's spec that both `init` and `update` accept.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub struct SpecFlags {
-    /// Old tasks kept for each slot (default 5), negative for all
+    /// Task history retention limit per slot (default 5), negative for unlimited
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub task_history_limit: Option<i64>,
-    /// Time for which certificates of nodes are valid (default 2160h)
+    /// Validity period for node certificates (default 2160h)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub cert_expiry: Option<i64>,
-    /// A host that is silent for three times as long is down (default 5s, which stands for 2s of silence)
+    /// Dispatcher heartbeat period; a node is down after three periods of silence (default 5s, which means down after
+    /// 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub dispatcher_heartbeat: Option<i64>,
-    /// Certificate authorities outside of the cluster, as protocol=cfssl,url=... (not built yet)
+    /// Certificate signing endpoints (protocol=cfssl,url=...); not implemented yet
     #[arg(long, value_name = "CA", value_parser = external_ca)]
     pub external_ca: Vec<ExternalCa>,
-    /// Kept for Docker's clients, without effect: a host has its newest snapshot of the log and no older ones
+    /// Accepted for Docker compatibility and ignored: only the newest Raft snapshot is retained
     #[arg(long, value_name = "N")]
     pub max_snapshots: Option<u64>,
-    /// Entries of the log between snapshots (default 10000)
+    /// Number of log entries between Raft snapshots (default 10000)
     #[arg(long, value_name = "N")]
     pub snapshot_interval: Option<u64>,
-    /// Keep tasks on the hosts that have their volumes (default true in new clusters); false releases all claims
+    /// Keep tasks on the hosts that have their volumes (default true in new swarms); false releases all claims
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub volume_claims: Option<bool>,
 }
@@ -180,7 +181,7 @@ impl SpecFlags {
 /// Flags of `swarm init`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InitArgs {
-    /// Address that other hosts use, as <ip|interface>[:port]
+    /// Advertised address (format: <ip|interface>[:port])
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -188,10 +189,10 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub advertise_addr: String,
-    /// Address on which this host listens
+    /// Listen address
     #[arg(long, value_name = "ADDRESS", default_value = DEFAULT_LISTEN_ADDRESS, value_parser = listen_address)]
     pub listen_addr: String,
-    /// Address for the containers' traffic
+    /// Address to use for data path traffic
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -199,7 +200,7 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub data_path_addr: String,
-    /// UDP port for the containers' traffic, on all hosts (default 4789)
+    /// UDP port to use for data path traffic on all hosts (default 4789)
     #[arg(
         long,
         value_name = "PORT",
@@ -207,13 +208,13 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub data_path_port: u32,
-    /// Whether tasks may run here: active, pause or drain (default active)
+    /// Availability of the node: active, pause or drain (default active)
     #[arg(long, value_name = "AVAILABILITY", value_parser = availability)]
     pub availability: Option<String>,
-    /// Ranges from which networks take their subnets (default 10.0.0.0/8)
+    /// Default address pools for the subnets of networks (default 10.0.0.0/8)
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = cidr)]
     pub default_addr_pool: Vec<String>,
-    /// Length of the prefix of those subnets
+    /// Subnet mask length for the default address pools
     #[arg(
         long,
         value_name = "BITS",
@@ -221,10 +222,10 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub default_addr_pool_mask_length: u32,
-    /// Lock managers: they need a key to start again (not built yet)
+    /// Enable manager autolocking, which requires a key to start a stopped manager; not implemented yet
     #[arg(long)]
     pub autolock: bool,
-    /// After the loss of most managers: go on with this one alone and all that it knows
+    /// Force create a new cluster from this manager's state, after losing the quorum
     #[arg(long)]
     pub force_new_cluster: bool,
     #[command(flatten)]
@@ -237,7 +238,7 @@ pub struct JoinArgs {
     /// The address of a manager
     #[arg(value_name = "HOST:PORT")]
     pub remote: String,
-    /// The token from 'starling swarm join-token'
+    /// Token for entry into the swarm, from 'starling swarm join-token'
     #[arg(
         long,
         value_name = "TOKEN",
@@ -245,7 +246,7 @@ pub struct JoinArgs {
         hide_default_value = true
     )]
     pub token: String,
-    /// Address that other hosts use, as <ip|interface>[:port]
+    /// Advertised address (format: <ip|interface>[:port])
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -253,10 +254,10 @@ pub struct JoinArgs {
         hide_default_value = true
     )]
     pub advertise_addr: String,
-    /// Address on which this host listens
+    /// Listen address
     #[arg(long, value_name = "ADDRESS", default_value = DEFAULT_LISTEN_ADDRESS, value_parser = listen_address)]
     pub listen_addr: String,
-    /// Address for the containers' traffic
+    /// Address to use for data path traffic
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -264,7 +265,7 @@ pub struct JoinArgs {
         hide_default_value = true
     )]
     pub data_path_addr: String,
-    /// Whether tasks may run here: active, pause or drain (default active)
+    /// Availability of the node: active, pause or drain (default active)
     #[arg(long, value_name = "AVAILABILITY", value_parser = availability)]
     pub availability: Option<String>,
 }
@@ -272,13 +273,13 @@ pub struct JoinArgs {
 /// Flags of `swarm join-token`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct JoinTokenArgs {
-    /// For which kind of host
+    /// The role that the token grants
     #[arg(value_name = "worker|manager", value_parser = ["worker", "manager"])]
     pub role: String,
-    /// Only the token
+    /// Only display the token
     #[arg(short, long)]
     pub quiet: bool,
-    /// Make a new token; the old one is void from then on
+    /// Rotate the join token, which invalidates the old one
     #[arg(long)]
     pub rotate: bool,
 }
@@ -286,7 +287,7 @@ pub struct JoinTokenArgs {
 /// Flags of `swarm update`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct UpdateArgs {
-    /// Lock managers: they need a key to start again (not built yet)
+    /// Enable manager autolocking, which requires a key to start a stopped manager; not implemented yet
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub autolock: Option<bool>,
     #[command(flatten)]
@@ -296,12 +297,12 @@ pub struct UpdateArgs {
 /// Flags of `swarm leave`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct LeaveArgs {
-    /// Leave also when this host is a manager
+    /// Force this node to leave the swarm, even if it is a manager
     #[arg(short, long)]
     pub force: bool,
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
     match command {
         SwarmCommand::Init(args) => init(session, args).await,
@@ -313,7 +314,7 @@ pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
         SwarmCommand::Leave(args) => {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
             let leave = session.client.post("/swarm/leave", query, None::<&()>);
-            unless_left(leave, "leaving").await?;
+            unless_interrupted(leave, "leaving").await?;
             session.console.line("Node left the swarm.")
         }
     }
@@ -339,11 +340,11 @@ impl InitArgs {
     }
 }
 
-/// What Docker's daemon leaves to its client to say.
+/// The hint that Docker's daemon leaves to its client.
 const HINT: &str = "specify one with --advertise-addr";
 
 async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
-    // Without a cluster on this host there is nothing to go on with, and a new one is made.
+    // If this host is not in a swarm, there is nothing to recover and a new swarm is created.
     let rescue = args.force_new_cluster && {
         let info: Info = session.client.get("/info", &[]).await?;
         !info.swarm.node_id.is_empty() || info.swarm.local_node_state == "error"
@@ -367,15 +368,15 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     };
     session.console.line(if rescue {
         format!(
-            "This node ({node}) is the only manager of the swarm now, with all services, nodes, secrets and tasks that it \
-             knows.\nManagers that were lost become workers when they come back: 'starling node promote' makes managers of them.\n"
+            "This node ({node}) is now the only manager of the swarm, with all services, nodes, secrets and tasks in its \
+             state.\nLost managers become workers if they return: use 'starling node promote' to promote them.\n"
         )
     } else {
         format!("Swarm initialized: current node ({node}) is now a manager.\n")
     })?;
     let info: Info = session.client.get("/info", &[]).await?;
     for warning in &info.swarm.warnings {
-        session.console.complain(warning);
+        session.console.line_err(warning);
     }
     print_join_command(session, &node, "worker").await?;
     session.console.line("To add a manager to this swarm, run 'starling swarm join-token manager' and follow the instructions.")?;
@@ -404,7 +405,7 @@ async fn print_join_command(session: &mut Session, node: &str, role: &str) -> Re
         .line(join_command(role, &token, &manager.addr))
 }
 
-/// What to do on a host that shall join.
+/// Returns the instructions for a host to join.
 fn join_command(role: &str, token: &str, address: &str) -> String {
     format!(
         "To add a {role} to this swarm, run the following command:\n\n    starling swarm join --token {token} {address}\n"
@@ -413,7 +414,7 @@ fn join_command(role: &str, token: &str, address: &str) -> String {
 
 async fn print_unlock_key(session: &mut Session) -> Result<()> {
     let key: UnlockKey = session.client.get("/swarm/unlockkey", &[]).await?;
-    session.console.line(format!("To unlock a swarm manager after it restarts, run the `starling swarm unlock`\ncommand and provide the following key:\n\n    {}\n\nKeep this key where you find it again: without it a manager cannot be started anew.", key.unlock_key))
+    session.console.line(format!("To unlock a swarm manager after it restarts, run the `starling swarm unlock`\ncommand and provide the following key:\n\n    {}\n\nStore this key safely: without it, a manager cannot be restarted.", key.unlock_key))
 }
 
 async fn join(session: &mut Session, args: &JoinArgs) -> Result<()> {
@@ -426,7 +427,7 @@ async fn join(session: &mut Session, args: &JoinArgs) -> Result<()> {
         availability: args.availability.clone().unwrap_or_default(),
     };
     let join = session.client.post("/swarm/join", &[], Some(&request));
-    unless_left(join, "joining").await?;
+    unless_interrupted(join, "joining").await?;
     let info: Info = session.client.get("/info", &[]).await?;
     session.console.line(format!(
         "This node joined a swarm as a {}.",
@@ -438,13 +439,13 @@ async fn join(session: &mut Session, args: &JoinArgs) -> Result<()> {
     ))
 }
 
-/// What the daemon begins it ends, whether somebody waits for it or not; so whoever leaves has to know that it goes on. How it
-/// ends is open, so that this is no success.
-async fn unless_left<T>(work: impl Future<Output = Result<T>>, doing: &str) -> Result<T> {
+/// Awaits `work` unless the user interrupts. The daemon finishes the operation regardless, so the user is told that it
+/// continues. Its outcome is unknown, so an interruption is an error.
+async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>, doing: &str) -> Result<T> {
     tokio::select! {
         done = work => done,
         _ = tokio::signal::ctrl_c() => Err(Error::Failed(format!(
-            "interrupted: the daemon goes on {doing}, 'starling info' shows how far it is"
+            "interrupted: the daemon continues {doing}; 'starling info' shows its progress"
         ))),
     }
 }

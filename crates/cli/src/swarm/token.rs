@@ -1,4 +1,4 @@
-//! `swarm token`: join tokens of their own name, which bring labels along.
+//! `swarm token`: named join tokens that assign node labels.
 
 use super::join_command;
 use crate::error::Result;
@@ -22,18 +22,18 @@ const LAYOUT: Layout = Layout {
     table: r"{{.Name}}\t{{.Role}}\t{{.Labels}}",
 };
 
-/// The verbs of tokens.
+/// The subcommands for tokens.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token; the hosts that join with it get its labels
+    /// Create a token; nodes that join with it get its labels
     #[command(
         after_help = "Example:\n  starling swarm token create rack7 --role worker --label rack=7"
     )]
     Create(CreateArgs),
-    /// List the tokens that have a name; -q shows only the names
+    /// List named tokens; -q shows only the names
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Make tokens void; hosts that joined with them stay
+    /// Revoke one or more tokens; nodes that joined with them stay in the swarm
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
 }
@@ -41,16 +41,16 @@ pub enum TokenCommand {
 /// Flags of `swarm token create`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CreateArgs {
-    /// Its name
+    /// Name of the token
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// What hosts become that join with it
+    /// Role of the nodes that join with the token
     #[arg(long, value_name = "ROLE", default_value = "worker", value_parser = ["worker", "manager"])]
     pub role: String,
-    /// Labels of the hosts that join with it, as NAME=VALUE
+    /// Labels for the nodes that join with the token (NAME=VALUE)
     #[arg(short, long, value_name = "LABEL", value_parser = label)]
     pub label: Vec<(String, String)>,
-    /// Only the token
+    /// Only display the token
     #[arg(short, long)]
     pub quiet: bool,
 }
@@ -65,7 +65,7 @@ pub struct ListArgs {
 /// Flags of `swarm token rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// Their names
+    /// Names of the tokens
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
 }

@@ -53,7 +53,7 @@ const VOLUMES: Layout = Layout {
 /// Flags of `system df`.
 #[derive(Debug, Clone, Args)]
 pub struct DfArgs {
-    /// Show each image, container and volume
+    /// Show detailed space usage for each image, container and volume
     #[arg(short, long)]
     verbose: bool,
     /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Type}}: {{.Size}}'
@@ -107,7 +107,7 @@ pub(crate) async fn df(session: &mut Session, args: &DfArgs) -> Result<()> {
     }
 }
 
-/// The daemon says -1 for what it does not know.
+/// Formats a size. The daemon reports -1 for an unknown size.
 pub(crate) fn size(bytes: i64) -> String {
     if bytes < 0 {
         "N/A".to_owned()
@@ -151,7 +151,8 @@ fn totals(usage: &DiskUsage) -> Vec<Row> {
     ]
 }
 
-/// Of each thing, whether it is in use and the bytes that are only its own. `whole` is for things that share bytes.
+/// Builds a summary row from whether each object is in use and its unshared size. `whole` is the total size of objects
+/// that share data.
 fn total(kind: &str, whole: Option<i64>, things: impl Iterator<Item = (bool, i64)>) -> Row {
     let (active, idle): (Vec<_>, Vec<_>) = things.partition(|(active, _)| *active);
     let sum = |things: &[(bool, i64)]| things.iter().map(|(_, bytes)| bytes.max(&0)).sum::<i64>();

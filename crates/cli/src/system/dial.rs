@@ -1,14 +1,14 @@
-//! `system dial-stdio`: standard input and output are a connection to the daemon. It is what `ssh://` runs on the other host.
+//! `system dial-stdio`: connects stdin and stdout to the daemon. `ssh://` runs it on the remote host.
 
 use crate::error::{Error, Result};
 use crate::session::Session;
 use tokio::io::{AsyncWriteExt, copy, split, stdin, stdout};
 
-/// Ends when the daemon has no more to say.
+/// Relays data until the daemon closes its side of the connection.
 pub async fn dial_stdio(session: &Session) -> Result<()> {
     let (mut from_daemon, mut to_daemon) = split(session.client.host().connect().await?);
     let input = async {
-        // A daemon that reads no more may still answer.
+        // A daemon that has stopped reading may still respond.
         let _ = copy(&mut stdin(), &mut to_daemon).await;
         let _ = to_daemon.shutdown().await;
         std::future::pending().await

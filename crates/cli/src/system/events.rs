@@ -17,16 +17,16 @@ use http::Method;
     after_help = "Examples:\n  starling events --filter type=service --since 10m\n  starling events --format json --since-index 4711"
 )]
 pub struct EventsArgs {
-    /// Only those that match, as type=, event=, scope=, service=, node=, container= ...
+    /// Filter by type=, event=, scope=, service=, node=, container= ...
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
-    /// Begin here: a time such as 2026-11-21T10:00:00Z, or a duration such as 42m
+    /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub since: Option<String>,
-    /// End here
+    /// Show entries before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
     pub until: Option<String>,
-    /// Go on behind this index, as '--format json' shows it with each event: nothing is lost or shown twice
+    /// Resume after this event index, as shown by '--format json'; no event is lost or repeated
     #[arg(long, value_name = "N", conflicts_with = "since")]
     pub since_index: Option<u64>,
     /// Format the output: 'json', or a Go TEMPLATE such as '{{.Type}} {{.Action}}'
@@ -34,7 +34,7 @@ pub struct EventsArgs {
     pub format: Option<String>,
 }
 
-/// Shows what happens, until there is nothing more or the user has enough of it.
+/// Prints events until the stream ends or the user interrupts.
 pub async fn events(session: &mut Session, args: &EventsArgs) -> Result<()> {
     let template = args
         .format

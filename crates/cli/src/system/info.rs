@@ -20,7 +20,7 @@ pub struct InfoArgs {
     pub format: Option<String>,
 }
 
-/// Shows what this host is and has.
+/// Prints system-wide information.
 pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
     if let Some(format) = args.format.as_deref().filter(|format| !format.is_empty()) {
         let mut info: Value = session.client.get("/info", &[]).await?;
@@ -35,12 +35,12 @@ pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
     session.console.write(pretty(&info).as_bytes())?;
     let all = info.warnings.iter().flatten();
     for warning in all.chain(&info.swarm.warnings) {
-        session.console.complain(warning);
+        session.console.line_err(warning);
     }
     Ok(())
 }
 
-/// Lines that grow.
+/// A text built line by line.
 #[derive(Default)]
 struct Page(String);
 

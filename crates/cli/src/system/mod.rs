@@ -1,4 +1,4 @@
-//! The engine as a whole: `info`, `version`, `events`, and `inspect` for anything.
+//! Engine-wide commands: `info`, `version`, `events`, and `inspect` for any object.
 
 pub(crate) mod df;
 mod dial;
@@ -18,7 +18,7 @@ use crate::secret_or_config::{CONFIGS, SECRETS};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 
-/// What `inspect` looks for, in this order.
+/// The object types that `inspect` tries, in this order.
 const KINDS: [&str; 9] = [
     "container",
     "image",
@@ -31,23 +31,23 @@ const KINDS: [&str; 9] = [
     "config",
 ];
 
-/// The verbs of the engine.
+/// The subcommands for the engine.
 #[derive(Debug, Clone, Subcommand)]
 pub enum SystemCommand {
     /// Connect standard input and output to the daemon, for ssh://
     #[command(hide = true)]
     DialStdio,
-    /// Show what this host is and has
+    /// Display system-wide information
     Info(InfoArgs),
-    /// Show what happens
+    /// Get real time events from the daemon
     Events(EventsArgs),
-    /// Show what images, containers and volumes take of the disk
+    /// Show disk usage
     Df(df::DfArgs),
-    /// Remove stopped containers, and networks and images that nothing uses
+    /// Remove stopped containers and unused networks and images
     Prune(prune::PruneArgs),
 }
 
-/// Does one of them.
+/// Runs the subcommand.
 pub async fn run(session: &mut Session, command: &SystemCommand) -> Result<()> {
     match command {
         SystemCommand::Info(args) => info(session, args).await,
@@ -64,17 +64,17 @@ pub struct InspectArgs {
     /// Containers, images, networks, volumes, services, tasks, nodes, secrets or configs
     #[arg(required = true, value_name = "NAME|ID")]
     pub names: Vec<String>,
-    /// Only things of this kind
+    /// Only inspect objects of this type
     #[arg(long = "type", value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(KINDS))]
     pub kind: Option<String>,
-    /// Show the sizes of containers
+    /// Display total file sizes of containers
     #[arg(short, long)]
     pub size: bool,
     #[command(flatten)]
     pub(crate) format: InspectFormat,
 }
 
-/// Shows all details of anything.
+/// Prints low-level information on any object.
 pub async fn inspect(session: &mut Session, args: &InspectArgs) -> Result<()> {
     crate::inspect::inspect(
         session,
@@ -85,7 +85,7 @@ pub async fn inspect(session: &mut Session, args: &InspectArgs) -> Result<()> {
     .await
 }
 
-/// The first kind that has something of this name. Kinds of the cluster do not count on a host that does not manage one.
+/// Returns the first object with this name. Swarm object types are skipped on a host that is not a manager.
 async fn find(session: &mut Session, name: &str, args: &InspectArgs) -> Result<bytes::Bytes> {
     let only = args.kind.as_deref();
     for kind in KINDS {
@@ -113,7 +113,7 @@ async fn find(session: &mut Session, name: &str, args: &InspectArgs) -> Result<b
             Err(Error::Api {
                 status: 503 | 501, ..
             }) if only.is_none() => {}
-            // A name that is no image's name is not an error as long as it may be something else's.
+            // An invalid image name is not an error, since it may name another type of object.
             Err(Error::Api { status: 400, .. }) if only.is_none() && kind == "image" => {}
             other => return other,
         }

@@ -13,10 +13,10 @@ const SIZE_DIGITS: usize = 4;
 /// Flags of `container prune`.
 #[derive(Debug, Clone, Args)]
 pub struct PruneFlags {
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Only those that match, as until=24h, label=NAME[=VALUE] or label!=NAME[=VALUE]
+    /// Filter by until=24h, label=NAME[=VALUE] or label!=NAME[=VALUE]
     #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
 }
@@ -24,10 +24,10 @@ pub struct PruneFlags {
 /// Flags of `system prune`.
 #[derive(Debug, Clone, Args)]
 pub struct PruneArgs {
-    /// All images without a container, not only those without a name
+    /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     all: bool,
-    /// Anonymous volumes without a container, too
+    /// Also prune unused anonymous volumes
     #[arg(long)]
     volumes: bool,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(crate) async fn system(session: &mut Session, args: &PruneArgs) -> Result<()
     if !args.flags.force && !confirmed(session, &warning(args))? {
         return Err(Error::Failed("system prune has been cancelled".to_owned()));
     }
-    // Containers first: they hold the rest.
+    // Remove containers first, since they keep the other objects in use.
     let mut bytes = stopped(session, &wanted).await?;
     let report: network::PruneReport = ask(session, "/networks/prune", &wanted).await?;
     deleted(session, "Networks", report.networks_deleted)?;

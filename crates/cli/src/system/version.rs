@@ -15,7 +15,7 @@ pub struct VersionArgs {
     pub format: Option<String>,
 }
 
-/// Shows the versions of this program and of the daemon. Ours are shown also when there is no daemon.
+/// Prints the versions of the client and the daemon. The client's is printed even if the daemon is unreachable.
 pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
     let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
     let server = server.map(with_own_version);
@@ -47,7 +47,8 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
     server.map(|_| ())
 }
 
-/// Starling's daemon puts a version of Docker at the top, for clients that compare it; its own is that of the engine component.
+/// Starling's daemon reports a Docker version at the top level, for clients that compare it. Its real version is that
+/// of the engine component.
 fn with_own_version(mut server: VersionInfo) -> VersionInfo {
     let engine = server.components.iter().find(|it| it.name == "Engine");
     if let Some(engine) = engine.filter(|_| server.platform.name == crate::plan::OUR_PLATFORM) {
@@ -56,7 +57,7 @@ fn with_own_version(mut server: VersionInfo) -> VersionInfo {
     server
 }
 
-/// The processor in Go's spelling, as Docker prints it.
+/// Returns the architecture in Go's spelling, as Docker prints it.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -136,7 +137,7 @@ fn component_fields(component: &api_types::system::ComponentVersion) -> Vec<Stri
     fields(2, &known)
 }
 
-/// `name: value` lines with the values in a column; empty values are left out.
+/// Formats `name: value` lines with aligned values. Empty values are omitted.
 fn fields(depth: usize, pairs: &[(&str, String)]) -> Vec<String> {
     const VALUE_COLUMN: usize = 20;
     let width = VALUE_COLUMN - depth;

@@ -1,6 +1,6 @@
-//! Docker's client fills templates from Go's types, in which no field is absent.
+//! Zero values for omitted fields. Docker's client renders templates from Go types, in which no field is absent.
 
-/// Fields that the daemon leaves out when they are empty, and are no text: what they are then.
+/// The fields that the daemon omits when they are empty, grouped by type.
 const EMPTY_NUMBERS: &[&str] = &[
     "Slot",
     "NanoCPUs",
@@ -70,7 +70,7 @@ const EMPTY_MAPS: &[&str] = &[
     "Tmpfs",
     "Annotations",
 ];
-/// What Go prints of a pointer to nothing.
+/// The fields that Go prints as a nil pointer.
 const EMPTY_POINTERS: &[&str] = &[
     "PreviousSpec",
     "UpdateStatus",
@@ -154,7 +154,7 @@ const EMPTY_TEXTS: &[&str] = &[
     "StartedAt",
 ];
 
-/// What Go prints of such a field.
+/// Returns what Go prints for an omitted field.
 pub(super) fn print(name: &str) -> Result<String, String> {
     match name {
         _ if EMPTY_NUMBERS.contains(&name) => Ok("0".to_owned()),

@@ -7,28 +7,28 @@ use notation::template::{Dialect, Found, Map, Value, docker};
 
 pub use notation::template::print;
 
-/// A template, ready to be used any number of times.
+/// A parsed template.
 #[derive(Debug, Clone)]
 pub struct Template(notation::template::Template);
 
-/// What a field that is not there means.
+/// How a missing field is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
-    /// A mistake: the data have all their fields.
+    /// It is an error, because the data has all its fields.
     Error,
-    /// The daemon left it out because it is empty.
+    /// The daemon omitted the field because it is empty.
     Empty,
 }
 
 impl Template {
-    /// Reads a template.
+    /// Parses a template.
     pub fn parse(text: &str) -> Result<Self> {
         notation::template::Template::parse(text, docker::FUNCTIONS)
             .map(Template)
             .map_err(Error::Template)
     }
 
-    /// Fills it in.
+    /// Renders the template.
     pub fn render(&self, data: &Value, missing: Missing) -> Result<String> {
         let times = missing == Missing::Empty && has_times(data);
         let dialect = Format {
@@ -39,7 +39,7 @@ impl Template {
         self.0.render(data, &dialect).map_err(Error::Template)
     }
 
-    /// Fills it in with the headings of a table: functions that change values leave headings alone.
+    /// Renders the headings of a table. Functions that change values leave headings unchanged.
     pub fn render_headings(&self, headings: &Value) -> Result<String> {
         let dialect = Format {
             missing: Missing::Error,
@@ -52,9 +52,9 @@ impl Template {
 
 struct Format {
     missing: Missing,
-    /// For the headings of a table, which functions leave as they are.
+    /// Whether table headings are being rendered, which functions leave unchanged.
     headings: bool,
-    /// Docker's client knows some fields of these data as points in time, not as text.
+    /// Whether Docker's client treats some fields of this data as timestamps instead of strings.
     times: bool,
 }
 
@@ -91,12 +91,13 @@ impl Dialect for Format {
     }
 }
 
-/// Objects of the cluster and networks; what Docker's client shows of containers, images and volumes has times as text.
+/// Returns true for swarm objects and networks. Docker's client treats the times of containers, images and volumes as
+/// strings.
 fn has_times(data: &Value) -> bool {
     data.get("Version").is_some_and(Value::is_object) || data.get("IPAM").is_some()
 }
 
-/// Fields that are points in time, in services, tasks, nodes, secrets, configs and networks.
+/// The timestamp fields of services, tasks, nodes, secrets, configs and networks.
 const TIMES: &[&str] = &[
     "CreatedAt",
     "UpdatedAt",
@@ -107,14 +108,14 @@ const TIMES: &[&str] = &[
     "Created",
 ];
 
-/// A point in time as Go prints it, when the field is one.
+/// Formats a timestamp field as Go does, or returns `None` for other fields.
 fn print_time(name: &str, value: &Value) -> Option<String> {
     let text = value.as_str().filter(|_| TIMES.contains(&name))?;
     text.parse().ok().map(crate::image::go_time)
 }
 
-/// Templates for Docker name the fields of Go's types, which begin with a capital: `.Scope` of an event, which is `scope` in JSON,
-/// or `.ID` of an image, which is `Id`.
+/// Looks up a field by its capitalized Go name, as Docker templates do: `.Scope` of an event is `scope` in JSON, and
+/// `.ID` of an image is `Id`.
 fn go_field(map: &serde_json::Map<String, Value>, name: &str) -> Option<Value> {
     if !name.starts_with(|first: char| first.is_ascii_uppercase()) {
         return None;
@@ -126,7 +127,7 @@ fn go_field(map: &serde_json::Map<String, Value>, name: &str) -> Option<Value> {
     }
 }
 
-/// Turns the `\t` and `\n` that shells pass on literally into what they mean.
+/// Converts the literal `\t` and `\n` that shells pass on to tabs and line feeds.
 pub fn unescape(text: &str) -> String {
     text.replace("\\t", "\t").replace("\\n", "\n")
 }

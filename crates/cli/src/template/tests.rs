@@ -230,7 +230,7 @@ fn headings_stay_as_they_are() {
     );
 }
 
-/// Whatever people type, the answer is text or an error, never a panic.
+/// Any input yields text or an error, never a panic.
 #[test]
 fn any_text_is_read_or_refused() {
     const PIECES: &[&str] = &[
@@ -308,6 +308,6 @@ fn times_of_the_clusters_objects_print_as_gos_do() {
         "2026-11-21 10:00:00.5 +0000 UTC"
     );
     assert_eq!(print("{{json .CreatedAt}}", service), format!("{time:?}"));
-    // Of a volume it is text, in Docker's client too.
+    // A volume's time is a string, in Docker's client too.
     assert_eq!(print("{{.CreatedAt}}", json!({"CreatedAt": time})), time);
 }

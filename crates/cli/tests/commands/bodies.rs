@@ -1,4 +1,4 @@
-//! What is sent is what Docker's client sends for the same command line.
+//! The request bodies match those that Docker's client sends for the same command line.
 
 use super::daemon::{json, start};
 use super::run;
@@ -10,7 +10,7 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|err| panic!("{err}: {text}"))
 }
 
-/// What changes from one to the other: lists as a whole, `null` for what goes.
+/// Returns the changes from `old` to `new`. Lists are compared as a whole, and removed fields are `null`.
 fn difference(old: &Value, new: &Value) -> Value {
     let (Value::Object(old), Value::Object(new)) = (old, new) else {
         return new.clone();
@@ -42,7 +42,7 @@ fn bodies_are_those_of_docker() {
                     .trim_end_matches("?scope=swarm");
                 json(&format!(r#"{{"Name":"{name}","Id":"id-{name}"}}"#))
             }
-            // The name that the filter asks for: {"name":{"s1":true}}
+            // The name in the filter: {"name":{"s1":true}}
             () => {
                 let name = path.split('"').nth(3).unwrap_or_default();
                 json(&format!(

@@ -28,7 +28,7 @@ impl Project {
         project
     }
 
-    /// `@` is its directory.
+    /// Runs a command line in which `@` stands for the project's directory.
     fn run(&self, line: &str) -> Ran {
         let line = line.replace('@', self.0.path().to_str().unwrap());
         run_at("/no/daemon", &Vec::from_iter(line.split(' ')))
@@ -102,7 +102,7 @@ fn the_project_is_printed_as_far_as_it_is_asked_for() {
 }
 
 #[test]
-fn a_saved_project_is_the_same_and_its_owners_alone() {
+fn a_saved_project_is_identical_and_private() {
     let project = Project::new(FILE);
     assert_eq!(project.compose("config -o @/saved.yaml"), "");
     let saved = project.0.path().join("saved.yaml");
@@ -114,7 +114,7 @@ fn a_saved_project_is_the_same_and_its_owners_alone() {
 }
 
 #[test]
-fn a_quiet_check_tells_mistakes() {
+fn a_quiet_check_reports_errors() {
     let ran = Project::new(&FILE.replace("depends_on", "depend_on"))
         .run("compose -f @/compose.yaml config -q");
     assert!(

@@ -1,10 +1,10 @@
-//! What is asked of the daemon for containers.
+//! The requests that container commands send to the daemon.
 
 use super::daemon::{error, json, start};
 use super::run;
 use serde_json::{Value, json};
 
-/// Without the values that say nothing: to Go's decoder they are as good as absent.
+/// Removes zero values, which Go's decoder treats like absent fields.
 fn bare(value: Value) -> Value {
     const POINTERS: [&str; 5] = [
         "MaskedPaths",
@@ -41,10 +41,10 @@ fn bodies_are_those_of_docker() {
     assert!(captures.len() > 40);
     let read = |text: &str| {
         let mut body: Value = serde_json::from_str(text).unwrap();
-        // It is that of whoever runs the test.
+        // The size depends on the terminal that runs the test.
         body["HostConfig"]["ConsoleSize"].take();
         body["ConsoleSize"].take();
-        // Docker's client has them in any order.
+        // Docker's client sends the variables in any order.
         if let Some(env) = body["Env"].as_array_mut() {
             env.sort_by_key(Value::to_string);
         }
@@ -64,7 +64,7 @@ fn bodies_are_those_of_docker() {
 }
 
 #[test]
-fn a_pull_is_told_beside_the_output() {
+fn pull_progress_goes_to_stderr() {
     for (policy, code, out, expected) in [
         (
             "missing",
@@ -109,7 +109,7 @@ fn flags_that_cannot_work_are_refused_before_anything_is_made() {
         ("run --network n --network n i", "multiple times"),
         ("run --network name=n,ip=10.0.0.1 --ip 10.0.0.2 i", "--ip"),
         ("run --label-file missing i", "label file missing"),
-        ("run --security-opt seccomp=Cargo.toml i", "no JSON"),
+        ("run --security-opt seccomp=Cargo.toml i", "not valid JSON"),
         ("run Big", "must be lowercase"),
     ] {
         let ran = run(&daemon, &line.split(' ').collect::<Vec<_>>());

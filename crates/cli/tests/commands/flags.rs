@@ -1,4 +1,4 @@
-//! Each flag in the help of Docker's commands is known to ours.
+//! Every flag in the help of Docker's commands is accepted.
 
 use clap::Command;
 
@@ -43,7 +43,7 @@ fn every_flag_of_docker_is_known() {
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
-/// What Docker's client exits with, and that the word behind a flag is its value.
+/// The exit codes match Docker's client, and the word after a flag is its value.
 #[test]
 fn exit_codes_of_bad_command_lines() {
     let code = |line: &str| {

@@ -1,4 +1,4 @@
-//! Whole commands against a daemon that answers what the test tells it to: what is asked, what is printed, how it ends.
+//! Runs whole commands against a mock daemon, and checks their requests, output and exit codes.
 
 mod bodies;
 mod config;
@@ -485,7 +485,7 @@ fn tasks_of_a_service() {
 }
 
 #[test]
-fn what_is_odd_about_a_new_cluster_is_told() {
+fn init_prints_warnings() {
     let daemon = start("odd", |request| match request.path.as_str() {
         "/swarm/init" => json("\"n1\"\n"),
         "/info" => json(r#"{"Swarm":{"NodeID":"n1","Warnings":["WARNING: no such address"]}}"#),
@@ -503,7 +503,7 @@ fn what_is_odd_about_a_new_cluster_is_told() {
 }
 
 #[test]
-fn a_cluster_begins_and_grows() {
+fn a_swarm_is_initialized_and_joined() {
     let daemon = start("swarm", |request| {
         match (request.method.as_str(), request.path.as_str()) {
             ("POST", "/swarm/init") => json("\"n1\"\n"),
@@ -531,7 +531,7 @@ fn a_cluster_begins_and_grows() {
     );
     let ran = run(&daemon, &["swarm", "init", "--force-new-cluster"]);
     ok(&ran);
-    let text = "This node (n1) is the only manager of the swarm now, with all services,";
+    let text = "This node (n1) is now the only manager of the swarm, with all services,";
     assert!(ran.out.starts_with(text), "{}", ran.out);
     let ran = run(
         &daemon,
@@ -755,7 +755,7 @@ fn refusals_are_passed_on() {
     assert_eq!(ran.code, 1);
     assert!(
         ran.err
-            .starts_with("cannot read the daemon's answer to /services: invalid JSON"),
+            .starts_with("cannot read the daemon's response to /services: invalid JSON"),
         "{}",
         ran.err
     );
@@ -783,7 +783,7 @@ fn typing_errors_are_answered_with_what_was_meant() {
     let ran = run_at("/nowhere", &["daemon", "--data-root", "/x"]);
     assert_eq!(ran.code, 1);
     assert!(
-        ran.err.contains("flags come behind its name"),
+        ran.err.contains("flags must follow its name"),
         "{}",
         ran.err
     );

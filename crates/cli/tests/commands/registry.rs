@@ -1,4 +1,4 @@
-//! Credentials: checked by the daemon, kept where Docker keeps them, sent where they are needed.
+//! Credentials are verified by the daemon, stored where Docker stores them, and sent only where needed.
 
 use super::daemon::{Daemon, error, json, start};
 use super::{ok, run};
@@ -12,7 +12,7 @@ fn directory(name: &str) -> PathBuf {
     directory
 }
 
-/// A daemon whose registry lets ann in.
+/// A daemon whose registry accepts the user ann.
 fn registry(name: &str) -> Daemon {
     start(name, |request| {
         let body = String::from_utf8_lossy(&request.body).into_owned();
@@ -79,7 +79,7 @@ fn login_keeps_what_the_registry_takes() {
 }
 
 #[test]
-fn a_private_image_is_looked_at_with_rights_and_the_hosts_lack_of_them_is_told() {
+fn a_private_image_is_looked_up_with_credentials_and_a_warning() {
     let (daemon, home) = (registry("private"), directory("private"));
     let config = home.to_str().unwrap();
     std::fs::create_dir_all(&home).unwrap();

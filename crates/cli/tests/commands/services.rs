@@ -1,4 +1,4 @@
-//! What Docker's services do not have, and secrets and configs.
+//! Starling's extensions to services, and secrets and configs.
 
 use super::daemon::{Answer, error, json, start};
 use super::{SERVICE, ok, run};
@@ -41,7 +41,7 @@ fn a_plan_changes_nothing_and_says_everything() {
         "Notes:",
         "  the update would pause",
         "",
-        "To do this unless the service was changed meanwhile: the same command with --if-version 11 in place of --dry-run. Where tasks go also depends on nodes and other services, which may change.",
+        "To apply this only if the service has not changed since, run the same command with --if-version 11 instead of --dry-run. Task placement also depends on nodes and other services, which may change.",
         "",
     ];
     assert_eq!(ran.out, expected.join("\n"));
@@ -90,7 +90,7 @@ fn an_update_that_comes_too_late_does_nothing() {
     assert_eq!(ran.code, 1);
     assert!(
         ran.err.starts_with(
-            "service web changed since version 10, it is at version 11 now: nothing was done"
+            "service web changed since version 10, it is at version 11 now: nothing was changed"
         ),
         "{}",
         ran.err
@@ -153,7 +153,7 @@ fn own_flags_become_our_part_of_the_spec() {
     );
     assert_eq!(ran.err, "duplicate secret target for db not allowed\n");
     let ran = run(&daemon, &create(&["--credential-spec", "file://x"]));
-    assert!(ran.err.contains("account of Windows"), "{}", ran.err);
+    assert!(ran.err.contains("Windows accounts"), "{}", ran.err);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn stopped_and_started() {
     let ends = r#""Mode":{"Replicated":{"Replicas":0}},"Starling":{"Stopped":{"Replicas":2}}}"#;
     assert!(body.ends_with(ends), "{body}");
     let ran = run(&daemon, &["service", "stop", "off"]);
-    assert_eq!(ran.out, "off is stopped already\n");
+    assert_eq!(ran.out, "off is already stopped\n");
     ok(&run(&daemon, &["service", "start", "-d", "off"]));
     let body = daemon.last_body("POST");
     let ends = r#""Mode":{"Replicated":{"Replicas":2}},"Starling":{"Stopped":null}}"#;
@@ -235,7 +235,7 @@ fn single_tasks_are_replaced() {
         match () {
             () if path == "/tasks/t1" => json(r#"{"ID":"t1","ServiceID":"s1"}"#),
             () if request.method == "POST" => json(""),
-            // The status of an update that paused long ago says nothing of this.
+            // The status of an update that paused long ago is irrelevant.
             () if path.starts_with("/services/s1") => json(
                 r#"{"ID":"s1","Spec":{"Name":"web","Mode":{"Replicated":{"Replicas":1}},"UpdateConfig":{"Monitor":1}},"UpdateStatus":{"State":"paused","Message":"old"}}"#,
             ),
@@ -319,7 +319,7 @@ fn an_update_that_was_rolled_back_has_failed() {
         "{}",
         ran.out
     );
-    // Whoever asks for a rollback and gets one is content.
+    // A requested rollback is a success.
     ok(&run(&daemon, &["service", "rollback", "web"]));
 }
 

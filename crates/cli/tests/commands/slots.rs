@@ -1,4 +1,4 @@
-//! Slots: those that stay empty, and how those of jobs are counted.
+//! Slots that stay empty, and the numbering of job slots.
 
 use super::daemon::{Answer, error, json, start};
 use super::{frame, ok, run};
@@ -15,7 +15,7 @@ fn a_slot_that_stays_empty_ends_the_wait() {
             r#"{"ID":"s1","Version":{"Index":1},"Spec":{"Name":"web","Mode":{"Replicated":{"Replicas":1}}}}"#,
         ),
         path if path.contains("_up-to-date") => json(&format!("[{FAILED}]")),
-        // At first there is a newer one, of another spec.
+        // At first the slot has a newer task with another spec.
         r#"/tasks?filters={"service":{"s1":true}}"# => {
             let newer = turn.fetch_add(1, Ordering::SeqCst) < 2;
             let also = if newer { NEWER } else { FAILED };

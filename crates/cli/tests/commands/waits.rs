@@ -1,4 +1,4 @@
-//! Waits: what they tell while they last, and how they end.
+//! The notices and outcomes of waits.
 
 use super::daemon::{Answer, error, json, start};
 use super::{Output, SERVICE, ok, run};
@@ -7,11 +7,11 @@ use cli::console::Console;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Runs a command whose words go to a terminal; its code and those words.
+/// Runs a command whose stderr is a terminal, and returns its exit code and stderr.
 fn on_terminal(socket: &str, args: &[&str]) -> (i32, String) {
     let words = Output::default();
     let mut console = Console::new(Output::default(), words.clone());
-    console.words_to_terminal = true;
+    console.stderr_is_terminal = true;
     let environment = Environment {
         starling_host: Some(socket.to_owned()),
         ..Environment::default()
@@ -23,23 +23,23 @@ fn on_terminal(socket: &str, args: &[&str]) -> (i32, String) {
 }
 
 #[test]
-fn what_takes_long_is_told_on_a_terminal() {
+fn slow_requests_are_reported_on_a_terminal() {
     let slow = |_: &super::Request| {
-        // Longer than the second after which it is told.
+        // Longer than the one second after which a notice is printed.
         std::thread::sleep(Duration::from_millis(1500));
         json(r#"{"Version":11}"#)
     };
     let daemon = start("slow", slow);
     let socket = daemon.socket.to_str().unwrap();
     let plan = ["service", "create", "--dry-run", "--no-resolve-image", "a"];
-    let words = (0, "Working out what would happen...\n".to_owned());
+    let words = (0, "Computing the dry run...\n".to_owned());
     assert_eq!(on_terminal(socket, &plan), words);
     // Scripts and logs want results only.
     ok(&run(&daemon, &plan));
 }
 
 #[test]
-fn what_is_quick_is_not_told() {
+fn fast_requests_are_not_reported() {
     let daemon = start("quick", |_| json(r#"{"Version":11}"#));
     let socket = daemon.socket.to_str().unwrap();
     let plan = ["service", "create", "--dry-run", "--no-resolve-image", "a"];
@@ -80,7 +80,7 @@ fn a_daemon_that_is_not_ours_is_never_asked_for_a_plan() {
             seen.store(true, Ordering::SeqCst);
             json(r#"{"Platform":{"Name":"Docker Engine - Community"}}"#)
         }
-        // The node comes after that question.
+        // The node joins after that request.
         path if path.starts_with("/tasks?") && seen.load(Ordering::SeqCst) => json(
             r#"[{"ID":"t1","NodeID":"n1","DesiredState":"running","Status":{"State":"running"}}]"#,
         ),
@@ -122,7 +122,7 @@ fn a_daemon_that_goes_away_ends_the_wait() {
     let lines: Vec<&str> = words.lines().collect();
     let why = "Error response from daemon: the swarm has no leader";
     assert!(
-        lines[0].starts_with(&format!("{why}; trying again for 1")),
+        lines[0].starts_with(&format!("{why}; retrying for 1")),
         "{words}"
     );
     assert_eq!(lines[1..], [why], "{words}");

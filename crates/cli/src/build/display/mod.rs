@@ -1,4 +1,4 @@
-//! The progress of builds, in the shapes that buildx has.
+//! Build progress, in the same formats as buildx.
 
 mod json;
 mod plain;
@@ -19,32 +19,32 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use step::Step;
 
-/// Between two pictures on a terminal, whose clocks show tenths of seconds.
+/// The time between two frames on a terminal, whose timers show tenths of a second.
 const FRAME: Duration = Duration::from_millis(100);
-/// Rows and columns of a terminal that does not tell them.
+/// The rows and columns to assume if the terminal does not report its size.
 const USUAL_SIZE: (usize, usize) = (24, 80);
 
 pub(super) struct Display {
     console: Console,
     mode: Progress,
-    /// Of the builds.
+    /// The names of the builds.
     names: Vec<String>,
     steps: Vec<Step>,
-    /// From a build and a digest to the step.
-    places: HashMap<(usize, String), usize>,
+    /// Maps a build and a digest to an index in `steps`.
+    indices: HashMap<(usize, String), usize>,
     pub(super) warnings: Vec<VertexWarning>,
     plain: Plain,
     began: Instant,
-    /// Lines on the terminal, from the cursor upwards.
+    /// The number of lines drawn above the cursor.
     drawn: usize,
 }
 
-/// Keeps the picture on a terminal up to date, and lets steps take turns in a log.
+/// Redraws the terminal periodically. In plain mode, prints the pending output of all steps.
 pub(super) async fn animate(display: &RefCell<Display>) -> Infallible {
     loop {
         tokio::time::sleep(FRAME).await;
         let mut display = display.borrow_mut();
-        display.tell(true);
+        display.print_pending(true);
         if display.mode == Progress::Tty {
             display.draw(None);
         }
@@ -64,7 +64,7 @@ impl Display {
             mode,
             names,
             steps: Vec::new(),
-            places: HashMap::new(),
+            indices: HashMap::new(),
             warnings: Vec::new(),
             plain: Plain::default(),
             began: Instant::now(),
@@ -72,11 +72,11 @@ impl Display {
         }
     }
 
-    pub(super) fn is_for_people(&self) -> bool {
+    pub(super) fn is_human_readable(&self) -> bool {
         matches!(self.mode, Progress::Tty | Progress::Plain)
     }
 
-    /// A warning of our own.
+    /// Adds a warning from the client.
     pub(super) fn warn(&mut self, text: String) {
         self.warnings.push(VertexWarning {
             short: text.into(),
@@ -84,58 +84,58 @@ impl Display {
         });
     }
 
-    pub(super) fn show(&mut self, build: usize, news: StatusResponse) {
+    pub(super) fn show(&mut self, build: usize, update: StatusResponse) {
         if self.mode == Progress::Rawjson {
-            self.write(&format!("{}\n", json::of(&news)));
+            self.write(&format!("{}\n", json::of(&update)));
         }
         let name = self.names.get(build).cloned().unwrap_or_default();
-        for vertex in news.vertexes {
+        for vertex in update.vertexes {
             self.step(build, &vertex.digest).update(&name, vertex);
         }
-        for status in news.statuses {
+        for status in update.statuses {
             self.step(build, &status.vertex).status(status);
         }
-        for log in news.logs {
+        for log in update.logs {
             self.step(build, &log.vertex).log(&log);
         }
-        for mut warning in news.warnings {
+        for mut warning in update.warnings {
             if !name.is_empty() {
                 warning.short = format!("{name}: {}", printable(&warning.short)).into();
             }
             self.warnings.push(warning);
         }
-        self.tell(false);
+        self.print_pending(false);
     }
 
     fn step(&mut self, build: usize, digest: &str) -> &mut Step {
-        let place = self
-            .places
+        let index = self
+            .indices
             .entry((build, digest.to_owned()))
             .or_insert_with(|| {
                 self.steps.push(Step::default());
                 self.steps.len() - 1
             });
-        &mut self.steps[*place]
+        &mut self.steps[*index]
     }
 
-    fn tell(&mut self, all: bool) {
-        let text = self.plain.news(&mut self.steps, all);
+    fn print_pending(&mut self, all: bool) {
+        let text = self.plain.update(&mut self.steps, all);
         if self.mode == Progress::Plain {
             self.write(&text);
         }
     }
 
-    /// What still runs is cancelled.
+    /// Cancels the steps that are still running and prints the final state.
     pub(super) fn finish(&mut self, verdict: &str) {
         self.steps.iter_mut().for_each(Step::cancel);
-        self.tell(true);
+        self.print_pending(true);
         if self.mode == Progress::Tty && (self.drawn > 0 || !self.steps.is_empty()) {
             self.draw(Some(verdict));
         }
     }
 
-    /// The end of what failed steps wrote.
-    pub(super) fn last_words(&self) -> String {
+    /// Returns the last lines of output of the failed steps.
+    pub(super) fn failure_output(&self) -> String {
         let failed = self
             .steps
             .iter()
@@ -158,14 +158,14 @@ impl Display {
             }
             _ => USUAL_SIZE,
         };
-        let lines = tty::picture(&self.steps, self.began.elapsed(), verdict, size);
+        let lines = tty::frame(&self.steps, self.began.elapsed(), verdict, size);
         let colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         self.write(&tty::over(self.drawn, &lines, colours));
         self.drawn = lines.len();
     }
 
     fn write(&mut self, text: &str) {
-        // A build goes on when nobody watches.
+        // The build continues even if its progress cannot be written.
         let _ = self.console.write(text.as_bytes());
     }
 }

@@ -1,27 +1,27 @@
-//! Line by line, for logs: `#5 [2/3] RUN make`.
+//! Line-by-line progress for logs: `#5 [2/3] RUN make`.
 
 use super::step::{State, Step};
 use std::collections::HashMap;
 
 #[derive(Default)]
 pub(super) struct Plain {
-    /// Steps are numbered as they begin.
+    /// Steps are numbered in the order in which they start.
     numbers: HashMap<usize, usize>,
-    /// The step whose lines are the last ones, unless it has ended.
+    /// The step that printed last, unless it has finished.
     open: Option<usize>,
 }
 
 impl Plain {
-    /// What has happened since the last time. Without `all`, no step interrupts the open one.
-    pub(super) fn news(&mut self, steps: &mut [Step], all: bool) -> String {
+    /// Returns the output since the last call. Unless `all` is set, no other step interrupts the open one.
+    pub(super) fn update(&mut self, steps: &mut [Step], all: bool) -> String {
         let has_news =
-            |step: &Step| step.seen.is_some() && (step.changed || !step.untold.is_empty());
-        let mut places: Vec<usize> = (0..steps.len())
+            |step: &Step| step.seen.is_some() && (step.changed || !step.unprinted.is_empty());
+        let mut indices: Vec<usize> = (0..steps.len())
             .filter(|at| has_news(&steps[*at]))
             .collect();
-        places.sort_by_key(|at| (self.open != Some(*at), steps[*at].seen));
+        indices.sort_by_key(|at| (self.open != Some(*at), steps[*at].seen));
         let mut text = String::new();
-        for at in places {
+        for at in indices {
             if all || self.open.is_none_or(|open| open == at) {
                 text += &self.one(at, &mut steps[at]);
             }
@@ -51,7 +51,7 @@ impl Plain {
         }
         (self.open, step.changed) = (end.is_none().then_some(at), false);
         text.extend(
-            step.untold
+            step.unprinted
                 .drain(..)
                 .chain(end)
                 .map(|line| format!("#{number} {line}\n")),

@@ -1,16 +1,16 @@
-//! What is known of one step.
+//! The state of one build step.
 
 use crate::units::human_size;
 use buildkit::proto::{Timestamp, Vertex, VertexLog, VertexStatus};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Lines of output that are kept for a failure: enough for a compiler's last error.
+/// The number of output lines kept for a failure: enough for a compiler's last error.
 const TAIL: usize = 20;
-/// Bytes after which output without a line feed is a line anyway.
+/// Output without a line feed is split into a line after this many bytes.
 const MAX_LINE: usize = 64 << 10;
-/// How often a log hears of a transfer that goes on.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
+/// How often plain mode reports a transfer that is still in progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const SIZE_DIGITS: usize = 3;
 
 #[derive(Default, PartialEq)]
@@ -28,20 +28,20 @@ pub(super) enum State {
 pub(super) struct Step {
     pub(super) name: String,
     pub(super) state: State,
-    /// By the daemon's clock.
+    /// The start time by the daemon's clock.
     started: Option<Timestamp>,
-    /// The same by ours, which may be another host's.
+    /// The start time by the client's clock, which may be on another host.
     pub(super) seen: Option<Instant>,
     took: f64,
-    /// Its parts, and when each was last written of.
+    /// The step's sub-tasks, each with the time it was last reported.
     pub(super) parts: Vec<(VertexStatus, Instant)>,
-    /// The last lines of its output, each behind its time.
+    /// The last lines of output, each prefixed with its time.
     pub(super) tail: VecDeque<String>,
-    /// Output behind the last line feed.
+    /// The output after the last line feed.
     pub(super) partial: Vec<u8>,
-    /// Lines that are not written yet.
-    pub(super) untold: Vec<String>,
-    /// Its state is not written yet.
+    /// The lines that have not been printed yet.
+    pub(super) unprinted: Vec<String>,
+    /// Whether the state has changed since it was last printed.
     pub(super) changed: bool,
 }
 
@@ -88,7 +88,7 @@ impl Step {
     }
 
     pub(super) fn status(&mut self, status: VertexStatus) {
-        let place = self
+        let index = self
             .parts
             .iter()
             .position(|(part, _)| part.id == status.id)
@@ -96,12 +96,12 @@ impl Step {
                 self.parts.push((VertexStatus::default(), Instant::now()));
                 self.parts.len() - 1
             });
-        let (part, told) = &mut self.parts[place];
+        let (part, reported) = &mut self.parts[index];
         if status.completed.is_some() && part.completed.is_none() {
-            self.untold.push(describe(&status).0 + " done");
-        } else if told.elapsed() > SIGN_OF_LIFE {
-            self.untold.push(describe(&status).0);
-            *told = Instant::now();
+            self.unprinted.push(describe(&status).0 + " done");
+        } else if reported.elapsed() > REPORT_INTERVAL {
+            self.unprinted.push(describe(&status).0);
+            *reported = Instant::now();
         }
         *part = status;
     }
@@ -118,9 +118,9 @@ impl Step {
     pub(super) fn end_line(&mut self, time: f64) {
         let bytes = std::mem::take(&mut self.partial);
         let text = String::from_utf8_lossy(&bytes);
-        // A word with a line end of Windows, in a message about it.
+        // Make a Windows line ending visible where a message quotes a word that ends in one.
         let text = text.replace("\r:", "^M:").replace("\r'", "^M'");
-        // Of a bar that was drawn over and over, the last picture.
+        // Keep only the last frame of a progress bar that was redrawn with carriage returns.
         let text = text
             .trim_end_matches(['\r', '\n'])
             .rsplit('\r')
@@ -132,11 +132,11 @@ impl Step {
             self.tail.pop_front();
         }
         self.tail.push_back(line.clone());
-        self.untold.push(line);
+        self.unprinted.push(line);
     }
 }
 
-/// A part of a step in words, and its seconds.
+/// Returns a sub-task's description and its duration in seconds.
 pub(super) fn describe(part: &VertexStatus) -> (String, f64) {
     let id = printable(part.id.as_bytes());
     let [current, total] = [part.current, part.total].map(|bytes| human_size(bytes, SIZE_DIGITS));
@@ -151,7 +151,7 @@ pub(super) fn describe(part: &VertexStatus) -> (String, f64) {
     )
 }
 
-/// One line that gives a terminal no orders.
+/// Converts the bytes to one line without terminal control sequences.
 pub(in crate::build) fn printable(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let (mut chars, mut line) = (text.chars(), String::new());

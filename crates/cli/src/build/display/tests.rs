@@ -1,8 +1,8 @@
 use super::*;
-use crate::board::tests::Shared;
+use crate::progress_lines::tests::Shared;
 use buildkit::proto::{Timestamp, Vertex, VertexLog};
 
-/// One step runs and writes, while another is found in the cache.
+/// One step runs and prints output, while another is cached.
 fn play(mode: Progress) -> (Display, Shared) {
     let said = Shared::default();
     let mut display = Display::new(
@@ -37,7 +37,7 @@ fn play(mode: Progress) -> (Display, Shared) {
                 ..StatusResponse::default()
             },
         );
-        display.tell(true);
+        display.print_pending(true);
     }
     (display, said)
 }
@@ -65,7 +65,7 @@ fn a_log_says_whose_lines_follow() {
 #[test]
 fn a_small_terminal_shows_what_runs() {
     let (display, _) = play(Progress::Tty);
-    let lines = tty::picture(&display.steps, Duration::from_secs(2), None, (5, 30));
+    let lines = tty::frame(&display.steps, Duration::from_secs(2), None, (5, 30));
     let lines: Vec<&str> = lines.iter().map(|(_, line)| line.as_str()).collect();
     assert_eq!(lines[0], "[+] Building 2.0s (1/2) ");
     assert!(lines[1].starts_with(" => [web 2/2] RUN make ") && lines[1].len() == 29);

@@ -1,9 +1,9 @@
-//! A picture that is drawn over itself: ` => CACHED [2/3] RUN make    0.0s`.
+//! Progress that is redrawn in place: ` => CACHED [2/3] RUN make    0.0s`.
 
 use super::step::{State, Step, describe, printable};
 use std::time::Duration;
 
-/// Lines of output below a step that runs.
+/// The number of output lines shown below a running step.
 const WINDOW: usize = 6;
 const NORMAL: u8 = 0;
 const FAINT: u8 = 2;
@@ -11,9 +11,9 @@ const RED: u8 = 31;
 const YELLOW: u8 = 33;
 const BLUE: u8 = 34;
 
-/// Lines with their colours. Only the last picture, which has a verdict, may be higher than the terminal: the cursor does not
-/// reach what has scrolled away.
-pub(super) fn picture(
+/// Renders one frame as lines with their colours. Only the final frame, which has a verdict, may be taller than the
+/// terminal, because the cursor cannot reach lines that have scrolled away.
+pub(super) fn frame(
     steps: &[Step],
     elapsed: Duration,
     verdict: Option<&str>,
@@ -73,7 +73,7 @@ pub(super) fn picture(
     }
     if verdict.is_none() {
         let height = rows.saturating_sub(1).max(1);
-        // What is done goes first, then output.
+        // Drop finished steps first, then output.
         for dispensable in [BLUE, FAINT] {
             let excess = lines.len().saturating_sub(height);
             lines
@@ -86,7 +86,8 @@ pub(super) fn picture(
     lines
 }
 
-/// What puts a picture in the place of the `drawn` lines above the cursor. Meanwhile nothing wraps, for wide letters would.
+/// Returns the text that replaces the `drawn` lines above the cursor with a frame. Line wrapping is turned off
+/// meanwhile, because wide characters would wrap.
 pub(super) fn over(drawn: usize, lines: &[(u8, String)], colours: bool) -> String {
     let mut text = String::from("\x1b[?7l");
     if drawn > 0 {

@@ -1,4 +1,4 @@
-//! Changes of files, as the kernel tells them.
+//! File changes, as reported by inotify.
 
 use super::rules::Rule;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
@@ -12,26 +12,26 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::net::unix::pipe::Receiver;
 
-/// A save or a checkout is many events; it is over after so much silence.
+/// A save or a checkout causes many events. A batch is complete after this long without one.
 const QUIET: Duration = Duration::from_millis(100);
-/// A file that is written all the time holds the others up no longer.
+/// The longest time that a constantly written file can delay the others.
 const LONGEST_BATCH: Duration = Duration::from_secs(2);
-/// Room for some hundred events.
+/// Enough for several hundred events.
 const BUFFER_BYTES: usize = 16 << 10;
 
 pub(super) type Paths = BTreeSet<PathBuf>;
 
 pub(super) struct Changes {
     pub(super) rules: Vec<Rule>,
-    /// No pipe, but it is waited for like one.
+    /// Not a pipe, but polled like one.
     inotify: Receiver,
-    /// By the kernel's number for their watch.
+    /// The watched directories by watch descriptor.
     directories: BTreeMap<i32, PathBuf>,
     changed: Paths,
 }
 
 impl Changes {
-    /// With all that is there now.
+    /// Starts watching, and also returns all existing paths.
     pub(super) fn new(rules: Vec<Rule>) -> io::Result<(Changes, Paths)> {
         let inotify = Receiver::from_owned_fd_unchecked(inotify::init(
             CreateFlags::CLOEXEC | CreateFlags::NONBLOCK,
@@ -47,7 +47,7 @@ impl Changes {
         Ok((changes, there))
     }
 
-    /// What was made, written or removed since the last call.
+    /// Returns the paths that were created, modified or removed since the last call.
     pub(super) async fn next(&mut self) -> io::Result<Paths> {
         while self.changed.is_empty() {
             self.read().await?;
@@ -61,7 +61,7 @@ impl Changes {
         Ok(std::mem::take(&mut self.changed))
     }
 
-    /// From above, too: what is watched may be replaced, or come later.
+    /// Watches each root and its parent, since a root may be replaced or created later.
     fn enter_all(&mut self) -> io::Result<()> {
         let tops = self
             .rules
@@ -70,7 +70,7 @@ impl Changes {
         self.enter(tops.map(Path::to_owned).collect())
     }
 
-    /// A directory is watched before it is read, so that no file falls in between.
+    /// Watches each directory before reading it, so that no file is missed.
     fn enter(&mut self, mut left: Paths) -> io::Result<()> {
         let flags = WatchFlags::CREATE
             | WatchFlags::MODIFY
@@ -105,7 +105,7 @@ impl Changes {
         Ok(())
     }
 
-    /// Never a watched directory itself: its target has more in it than what was copied there.
+    /// Records a changed path, but never a watched root: its target contains more than the copied files.
     fn note(&mut self, path: PathBuf, is_directory: bool) {
         let is_root = is_directory && self.rules.iter().any(|rule| rule.root == path);
         if !is_root && self.rules.iter().any(|rule| rule.covers(&path)) {

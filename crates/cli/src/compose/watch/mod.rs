@@ -1,4 +1,4 @@
-//! `watch`: containers follow the files that somebody works on.
+//! `watch`: updates containers when source files change.
 
 mod changes;
 mod rules;
@@ -6,12 +6,12 @@ mod rules;
 use super::attached::Interrupts;
 use super::build::BuildFlags;
 use super::containers::within_mount;
+use super::context::{ProjectContext, replicas};
 use super::images::ImageFlags;
-use super::site::{Site, replicas};
 use super::up::Up;
 use super::{ComposeArgs, Grace, Services};
 use crate::container::copy::copy_list;
-use crate::container::look;
+use crate::container::inspect_container;
 use crate::error::{Error, Result};
 use crate::parse::flag;
 use crate::session::{Session, object};
@@ -23,8 +23,8 @@ use rules::Rule;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Paths for one `rm`: far below the kernel's limit for a command line.
-const REMOVED_AT_ONCE: usize = 200;
+/// The number of paths per `rm`, far below the kernel's limit for a command line.
+const PATHS_PER_RM: usize = 200;
 const CANNOT_WATCH: &str = "cannot watch files";
 
 #[derive(Debug, Clone, Args)]
@@ -37,18 +37,18 @@ pub(super) struct WatchArgs {
     /// Remove the image that a rebuild replaces (default true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     prune: Option<bool>,
-    /// Say nothing of builds
+    /// Suppress the build output
     #[arg(long)]
     quiet: bool,
 }
 
 pub(super) async fn run(session: &Session, all: &ComposeArgs, args: &WatchArgs) -> Result<()> {
-    let mut site = Site::of_file(session, all, &args.services.names).await?;
-    site.project.select(&args.services.names, true)?;
-    site.drop_unused();
-    site.check_directory(&site.containers().await?)?;
-    // First, so that what is saved during the build is not missed.
-    let watcher = Watcher::new(&site, args.quiet, args.prune != Some(false))?;
+    let mut ctx = ProjectContext::of_file(session, all, &args.services.names).await?;
+    ctx.project.select(&args.services.names, true)?;
+    ctx.drop_unused();
+    ctx.check_directory(&ctx.containers().await?)?;
+    // Start watching first, so that files saved during the build are not missed.
+    let watcher = Watcher::new(&ctx, args.quiet, args.prune != Some(false))?;
     let work = async {
         if !args.no_up {
             let up = Up {
@@ -59,7 +59,7 @@ pub(super) async fn run(session: &Session, all: &ComposeArgs, args: &WatchArgs) 
                 },
                 ..Up::default()
             };
-            up.prepare(&site, site.templates()?).await?.run().await?;
+            up.prepare(&ctx, ctx.templates()?).await?.run().await?;
         }
         watcher.run().await
     };
@@ -67,7 +67,7 @@ pub(super) async fn run(session: &Session, all: &ComposeArgs, args: &WatchArgs) 
 }
 
 pub(super) struct Watcher<'a> {
-    site: &'a Site,
+    ctx: &'a ProjectContext,
     changes: Changes,
     at_first: Paths,
     quiet: bool,
@@ -75,17 +75,17 @@ pub(super) struct Watcher<'a> {
 }
 
 impl<'a> Watcher<'a> {
-    pub(super) fn new(site: &'a Site, quiet: bool, prunes: bool) -> Result<Self> {
+    pub(super) fn new(ctx: &'a ProjectContext, quiet: bool, prunes: bool) -> Result<Self> {
         let (changes, at_first) =
-            Changes::new(rules::rules(site)?).map_err(Error::file(CANNOT_WATCH))?;
+            Changes::new(rules::rules(ctx)?).map_err(Error::file(CANNOT_WATCH))?;
         for Rule { service, root, .. } in changes.rules.iter().filter(|it| !it.root.exists()) {
-            site.progress.warn(format!(
+            ctx.progress.warn(format!(
                 "service {service:?} watches {}, which does not exist yet",
                 root.display()
             ));
         }
         Ok(Watcher {
-            site,
+            ctx,
             changes,
             at_first,
             quiet,
@@ -93,14 +93,14 @@ impl<'a> Watcher<'a> {
         })
     }
 
-    /// Has no end but a failure to watch: a file with a mistake in it is soon saved again.
+    /// Runs until watching fails. Other errors are only warnings, since a broken file is soon saved again.
     pub(super) async fn run(mut self) -> Result<()> {
-        self.site.progress.line_by_line();
+        self.ctx.progress.line_by_line();
         self.follow(&self.at_first, |rule| {
             rule.syncs() && rule.watch.initial_sync
         })
         .await?;
-        self.site.progress.note("Watch enabled");
+        self.ctx.progress.note("Watch enabled");
         loop {
             let paths = self
                 .changes
@@ -112,7 +112,7 @@ impl<'a> Watcher<'a> {
     }
 
     async fn follow(&self, paths: &Paths, counts: fn(&Rule) -> bool) -> Result<()> {
-        for service in self.site.project.in_order() {
+        for service in self.ctx.project.in_order() {
             let rules = self
                 .changes
                 .rules
@@ -128,7 +128,7 @@ impl<'a> Watcher<'a> {
                 Ok(()) | Err(Error::Silent) => {}
                 Err(err @ Error::Exit(_)) => return Err(err),
                 Err(err) => self
-                    .site
+                    .ctx
                     .progress
                     .warn(format!("service {service:?}: {err}")),
             }
@@ -137,15 +137,15 @@ impl<'a> Watcher<'a> {
     }
 
     async fn apply(&self, service: &str, rules: &[&Rule], paths: &Paths) -> Result<()> {
-        let mut site = self.site.clone();
-        site.select_with_dependents(&[service.to_owned()], |how| how.restart)?;
+        let mut ctx = self.ctx.clone();
+        ctx.select_with_dependents(&[service.to_owned()], |how| how.restart)?;
         let asks = |action: &str| rules.iter().any(|rule| rule.watch.action.ends_with(action));
         if asks("rebuild") {
-            site.progress.note(format!(
+            ctx.progress.note(format!(
                 "Rebuilding service {service:?} after changes were detected"
             ));
-            Box::pin(self.rebuild(&site, service)).await?;
-            // The new container has nothing of what the old one got.
+            Box::pin(self.rebuild(&ctx, service)).await?;
+            // The new container has none of the files that were synced to the old one.
             let own = self
                 .changes
                 .rules
@@ -154,13 +154,13 @@ impl<'a> Watcher<'a> {
             let own: Vec<&Rule> = own.collect();
             if !own.is_empty() {
                 let (_, there) =
-                    Changes::new(rules::rules(&site)?).map_err(Error::file(CANNOT_WATCH))?;
+                    Changes::new(rules::rules(&ctx)?).map_err(Error::file(CANNOT_WATCH))?;
                 self.sync_all(service, &own, &there).await?;
             }
         }
         let containers = self.sync_all(service, rules, paths).await?;
         if asks("restart") {
-            site.restart_all(&containers, Grace::default()).await?;
+            ctx.restart_all(&containers, Grace::default()).await?;
         }
         for hook in rules
             .iter()
@@ -168,19 +168,19 @@ impl<'a> Watcher<'a> {
             .flat_map(|it| &it.watch.exec)
         {
             for container in replicas(&containers, service) {
-                site.hook(&container.peer(), "exec", hook).await?;
+                ctx.hook(&container.peer(), "exec", hook).await?;
             }
         }
         Ok(())
     }
 
-    async fn rebuild(&self, site: &Site, service: &str) -> Result<()> {
-        let before = site.images().await?.remove(&site.project.image_of(service));
+    async fn rebuild(&self, ctx: &ProjectContext, service: &str) -> Result<()> {
+        let before = ctx.images().await?.remove(&ctx.project.image_of(service));
         BuildFlags::to_run(self.quiet)
-            .build(site, None, vec![service.to_owned()])
+            .build(ctx, None, vec![service.to_owned()])
             .await?;
         let up = Up {
-            wishes: Wishes {
+            options: Wishes {
                 named: vec![service.to_owned()],
                 keep_scale: true,
                 ..Wishes::default()
@@ -192,13 +192,13 @@ impl<'a> Watcher<'a> {
             },
             ..Up::default()
         };
-        up.prepare(site, site.templates()?).await?.run().await?;
-        let old = site
+        up.prepare(ctx, ctx.templates()?).await?.run().await?;
+        let old = ctx
             .images_named(before.filter(|_| self.prunes).map(|it| it.id))
             .await?;
         for image in old.values().filter(|it| it.repo_tags.is_empty()) {
-            // Another container may have it.
-            let _ = site
+            // Another container may still use the image.
+            let _ = ctx
                 .client
                 .delete(&object("/images", &image.id, "")?, &[])
                 .await;
@@ -206,21 +206,21 @@ impl<'a> Watcher<'a> {
         Ok(())
     }
 
-    /// The project's containers.
+    /// Syncs the paths and returns the project's containers.
     async fn sync_all(
         &self,
         service: &str,
         rules: &[&Rule],
         paths: &Paths,
     ) -> Result<Vec<Existing>> {
-        let containers = self.site.containers().await?;
+        let containers = self.ctx.containers().await?;
         for rule in rules.iter().filter(|rule| rule.syncs()) {
             let paths: Vec<&PathBuf> = paths.iter().filter(|path| rule.covers(path)).collect();
-            self.site.progress.note(format!(
+            self.ctx.progress.note(format!(
                 "Syncing service {service:?} after {} changes were detected",
                 paths.len()
             ));
-            self.site
+            self.ctx
                 .all(replicas(&containers, service).map(|it| self.sync(it, rule, &paths)))
                 .await?;
         }
@@ -228,8 +228,8 @@ impl<'a> Watcher<'a> {
     }
 
     async fn sync(&self, container: &Existing, rule: &Rule, paths: &[&PathBuf]) -> Result<()> {
-        let (site, peer, mounts) = (self.site, container.peer(), &container.summary.mounts);
-        let working_dir = look(&site.client, &peer.id)
+        let (ctx, peer, mounts) = (self.ctx, container.peer(), &container.summary.mounts);
+        let working_dir = inspect_container(&ctx.client, &peer.id)
             .await?
             .config
             .unwrap_or_default()
@@ -239,7 +239,7 @@ impl<'a> Watcher<'a> {
         let binds: Vec<(&Path, PathBuf)> = binds
             .map(|it| (Path::new(&it.destination), rules::real(&it.source)))
             .collect();
-        // Such a mount has more in it than what was copied there.
+        // A mount below the target contains more than the copied files.
         let top = rule.target(&rule.root, &working_dir);
         let inner = mounts.iter().map(|it| Path::new(&it.destination));
         let inner: Vec<&Path> = inner
@@ -248,7 +248,7 @@ impl<'a> Watcher<'a> {
         let mut spared = Paths::new();
         for path in paths {
             let target = rule.target(path, &working_dir);
-            // It would be copied onto itself, again and again.
+            // A bind-mounted file would be copied onto itself in an endless loop.
             if binds.iter().any(|(inside, outside)| {
                 target
                     .strip_prefix(inside)
@@ -273,19 +273,19 @@ impl<'a> Watcher<'a> {
             }
         }
         for mount in spared {
-            site.progress.warn(format!(
+            ctx.progress.warn(format!(
                 "{} of {} is a mount: nothing in it is removed",
                 mount.display(),
                 peer.name
             ));
         }
         for (directory, files) in copied {
-            copy_list(&site.client, &peer.id, directory, files).await?;
+            copy_list(&ctx.client, &peer.id, directory, files).await?;
         }
-        for paths in removed.chunks(REMOVED_AT_ONCE) {
+        for paths in removed.chunks(PATHS_PER_RM) {
             let command = [&["rm".to_owned(), "-rf".to_owned()], paths].concat();
-            // One that has crashed runs no `rm`, and is to be restarted all the same.
-            if let Err(err) = site
+            // A crashed container cannot run `rm`, but must still be restarted.
+            if let Err(err) = ctx
                 .hook(
                     &peer,
                     "rm",
@@ -297,7 +297,7 @@ impl<'a> Watcher<'a> {
                 )
                 .await
             {
-                site.progress.warn(err);
+                ctx.progress.warn(err);
             }
         }
         Ok(())

@@ -1,12 +1,12 @@
-//! Which files the entries of `develop.watch` are about.
+//! Matches files against the entries of `develop.watch`.
 
-use crate::compose::site::Site;
+use crate::compose::context::ProjectContext;
 use crate::error::{Error, Result};
 use compose::{Build, Watch};
 use dockerfile::Patterns;
 use std::path::{Path, PathBuf};
 
-/// What git and editors write beside the files.
+/// Files that Git and editors create next to source files.
 const NOISE: [&str; 9] = [
     "**/.git",
     "**/.idea",
@@ -22,16 +22,16 @@ const NOISE: [&str; 9] = [
 pub(super) struct Rule {
     pub(super) service: String,
     pub(super) watch: Watch,
-    /// Without links, as the kernel watches it.
+    /// The watched path with symlinks resolved, as the kernel watches it.
     pub(super) root: PathBuf,
     include: Patterns,
-    /// Each with the directory from which it counts.
+    /// The ignore patterns, each with the directory that they are relative to.
     ignored: Vec<(PathBuf, Patterns)>,
 }
 
-pub(super) fn rules(site: &Site) -> Result<Vec<Rule>> {
+pub(super) fn rules(ctx: &ProjectContext) -> Result<Vec<Rule>> {
     let mut rules = Vec::new();
-    for (name, service) in &site.project.services {
+    for (name, service) in &ctx.project.services {
         for (index, watch) in service.develop.watch.iter().enumerate() {
             let key = format!("services.{name}.develop.watch.{index}");
             let wrong = |why: String| Error::usage(format!("{key}: {why}"));
@@ -52,13 +52,15 @@ pub(super) fn rules(site: &Site) -> Result<Vec<Rule>> {
                 root,
             };
             match &service.build {
-                // A file that is named by itself is meant, such as a Dockerfile that its context leaves out.
+                // An explicitly named file is never ignored, such as a Dockerfile that its context excludes.
                 Some(_) if rule.root.is_file() => {}
                 Some(build) => rule
                     .ignored
                     .push((real(&build.context), ignore_file(build).map_err(wrong)?)),
                 None if watch.action == "rebuild" => {
-                    return Err(wrong("rebuild needs a service with build".to_owned()));
+                    return Err(wrong(
+                        "rebuild needs a service with a build section".to_owned(),
+                    ));
                 }
                 None => {}
             }
@@ -90,7 +92,7 @@ fn ignore_file(build: &Build) -> std::result::Result<Patterns, String> {
     )
 }
 
-/// The way from `root` to something within it.
+/// Returns `path` relative to `root`, if it is inside it.
 fn within(root: &Path, path: &Path) -> Option<String> {
     Some(path.strip_prefix(root).ok()?.to_string_lossy().into_owned()).filter(|it| !it.is_empty())
 }
@@ -107,7 +109,7 @@ impl Rule {
                 && !self.ignores(path, Patterns::matches)
     }
 
-    /// Whether something that it covers can be in this directory.
+    /// Returns whether this directory can contain a path that the rule covers.
     pub(super) fn enters(&self, directory: &Path) -> bool {
         self.root.starts_with(directory)
             || directory.starts_with(&self.root) && !self.ignores(directory, Patterns::may_skip)
@@ -119,7 +121,7 @@ impl Rule {
             .any(|(root, patterns)| within(root, path).is_some_and(|it| test(patterns, &it)))
     }
 
-    /// Where a path that it covers is in a container with this working directory.
+    /// Maps a covered path to its location in a container with this working directory.
     pub(super) fn target(&self, path: &Path, working_dir: &str) -> PathBuf {
         let target = Path::new("/").join(working_dir).join(&self.watch.target);
         let rest = match path.file_name() {

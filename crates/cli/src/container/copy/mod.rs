@@ -1,4 +1,4 @@
-//! `cp`: what goes where, by the rules of `cp -a`.
+//! `cp`: resolves sources and destinations by the rules of `cp -a`.
 
 mod pack;
 pub(crate) mod unpack;
@@ -18,22 +18,22 @@ use std::path::{Path, PathBuf};
 use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream};
 use tokio_util::io::SyncIoBridge;
 
-/// Bytes between the thread with the files and the one with the connection: enough that they seldom wake each other.
+/// The buffer size between the file thread and the connection thread, large enough that they rarely wake each other.
 const BUFFER_BYTES: usize = 1 << 20;
 const SIZE_DIGITS: usize = 3;
-/// In the place of a local path: a tar archive on standard input or output.
+/// The local path that stands for a tar archive on stdin or stdout.
 const STANDARD: &str = "-";
 
 /// Flags of `cp`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling cp web:/etc/nginx/nginx.conf .\n  starling cp ./site/. web:/srv        # what is in the directory\n  starling cp web:/var/log - | tar t"
+    after_help = "Examples:\n  starling cp web:/etc/nginx/nginx.conf .\n  starling cp ./site/. web:/srv        # the directory's contents\n  starling cp web:/var/log - | tar t"
 )]
 pub struct CopyArgs {
-    /// CONTAINER:PATH, a local path, or - for a tar archive on standard input
+    /// CONTAINER:PATH, a local path, or - for a tar archive on STDIN
     #[arg(value_name = "SOURCE", value_hint = clap::ValueHint::AnyPath)]
     source: String,
-    /// CONTAINER:PATH, a local path, or - for a tar archive on standard output
+    /// CONTAINER:PATH, a local path, or - for a tar archive on STDOUT
     #[arg(value_name = "DESTINATION", value_hint = clap::ValueHint::AnyPath)]
     destination: String,
     #[command(flatten)]
@@ -43,32 +43,34 @@ pub struct CopyArgs {
 /// How files are copied.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CopyFlags {
-    /// Out of a container: keep the owners. Into one: give the files to its user
+    /// Archive mode: keep file owners when copying from a container; use the container's user when copying to one
     #[arg(short, long)]
     archive: bool,
-    /// If the source is a symbolic link, copy what it leads to
+    /// Follow a symbolic link in the source path
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Do not say how much was copied
+    /// Do not print the number of bytes copied
     #[arg(short, long)]
     quiet: bool,
 }
 
 /// One side of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place<'a> {
-    /// A path here.
+pub enum CopyEndpoint<'a> {
+    /// A local path.
     Local(&'a str),
     /// A container, and a path in it.
     Container(&'a str, &'a str),
 }
 
-impl Place<'_> {
-    /// A local path with a colon begins with `/` or `.`.
-    pub fn parse(text: &str) -> Place<'_> {
+impl CopyEndpoint<'_> {
+    /// Parses one side. A local path that contains a colon must start with `/` or `.`.
+    pub fn parse(text: &str) -> CopyEndpoint<'_> {
         match text.split_once(':') {
-            Some((name, path)) if !text.starts_with(['/', '.']) => Place::Container(name, path),
-            _ => Place::Local(text),
+            Some((name, path)) if !text.starts_with(['/', '.']) => {
+                CopyEndpoint::Container(name, path)
+            }
+            _ => CopyEndpoint::Local(text),
         }
     }
 }
@@ -77,16 +79,19 @@ pub(super) async fn run(session: &mut Session, args: &CopyArgs) -> Result<()> {
     let Session {
         client, console, ..
     } = session;
-    match (Place::parse(&args.source), Place::parse(&args.destination)) {
-        (Place::Local(""), _) => Err(Error::usage("source can not be empty")),
-        (_, Place::Local("")) => Err(Error::usage("destination can not be empty")),
-        (Place::Container(id, inside), Place::Local(local)) => {
+    match (
+        CopyEndpoint::parse(&args.source),
+        CopyEndpoint::parse(&args.destination),
+    ) {
+        (CopyEndpoint::Local(""), _) => Err(Error::usage("source can not be empty")),
+        (_, CopyEndpoint::Local("")) => Err(Error::usage("destination can not be empty")),
+        (CopyEndpoint::Container(id, inside), CopyEndpoint::Local(local)) => {
             copy_out(client, console, id, inside, local, &args.flags).await
         }
-        (Place::Local(local), Place::Container(id, inside)) => {
+        (CopyEndpoint::Local(local), CopyEndpoint::Container(id, inside)) => {
             copy_in(client, console, id, inside, local, &args.flags).await
         }
-        (Place::Local(_), _) => Err(Error::usage(
+        (CopyEndpoint::Local(_), _) => Err(Error::usage(
             "must specify at least one container source: write CONTAINER:PATH",
         )),
         _ => Err(Error::usage("copying between containers is not supported")),
@@ -126,7 +131,7 @@ pub async fn copy_out(
         )));
     }
     let real = std::fs::canonicalize(local).unwrap_or_else(|_| local.into());
-    let (directory, name) = landing(
+    let (directory, name) = resolve_destination(
         inside,
         stat(&download.headers)?.is_directory(),
         &real,
@@ -139,14 +144,14 @@ pub async fn copy_out(
     let from = BufReader::with_capacity(BUFFER_BYTES, SyncIoBridge::new(from));
     let has_top = !last_name(&source).is_empty();
     let (bytes, devices) = tokio::join!(
-        pour(download, to),
-        aside(move || target.unpack(from, has_top))
+        forward(download, to),
+        spawn_file_work(move || target.unpack(from, has_top))
     );
     let bytes = bytes?;
     for device in devices.map_err(Error::file(format!("cannot copy to {local}")))? {
-        console.complain(format!("WARNING: the device {device:?} was left out"));
+        console.line_err(format!("WARNING: the device {device:?} was skipped"));
     }
-    tell(console, flags, bytes, local);
+    report_copied(console, flags, bytes, local);
     Ok(())
 }
 
@@ -171,8 +176,8 @@ pub async fn copy_in(
         )));
     }
     if there.is_none() {
-        // The answer to HEAD does not say what is missing.
-        super::look(client, container).await?;
+        // The response to HEAD does not say whether the container or the path is missing.
+        super::inspect_container(client, container).await?;
     }
     let query = |directory| {
         given([
@@ -190,7 +195,7 @@ pub async fn copy_in(
         false => PathBuf::from(local),
     };
     let is_directory = source.symlink_metadata().map_err(unreadable())?.is_dir();
-    let (directory, name) = landing(
+    let (directory, name) = resolve_destination(
         local,
         is_directory,
         Path::new(&real),
@@ -199,9 +204,9 @@ pub async fn copy_in(
     let directory = directory.to_string_lossy();
     let (to, from) = tokio::io::duplex(BUFFER_BYTES);
     let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
-    let packing = aside(move || pack::pack(&source, &name, to));
+    let packing = spawn_file_work(move || pack::pack(&source, &name, to));
     put(client, &archive, &query(&directory), from).await?;
-    tell(
+    report_copied(
         console,
         flags,
         packing.await.map_err(unreadable())?,
@@ -210,7 +215,7 @@ pub async fn copy_in(
     Ok(())
 }
 
-/// Copies local paths, each to its name below `directory`, for the container's user.
+/// Copies each local path to its name under `directory`, owned by the container's user.
 pub(crate) async fn copy_list(
     client: &Client,
     container: &str,
@@ -219,7 +224,7 @@ pub(crate) async fn copy_list(
 ) -> Result<()> {
     let (to, from) = tokio::io::duplex(BUFFER_BYTES);
     let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
-    let packing = aside(move || pack::pack_list(&files, to));
+    let packing = spawn_file_work(move || pack::pack_list(&files, to));
     let query = [("path", directory), ("copyUIDGID", "1")];
     put(client, &path(container, "/archive")?, &query, from).await?;
     packing.await.map_err(Error::file("cannot copy"))
@@ -235,7 +240,8 @@ async fn put(
         .send_archive(Method::PUT, archive, query, content)
         .await;
     if let Err(Error::Transport(_)) = sent {
-        // A daemon that refuses the destination hangs up while we still write, and its words may be lost. An empty archive gets them.
+        // A daemon that rejects the destination closes the connection during the upload, and its error may be lost.
+        // Send an empty archive to get the error.
         client
             .send_archive(Method::PUT, archive, query, tokio::io::empty())
             .await?;
@@ -243,9 +249,9 @@ async fn put(
     sent.map(drop)
 }
 
-/// The directory that the copy goes into, and its name there: empty when only the source's content goes. `into_directory` is none
-/// when the destination is not there yet.
-fn landing(
+/// Returns the directory to copy into and the name there, which is empty if only the source's contents are copied.
+/// `into_directory` is `None` if the destination does not exist.
+fn resolve_destination(
     source: &str,
     is_directory: bool,
     destination: &Path,
@@ -272,32 +278,32 @@ fn landing(
     }
 }
 
-/// Empty for a path that means a directory's content.
+/// Returns the last path component, or an empty string if the path means a directory's contents.
 fn last_name(path: &str) -> &str {
     let name = path.trim_end_matches('/').rsplit('/').next();
     name.filter(|name| !matches!(*name, "." | ".."))
         .unwrap_or("")
 }
 
-/// Where a path in the container leads, and what is there.
+/// Follows a symlink in the container, and returns the resulting path and its metadata.
 async fn resolve(
     client: &Client,
     archive: &str,
     inside: &str,
 ) -> Result<(String, Option<PathStat>)> {
-    let look = async |path: &str| match client.head(archive, &[("path", path)]).await {
+    let stat_path = async |path: &str| match client.head(archive, &[("path", path)]).await {
         Ok(headers) => stat(&headers).map(Some),
-        // Refusals of HEAD have no words; the copy itself gets them.
+        // HEAD errors have no message. The copy itself will get one.
         Err(Error::Api { .. }) => Ok(None),
         Err(err) => Err(err),
     };
-    match look(inside).await? {
+    match stat_path(inside).await? {
         Some(link) if link.is_symlink() => {
             let target = Path::new(inside)
                 .with_file_name(&link.link_target)
                 .display()
                 .to_string();
-            let there = look(&target).await?;
+            let there = stat_path(&target).await?;
             Ok((target, there))
         }
         there => Ok((inside.to_owned(), there)),
@@ -311,39 +317,39 @@ fn stat(headers: &HeaderMap) -> Result<PathStat> {
     json.and_then(|json| api_types::from_json(&json).ok())
         .ok_or_else(|| Error::Answer {
             path: "/archive".to_owned(),
-            why: format!("it has no readable header {PATH_STAT_HEADER}"),
+            why: format!("the header {PATH_STAT_HEADER} is missing or invalid"),
         })
 }
 
-/// How many bytes it was.
-async fn pour(mut download: Download, mut to: DuplexStream) -> Result<u64> {
+/// Copies the download to `to` and returns the number of bytes.
+async fn forward(mut download: Download, mut to: DuplexStream) -> Result<u64> {
     let mut total = 0;
     while let Some(bytes) = download.next().await? {
         total += bytes.len() as u64;
         if to.write_all(&bytes).await.is_err() {
-            // The reader is done, or has a reason of its own.
+            // The reader has finished, or reports its own error.
             break;
         }
     }
     Ok(total)
 }
 
-/// Begins work with files at once, in a thread of its own.
-fn aside<T: Send + 'static>(
+/// Starts blocking file work immediately on another thread.
+fn spawn_file_work<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     let task = tokio::task::spawn_blocking(work);
     async { task.await? }
 }
 
-fn tell(console: &Console, flags: &CopyFlags, bytes: u64, destination: &str) {
+fn report_copied(console: &Console, flags: &CopyFlags, bytes: u64, destination: &str) {
     if !flags.quiet {
         let size = human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS);
         console.notice(&format!("Successfully copied {size} to {destination}"));
     }
 }
 
-/// Says of which file an error is.
+/// Adds the file's path to an error.
 fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |err| io::Error::new(err.kind(), format!("{path:?}: {err}"))
 }
@@ -365,14 +371,17 @@ mod tests {
             ("/a/.", true, "/d/", None, Some(("/", "d"))),
             ("/a", true, "/f", Some(false), None),
         ] {
-            let got = landing(source, is_directory, Path::new(destination), there).ok();
+            let got = resolve_destination(source, is_directory, Path::new(destination), there).ok();
             assert_eq!(
                 got,
                 expected.map(|(directory, name)| (directory.into(), name.into())),
                 "{source} {destination}"
             );
         }
-        assert_eq!(Place::parse("./a:b"), Place::Local("./a:b"));
-        assert_eq!(Place::parse("a:b:c"), Place::Container("a", "b:c"));
+        assert_eq!(CopyEndpoint::parse("./a:b"), CopyEndpoint::Local("./a:b"));
+        assert_eq!(
+            CopyEndpoint::parse("a:b:c"),
+            CopyEndpoint::Container("a", "b:c")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Local files into a tar archive, with their modes, times, and links of both kinds.
+//! Packs local files into a tar archive, preserving modes, times, symlinks and hard links.
 
 use super::about;
 use std::collections::HashMap;
@@ -8,13 +8,13 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use tar::{Builder, EntryType, Header};
 
-/// Packs `source` under `name`, or only its content if that is empty: the bytes of the files.
+/// Packs `source` under `name`, or only its contents if `name` is empty. Returns the total size of the files.
 pub(super) fn pack(source: &Path, name: &Path, to: impl Write) -> io::Result<u64> {
     let mut packer = Packer::new(to);
     let mut left = vec![(source.to_owned(), name.to_owned())];
     while let Some((path, name)) = left.pop() {
         let metadata = path.symlink_metadata().map_err(about(&path))?;
-        // A socket means nothing without its process, and tar has no form for it.
+        // A socket is useless without its process, and tar cannot represent it.
         if name != Path::new("") && !metadata.file_type().is_socket() {
             packer.add(&path, &name, &metadata).map_err(about(&path))?;
         }
@@ -29,7 +29,7 @@ pub(super) fn pack(source: &Path, name: &Path, to: impl Write) -> io::Result<u64
     Ok(packer.bytes)
 }
 
-/// Packs each path under its name, a directory without its content. What has gone meanwhile is left out.
+/// Packs each path under its name, without the contents of directories. Skips paths that no longer exist.
 pub(super) fn pack_list(files: &[(PathBuf, PathBuf)], to: impl Write) -> io::Result<()> {
     let mut packer = Packer::new(to);
     for (path, name) in files {
@@ -49,7 +49,7 @@ pub(super) fn pack_list(files: &[(PathBuf, PathBuf)], to: impl Write) -> io::Res
 
 struct Packer<W: Write> {
     archive: Builder<W>,
-    /// The first name of each file that has several, by device and inode.
+    /// The first name of each hard-linked file, by device and inode.
     names: HashMap<(u64, u64), PathBuf>,
     bytes: u64,
 }
@@ -70,7 +70,7 @@ impl<W: Write> Packer<W> {
         header.set_size(0);
         if metadata.is_symlink() {
             let target = fs::read_link(path)?;
-            // As it is written where it fits: the other way tidies it up.
+            // Store the target verbatim if it fits, since `append_link` normalizes it.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
                 Ok(()) => self.archive.append_data(&mut header, name, io::empty()),
                 Err(_) => self.archive.append_link(&mut header, name, target),

@@ -1,4 +1,5 @@
-//! A container's tar archive into local files. The container decides what is in it, so that no name is trusted and no link followed.
+//! Extracts a container's tar archive. The container controls the contents, so names are not trusted and symlinks are
+//! not followed.
 
 use super::{BUFFER_BYTES, about};
 use rustix::fd::OwnedFd;
@@ -11,10 +12,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use tar::{Archive, Entry, EntryType, Header};
 
-/// Where a copy goes.
+/// The destination of a copy.
 pub(crate) struct Target {
     directory: OwnedFd,
-    /// All goes below this name in the directory; it may be empty.
+    /// The name in the directory under which everything is extracted. May be empty.
     name: Vec<u8>,
     keep_owners: bool,
 }
@@ -28,12 +29,13 @@ impl Target {
                 Mode::empty(),
             )?,
             name: name.as_os_str().as_bytes().to_vec(),
-            // Only root can give files away.
+            // Only root can change the owner of a file.
             keep_owners: keep_owners && rustix::process::geteuid().is_root(),
         })
     }
 
-    /// Returns the devices, which are left out: here they would be this host's. With `has_top`, each name begins with the source's.
+    /// Extracts the archive and returns the device files, which are skipped because they would refer to this host's
+    /// devices. With `has_top`, each name starts with the source's name.
     pub(crate) fn unpack(&self, archive: impl Read, has_top: bool) -> io::Result<Vec<PathBuf>> {
         let (mut directories, mut devices) = (Vec::new(), Vec::new());
         if !has_top && !self.name.is_empty() {
@@ -41,7 +43,7 @@ impl Target {
         }
         for entry in Archive::new(archive).entries()? {
             let mut entry = entry?;
-            let path = self.place(&entry.path_bytes(), has_top)?;
+            let path = self.target_path(&entry.path_bytes(), has_top)?;
             let shown = Path::new(OsStr::from_bytes(&path));
             match entry.header().entry_type() {
                 EntryType::Char | EntryType::Block => devices.push(shown.to_owned()),
@@ -55,7 +57,8 @@ impl Target {
                 }
             }
         }
-        // Last, and from within: filling a directory changes its time, and its mode may forbid that.
+        // Do this last and innermost first: adding files changes a directory's mtime, and its mode may forbid adding
+        // them.
         for (path, header) in directories.iter().rev() {
             self.describe(
                 &rooted::open_real(&self.directory, path, OFlags::DIRECTORY)?.into(),
@@ -65,11 +68,11 @@ impl Target {
         Ok(devices)
     }
 
-    /// The path below the directory for a name in the archive.
-    fn place(&self, name: &[u8], has_top: bool) -> io::Result<Vec<u8>> {
+    /// Maps a name in the archive to a path under the directory.
+    fn target_path(&self, name: &[u8], has_top: bool) -> io::Result<Vec<u8>> {
         let outside = || {
             io::Error::other(format!(
-                "{:?} leads out of the destination",
+                "{:?} is outside the destination",
                 OsStr::from_bytes(name)
             ))
         };
@@ -82,7 +85,7 @@ impl Target {
     }
 
     fn make(&self, path: &[u8], entry: &mut Entry<impl Read>, has_top: bool) -> io::Result<()> {
-        // The directory that the user named stays as it is.
+        // Leave the directory that the user named unchanged.
         let Some((parent, name)) = rooted::split(path) else {
             return Ok(());
         };
@@ -126,7 +129,7 @@ impl Target {
                 fs::utimensat(&parent, name, &times(&header)?, AtFlags::SYMLINK_NOFOLLOW)?;
             }
             EntryType::Link => {
-                let first = self.place(&link, has_top)?;
+                let first = self.target_path(&link, has_top)?;
                 let (above, first) = rooted::split(&first).ok_or(Errno::ISDIR)?;
                 let above = rooted::open_real(&self.directory, above, rooted::DIRECTORY)?;
                 fs::linkat(above, first, &parent, name, AtFlags::empty())?;
@@ -149,7 +152,7 @@ impl Target {
         let mut writer =
             BufWriter::with_capacity(entry.size().min(BUFFER_BYTES as u64) as usize, &file);
         if io::copy(entry, &mut writer)? < entry.size() {
-            return Err(io::Error::other("the archive ends within this file"));
+            return Err(io::Error::other("the archive is truncated in this file"));
         }
         writer.flush()?;
         self.describe(&file, entry.header())
@@ -162,7 +165,7 @@ impl Target {
             std::os::unix::fs::fchown(file, Some(user), Some(group))?;
         }
         let mut mode = Mode::from_raw_mode(header.mode()?);
-        // As `cp -p`: what ran as somebody in the container must not run as who copied it.
+        // As with `cp -p`, a setuid or setgid file must not run as the user who copied it.
         let now = fs::fstat(file)?;
         if !header.entry_type().is_dir() && (now.st_uid, now.st_gid) != (user, group) {
             mode.remove(Mode::SUID | Mode::SGID);
@@ -173,7 +176,7 @@ impl Target {
 }
 
 fn owner(header: &Header) -> io::Result<(u32, u32)> {
-    // The archives of images leave these fields empty.
+    // Image archives leave these fields empty.
     if (header.as_old().uid, header.as_old().gid) == ([0; 8], [0; 8]) {
         return Ok((0, 0));
     }
@@ -203,7 +206,7 @@ mod tests {
     use EntryType::{Char, Directory, Link, Regular, Symlink};
     use std::os::unix::fs::MetadataExt;
 
-    /// Unpacks to `copy`, beside a file `other`.
+    /// Extracts to `copy`, next to a file named `other`.
     fn unpacked(
         entries: &[(EntryType, &str, &str)],
     ) -> (tempfile::TempDir, io::Result<Vec<PathBuf>>) {

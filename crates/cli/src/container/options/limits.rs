@@ -1,4 +1,4 @@
-//! What a container may use.
+//! A container's resource limits.
 
 use super::{Parsed, list, set};
 use crate::parse::bytes_or_unlimited;
@@ -6,49 +6,49 @@ use crate::units::{parse_bytes, parse_cpus};
 use api_types::container::{HostConfig, RestartPolicy, ThrottleDevice, WeightDevice};
 use clap::Args;
 
-/// What `update` can change, too.
+/// The flags that `update` can also change.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct ChangeableFlags {
-    /// When to start it again: no, always, unless-stopped or on-failure[:TIMES]
+    /// Restart policy: no, always, unless-stopped or on-failure[:TIMES]
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<RestartPolicy>,
-    /// Processors that it may use at most, e.g. 0.5
+    /// Number of CPUs, e.g. 0.5
     #[arg(long, value_name = "CPUS", value_parser = parse_cpus)]
     cpus: Option<i64>,
-    /// Its weight when processors are short; 1024 is the usual one
+    /// CPU shares (relative weight; 1024 is normal)
     #[arg(short = 'c', long, value_name = "N")]
     cpu_shares: Option<i64>,
-    /// The period of --cpu-quota
+    /// Limit the CPU CFS period
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_period: Option<i64>,
-    /// Processor time in each period
+    /// Limit the CPU CFS quota
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_quota: Option<i64>,
-    /// The period of --cpu-rt-runtime
+    /// Limit the CPU real-time period
     #[arg(long, value_name = "MICROSECONDS", hide = true)]
     cpu_rt_period: Option<i64>,
-    /// Real-time processor time in each period
+    /// Limit the CPU real-time runtime
     #[arg(long, value_name = "MICROSECONDS", hide = true)]
     cpu_rt_runtime: Option<i64>,
-    /// The processors that it runs on, e.g. 0-3 or 0,2
+    /// CPUs in which to allow execution, e.g. 0-3 or 0,2
     #[arg(long, value_name = "LIST")]
     cpuset_cpus: Option<String>,
-    /// The memory nodes that it uses
+    /// Memory nodes in which to allow execution
     #[arg(long, value_name = "LIST")]
     cpuset_mems: Option<String>,
-    /// Memory that it may use at most, e.g. 512m
+    /// Memory limit, e.g. 512m
     #[arg(short = 'm', long, value_name = "BYTES", value_parser = parse_bytes)]
     memory: Option<i64>,
-    /// Memory that it keeps when the host is short of it
+    /// Memory soft limit
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     memory_reservation: Option<i64>,
-    /// Memory and swap together, -1 for any amount of swap
+    /// Limit for memory plus swap, -1 for unlimited swap
     #[arg(long, value_name = "BYTES", value_parser = bytes_or_unlimited)]
     memory_swap: Option<i64>,
-    /// Processes that it may have at most, -1 for any number
+    /// Maximum number of processes, -1 for unlimited
     #[arg(long, value_name = "N")]
     pids_limit: Option<i64>,
-    /// Its weight on busy disks, 10 to 1000
+    /// Block IO relative weight (10 to 1000)
     #[arg(long, value_name = "N")]
     blkio_weight: Option<u16>,
 }
@@ -58,28 +58,28 @@ pub(crate) struct ChangeableFlags {
 pub(super) struct LimitFlags {
     #[command(flatten)]
     changeable: ChangeableFlags,
-    /// How readily its memory is swapped out, 0 to 100
+    /// Tune container memory swappiness (0 to 100)
     #[arg(long, value_name = "N")]
     memory_swappiness: Option<i64>,
-    /// At the memory limit, let its processes wait instead of killing one
+    /// Disable the OOM killer: processes wait at the memory limit
     #[arg(long)]
     oom_kill_disable: bool,
-    /// The control group below which its own is made
+    /// Parent cgroup for the container
     #[arg(long, value_name = "GROUP")]
     cgroup_parent: Option<String>,
-    /// Its weight on one disk
+    /// Block IO relative weight for a device
     #[arg(long, value_name = "DEVICE:N", value_parser = weight)]
     blkio_weight_device: Vec<WeightDevice>,
-    /// Bytes that it may read each second, e.g. /dev/sda:10m
+    /// Limit read rate (bytes per second) from a device, e.g. /dev/sda:10m
     #[arg(long, value_name = "DEVICE:BYTES", value_parser = rate)]
     device_read_bps: Vec<ThrottleDevice>,
-    /// Bytes that it may write each second
+    /// Limit write rate (bytes per second) to a device
     #[arg(long, value_name = "DEVICE:BYTES", value_parser = rate)]
     device_write_bps: Vec<ThrottleDevice>,
-    /// Reads each second
+    /// Limit read rate (IO per second) from a device
     #[arg(long, value_name = "DEVICE:N", value_parser = rate)]
     device_read_iops: Vec<ThrottleDevice>,
-    /// Writes each second
+    /// Limit write rate (IO per second) to a device
     #[arg(long, value_name = "DEVICE:N", value_parser = rate)]
     device_write_iops: Vec<ThrottleDevice>,
 }

@@ -1,8 +1,8 @@
-//! The options of `run` and `create`, and the request that they make.
+//! The options of `run` and `create`, and their conversion to a request.
 
 mod limits;
 mod networks;
-mod rights;
+mod security;
 mod storage;
 
 pub(crate) use storage::volume;
@@ -21,37 +21,37 @@ type Parsed<T> = std::result::Result<T, String>;
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("hostname", |arg| arg.short('h')))]
 pub(super) struct Options {
-    /// Keep standard input open, and pass ours on
+    /// Keep STDIN open even if not attached
     #[arg(short = 'i', long)]
     interactive: bool,
-    /// Connect only these: stdin, stdout, stderr
+    /// Attach only to these streams: stdin, stdout, stderr
     #[arg(short = 'a', long, value_name = "STREAM", value_parser = stream)]
     attach: Vec<String>,
-    /// Remove the container and its anonymous volumes when it ends
+    /// Automatically remove the container and its anonymous volumes when it exits
     #[arg(long)]
     rm: bool,
-    /// Replace the image's entrypoint by this program, or by none with ""
+    /// Overwrite the image's ENTRYPOINT; "" clears it
     #[arg(long, value_name = "PROGRAM")]
     entrypoint: Option<String>,
-    /// Labels, as NAME=VALUE
+    /// Set labels (NAME=VALUE)
     #[arg(short = 'l', long, value_name = "LABEL", value_parser = lists::label)]
     label: Vec<(String, String)>,
-    /// Files of labels
+    /// Read in a file of labels
     #[arg(long, value_name = "FILE")]
     label_file: Vec<PathBuf>,
-    /// Notes that are kept with the container
+    /// Add an annotation to the container
     #[arg(long, value_name = "NAME=VALUE", value_parser = lists::key_value)]
     annotation: Vec<(String, String)>,
-    /// Seconds between the signal to stop and the kill (default 10)
+    /// Seconds to wait after the stop signal before killing the container (default 10)
     #[arg(long, value_name = "SECONDS")]
     stop_timeout: Option<i64>,
-    /// Where its output goes: json-file, local, syslog, journald or none
+    /// Logging driver: json-file, local, syslog, journald or none
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// Options of that driver, e.g. max-size=10m
+    /// Logging driver options, e.g. max-size=10m
     #[arg(long, value_name = "OPTION", value_parser = lists::key_value)]
     log_opt: Vec<(String, String)>,
-    /// The runtime, for daemons that have several
+    /// Runtime to use, for daemons that have several
     #[arg(long, value_name = "NAME", hide = true)]
     runtime: Option<String>,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(super) struct Options {
     #[command(flatten)]
     limits: limits::LimitFlags,
     #[command(flatten)]
-    rights: rights::RightFlags,
+    security: security::SecurityFlags,
     #[command(flatten)]
     health: HealthFlags,
 }
@@ -78,19 +78,19 @@ fn stream(text: &str) -> Parsed<String> {
     }
 }
 
-/// Null for an empty one, which leaves the choice to the image or the daemon.
+/// Returns `None` for an empty list, so that the default of the image or daemon applies.
 fn list<T: Clone>(values: &[T]) -> Option<Vec<T>> {
     (!values.is_empty()).then(|| values.to_vec())
 }
 
 impl Options {
-    /// `tell` gets what files say otherwise than most people expect.
+    /// Builds the request. Calls `warn` for lines in env and label files that are probably mistakes.
     pub(super) fn request(
         &self,
         image: &str,
         command: &[String],
         detached: bool,
-        tell: &dyn Fn(&str),
+        warn: &dyn Fn(&str),
     ) -> Result<CreateRequest> {
         if detached && !self.attach.is_empty() {
             return Err(Error::usage(
@@ -100,7 +100,7 @@ impl Options {
         let config = Config {
             image: image.to_owned(),
             cmd: list(command).map(StrSlice),
-            ..self.config(detached, tell)?
+            ..self.config(detached, warn)?
         };
         let mut request = CreateRequest {
             config,
@@ -112,7 +112,7 @@ impl Options {
         Ok(request)
     }
 
-    fn config(&self, detached: bool, tell: &dyn Fn(&str)) -> Result<Config> {
+    fn config(&self, detached: bool, warn: &dyn Fn(&str)) -> Result<Config> {
         let named = |stream: &str| self.attach.iter().any(|one| one == stream);
         let all = self.attach.is_empty() && !detached;
         let mut config = Config {
@@ -121,7 +121,7 @@ impl Options {
             attach_stderr: all || named("stderr"),
             open_stdin: self.interactive,
             stdin_once: self.interactive && !detached,
-            env: list(&self.setup.env.variables(tell)?),
+            env: list(&self.setup.env.variables(warn)?),
             entrypoint: self
                 .entrypoint
                 .clone()
@@ -131,7 +131,7 @@ impl Options {
         };
         for path in &self.label_file {
             let file = env_file::read_labels(path)?;
-            file.warnings.iter().for_each(|warning| tell(warning));
+            file.warnings.iter().for_each(|warning| warn(warning));
             config.labels.extend(
                 file.variables
                     .iter()
@@ -149,7 +149,7 @@ impl Options {
     }
 
     fn host_config(&self) -> Result<HostConfig> {
-        // The last one of a name counts.
+        // The last value for a name wins.
         let mut ulimits: Vec<_> = self.setup.ulimit.iter().rev().cloned().collect();
         ulimits.sort_by(|a, b| a.name.cmp(&b.name));
         ulimits.dedup_by(|a, b| a.name == b.name);
@@ -175,7 +175,7 @@ impl Options {
         host.log_config.config = lists::map(&self.log_opt);
         "no".clone_into(&mut host.restart_policy.name);
         self.limits.apply(&mut host);
-        self.rights.apply(&mut host)?;
+        self.security.apply(&mut host)?;
         if self.rm && !matches!(host.restart_policy.name.as_str(), "" | "no") {
             return Err(Error::usage(
                 "conflicting options: cannot specify both --restart and --rm",

@@ -15,37 +15,38 @@ pub(super) struct NetworkFlags {
     /// Publish a port on the host, e.g. 8080:80 or 127.0.0.1:53:53/udp
     #[arg(short = 'p', long, value_name = "PORT", value_parser = publish)]
     publish: Vec<Published>,
-    /// Publish all exposed ports, on free ports of the host
+    /// Publish all exposed ports to free host ports
     #[arg(short = 'P', long)]
     publish_all: bool,
-    /// Ports that it listens on, beside those that the image names
+    /// Expose a port in addition to those of the image
     #[arg(long, value_name = "PORT", value_parser = expose)]
     expose: Vec<Published>,
-    /// A network, host, none or container:NAME; or name=NETWORK with alias=, ip=, ip6=, mac-address=, link-local-ip=, driver-opt=, gw-priority=
+    /// Connect to a network: its name, host, none or container:NAME; or name=NETWORK with alias=, ip=, ip6=,
+    /// mac-address=, link-local-ip=, driver-opt=, gw-priority=
     #[arg(long, value_name = "NETWORK", alias = "net", value_parser = endpoint)]
     network: Vec<(String, EndpointSettings)>,
-    /// More names for it on the first network
+    /// Add an alias on the first network
     #[arg(long, value_name = "NAME", alias = "net-alias")]
     network_alias: Vec<String>,
-    /// Its IPv4 address there
+    /// IPv4 address on the first network
     #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
     ip: Option<String>,
-    /// Its IPv6 address there
+    /// IPv6 address on the first network
     #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
     ip6: Option<String>,
-    /// Link-local addresses there
+    /// Link-local addresses on the first network
     #[arg(long, value_name = "ADDRESS", value_parser = lists::ip)]
     link_local_ip: Vec<String>,
-    /// Its hardware address there
+    /// MAC address on the first network
     #[arg(long, value_name = "ADDRESS")]
     mac_address: Option<String>,
-    /// Know another container by its name, or as CONTAINER:ALIAS
+    /// Add a link to another container (CONTAINER or CONTAINER:ALIAS)
     #[arg(long, value_name = "CONTAINER")]
     link: Vec<String>,
-    /// Lines of /etc/hosts; the address host-gateway is this host's
+    /// Add a custom host-to-IP mapping; host-gateway stands for the host's address
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = extra_host)]
     add_host: Vec<String>,
-    /// Domain name in the container
+    /// Container domain name
     #[arg(long, value_name = "NAME")]
     domainname: Option<String>,
 }
@@ -84,7 +85,7 @@ fn endpoint(text: &str) -> Parsed<(String, EndpointSettings)> {
             "gw-priority" => {
                 endpoint.gw_priority = value
                     .parse()
-                    .map_err(|_| format!("invalid gw-priority ({value}): it is no whole number"))?
+                    .map_err(|_| format!("invalid gw-priority ({value}): must be an integer"))?
             }
             key => return Err(format!("invalid field key {key}")),
         }
@@ -99,7 +100,7 @@ fn is_user_defined(network: &str) -> bool {
     !matches!(network, DEFAULT | "bridge" | "host" | "none") && !network.starts_with("container:")
 }
 
-/// Sets by a flag of its own what `--network` may have set already.
+/// Sets a field from its own flag, and fails if `--network` has already set it.
 fn once<T: Default + PartialEq>(field: &mut T, value: T, flag: &str) -> Parsed<()> {
     if *field == T::default() {
         *field = value;
@@ -140,7 +141,7 @@ impl NetworkFlags {
             first.unwrap_or_else(|| (DEFAULT.to_owned(), EndpointSettings::default()));
         self.complete(&name, &mut first)?;
         host.network_mode.clone_from(&name);
-        // The mode says it all.
+        // The network mode alone is enough.
         if self.network.len() < 2 && first == EndpointSettings::default() {
             return Ok(());
         }
@@ -165,7 +166,7 @@ impl NetworkFlags {
         Ok(())
     }
 
-    /// Adds the flags that are about the first network.
+    /// Applies the flags for the first network.
     fn complete(&self, network: &str, endpoint: &mut EndpointSettings) -> Parsed<()> {
         let text = |flag: &Option<String>| flag.clone().unwrap_or_default();
         endpoint.links = list(&self.link).filter(|_| is_user_defined(network));

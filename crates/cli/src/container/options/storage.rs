@@ -1,4 +1,4 @@
-//! What is mounted in a container.
+//! A container's mounts.
 
 use super::{Parsed, list, set};
 use crate::parse::{lists, mount};
@@ -9,22 +9,22 @@ use clap::Args;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Storage")]
 pub(super) struct StorageFlags {
-    /// Mount a volume or a path of the host; without a source, a new volume
+    /// Mount a volume or a host path; without a source, create an anonymous volume
     #[arg(short = 'v', long, value_name = "[SOURCE:]PATH[:ro]", value_parser = volume)]
     volume: Vec<String>,
-    /// Mount all that another container has; with :ro behind it, read only
+    /// Mount volumes from another container; append :ro for read only
     #[arg(long, value_name = "CONTAINER")]
     volumes_from: Vec<String>,
-    /// The driver of the volumes that are made for it
+    /// Volume driver for the volumes created for the container
     #[arg(long, value_name = "DRIVER")]
     volume_driver: Option<String>,
-    /// Mount a file system in memory, e.g. /tmp:size=64m
+    /// Mount a tmpfs directory, e.g. /tmp:size=64m
     #[arg(long, value_name = "PATH[:OPTIONS]")]
     tmpfs: Vec<String>,
-    /// The size of /dev/shm (default 64m)
+    /// Size of /dev/shm (default 64m)
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     shm_size: Option<i64>,
-    /// Options of the storage driver
+    /// Storage driver options
     #[arg(long, value_name = "OPTION", hide = true, value_parser = lists::key_value)]
     storage_opt: Vec<(String, String)>,
 }

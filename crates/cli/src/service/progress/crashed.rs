@@ -1,46 +1,46 @@
-//! Why tasks do not come up: what became of the ones before them.
+//! Explains why tasks do not start, using the failures of their predecessors.
 
-use super::{Look, RUNNING, step};
+use super::{RUNNING, Snapshot, step};
 use api_types::task::Task;
 
-/// What Docker's daemon puts before reasons of its agents.
+/// The prefix that Docker's daemon adds to errors from its agents.
 const PREFIX: &str = "task: ";
 
-/// Why the task before this one in its slot ended, while this one is on its way.
-pub(super) fn before<'a>(look: &'a Look, task: &Task) -> Option<&'a str> {
+/// Returns why the previous task in this slot exited, if this task is not running yet.
+pub(super) fn before<'a>(snapshot: &'a Snapshot, task: &Task) -> Option<&'a str> {
     if step(&task.status.state).is_none_or(|step| step >= RUNNING) {
         return None;
     }
-    let mode = &look.service.spec.mode;
+    let mode = &snapshot.service.spec.mode;
     let is_global = mode.global.is_some() || mode.global_job.is_some();
-    let place = |task: &Task| (task.slot, is_global.then(|| task.node_id.clone()));
-    let older = look.tasks.iter().filter(|other| {
+    let slot_key = |task: &Task| (task.slot, is_global.then(|| task.node_id.clone()));
+    let older = snapshot.tasks.iter().filter(|other| {
         other.id != task.id
             && other.created_at <= task.created_at
             && other.job_iteration == task.job_iteration
-            && place(other) == place(task)
+            && slot_key(other) == slot_key(task)
     });
     reason(older.max_by_key(|other| other.created_at)?)
 }
 
-/// Why a task ended that should not have.
+/// Returns why a task exited unexpectedly.
 fn reason(task: &Task) -> Option<&str> {
     let err = task.status.err.as_str();
     match task.status.state.as_str() {
         "failed" | "rejected" if !err.is_empty() => Some(err.strip_prefix(PREFIX).unwrap_or(err)),
         "failed" | "rejected" => Some("failed"),
-        "complete" => Some("ended by itself, exit code 0"),
+        "complete" => Some("exited by itself with code 0"),
         _ => None,
     }
 }
 
-/// The newest of these reasons, for those who see no single tasks.
-pub(super) fn newest(look: &Look) -> Option<&str> {
-    let ended = look.tasks.iter().filter(|task| reason(task).is_some());
+/// Returns the most recent failure, for output that does not list individual tasks.
+pub(super) fn newest(snapshot: &Snapshot) -> Option<&str> {
+    let ended = snapshot.tasks.iter().filter(|task| reason(task).is_some());
     reason(ended.max_by_key(|task| task.created_at)?)
 }
 
-/// The words for a task on its way: the failure before it, and what it waits for or does.
+/// Describes a task that is starting: the previous failure, and its current state or wait.
 pub(super) fn words(why: &str, task: &Task) -> String {
     let now = match task.status.err.as_str() {
         "" => &task.status.state,

@@ -1,7 +1,7 @@
-//! Slots that stay empty: their last task ended, and its restart policy allows no other.
+//! Detects slots that stay empty because their last task exited and the restart policy allows no replacement.
 //!
-//! The orchestrator replaces a task in the same entry of the log in which it gives up the old one. So a slot without a
-//! task that is wanted gets none any more, unless something else changes.
+//! The orchestrator creates a replacement in the same log entry that shuts down the old task. A slot without a desired
+//! task therefore gets none, unless something else changes.
 
 use super::super::running::stopped;
 use crate::table::short_id;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A replica's slot, or the node of a global service's task.
 type Slot<'a> = (i64, &'a str);
 
-/// The last task of a slot that was given up. `tasks` are those to judge by, of which only the `current` ones follow the
-/// present spec.
+/// Returns the last task of an abandoned slot. `tasks` are all tasks to consider, of which only `current` have the
+/// current spec.
 pub(super) fn find<'a>(
     service: &Service,
     nodes: &[Node],
@@ -60,7 +60,7 @@ fn newest<'a>(
     newest
 }
 
-/// The last tasks of their slots that have ended and are left at that.
+/// Returns the last task of each slot, if it has exited and will not be replaced.
 pub(super) fn finished<'a>(service: &Service, tasks: &'a [Task]) -> Vec<&'a Task> {
     newest(service, tasks.iter())
         .into_values()
@@ -68,7 +68,7 @@ pub(super) fn finished<'a>(service: &Service, tasks: &'a [Task]) -> Vec<&'a Task
         .collect()
 }
 
-/// Why the wait ends.
+/// Returns the error message that ends the wait.
 pub(super) fn reason(service: &Service, task: &Task) -> String {
     let what = match task.status.state.as_str() {
         "rejected" => "was rejected",
@@ -94,7 +94,7 @@ fn name(service: &Service, task: &Task) -> String {
     format!("{}.{slot}.{}", service.spec.name, short_id(&task.id))
 }
 
-/// Docker's API counts the slots of jobs from 0, names of tasks count from 1.
+/// Docker's API numbers job slots from 0, but task names start at 1.
 fn first_slot_of_job(service: &Service) -> i64 {
     i64::from(service.spec.mode.replicated_job.is_some())
 }
@@ -115,14 +115,14 @@ pub(super) fn slot<'a>(service: &Service, task: &'a Task) -> Slot<'a> {
     }
 }
 
-/// An update tells by itself how it ends: what it lost may be more than it tolerates, or not.
+/// An update reports its own outcome, since it may tolerate the failed tasks.
 fn has_its_own_end(service: &Service) -> bool {
     let status = service.update_status.as_ref();
     let over = ["", "completed", "rollback_completed"];
     status.is_some_and(|status| !over.contains(&status.state.as_str()))
 }
 
-/// Tasks of a job's older runs say nothing of the present one.
+/// Tasks from earlier runs of a job are irrelevant to the current run.
 fn is_of_this_run(service: &Service, task: &Task) -> bool {
     let Some(job) = service.job_status.as_ref().filter(|_| is_job(service)) else {
         return true;
@@ -138,8 +138,8 @@ pub(super) fn is_wanted(task: &Task) -> bool {
     )
 }
 
-/// It ended by itself, is given up, and its restart policy is one that may leave it at that. Others are given up for
-/// another reason, such as a drained node, and get a successor when that is gone.
+/// Returns whether a task exited by itself, was shut down, and has a restart policy that may leave it unreplaced. Other
+/// tasks were shut down for another reason, such as a drain, and are replaced once that no longer applies.
 fn is_final(service: &Service, task: &Task) -> bool {
     let policy = task.spec.restart_policy.as_ref();
     let condition = policy.map_or("", |policy| policy.condition.as_str());
@@ -154,14 +154,14 @@ fn is_final(service: &Service, task: &Task) -> bool {
     left && task.desired_state == "shutdown"
 }
 
-/// There are more slots than replicas: those that do not run are the first to be removed.
+/// Returns whether there are more slots than replicas. Slots without a running task are removed first.
 fn is_about_to_shrink(service: &Service, slots: usize) -> bool {
     let replicated = service.spec.mode.replicated.as_ref();
     let replicas = replicated.map(|replicated| replicated.replicas.unwrap_or(1));
     replicas.is_some_and(|replicas| slots as u64 > replicas)
 }
 
-/// A paused, drained or lost node gets no task, whatever the restart policy says.
+/// A paused, drained or down node gets no task, regardless of the restart policy.
 fn takes_tasks(nodes: &[Node], id: &str) -> bool {
     nodes.iter().any(|node| {
         node.id == id

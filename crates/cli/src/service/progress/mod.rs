@@ -1,4 +1,4 @@
-//! Waits until a service is as its spec wants it, and shows how far it is.
+//! Waits until a service converges, and shows its progress.
 
 mod crashed;
 mod given_up;
@@ -9,9 +9,9 @@ mod several;
 pub(crate) use several::{has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
-use crate::board::Board;
 use crate::error::{Error, Result};
 use crate::program;
+use crate::progress_lines::ProgressLines;
 use crate::session::{Session, object};
 use crate::wait::poll;
 use api_types::Filters;
@@ -21,15 +21,15 @@ use api_types::task::Task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long tasks must stay up when the spec does not say it.
+/// How long tasks must stay up if the spec sets no monitor period.
 const DEFAULT_MONITOR: Duration = Duration::from_secs(5);
 
-/// How long a global service or job may be without tasks before we ask whether it will get any. The orchestrator needs some
-/// milliseconds to make them, and a few seconds when the leader changes.
+/// How long a global service or job may have no tasks before the client checks whether it will get any. The
+/// orchestrator creates them in milliseconds, or in a few seconds during a leader change.
 const NO_TASK_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The states of a task in the order in which it goes through them.
-const LADDER: &[&str] = &[
+/// The task states in the order in which a task advances through them.
+const STATE_ORDER: &[&str] = &[
     "new",
     "allocated",
     "pending",
@@ -47,32 +47,32 @@ const LADDER: &[&str] = &[
 const RUNNING: usize = 9;
 const COMPLETE: usize = 10;
 
-/// The step on the ladder, from 1; none for states that are not on it.
+/// Returns a state's position in that order, starting at 1, or `None` for other states.
 fn step(state: &str) -> Option<usize> {
-    LADDER
+    STATE_ORDER
         .iter()
         .position(|known| *known == state)
         .map(|index| index + 1)
 }
 
-/// Whether nothing runs any more in a state.
+/// Returns whether a state is terminal.
 pub(crate) fn ended(state: &str) -> bool {
     step(state).is_some_and(|step| step > RUNNING) || matches!(state, "remove" | "orphaned")
 }
 
-/// What is waited for.
+/// The target of a wait.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Wait {
     name: String,
     quiet: bool,
-    /// A rollback that the user asked for is no failure.
+    /// Whether the user requested the rollback, in which case it is not a failure.
     rollback: bool,
-    /// Tasks that are to be replaced: they do not count, however well they run.
+    /// The tasks that are being replaced, which do not count even while they run.
     leaving: BTreeSet<String>,
 }
 
 impl Wait {
-    /// A service that converges.
+    /// Waits for a service to converge.
     pub(super) fn new(name: &str, quiet: bool) -> Self {
         Wait {
             name: name.to_owned(),
@@ -81,21 +81,21 @@ impl Wait {
         }
     }
 
-    /// After a rollback.
+    /// Marks the wait as following a requested rollback.
     pub(super) fn of_rollback(mut self) -> Self {
         self.rollback = true;
         self
     }
 
-    /// After single tasks were sent away.
+    /// Marks these tasks as being replaced.
     pub(super) fn replacing(mut self, tasks: Vec<String>) -> Self {
         self.leaving = tasks.into_iter().collect();
         self
     }
 }
 
-/// One look at the cluster.
-struct Look {
+/// The state of the service and its tasks at one poll.
+struct Snapshot {
     service: Service,
     tasks: Vec<Task>,
     active: BTreeSet<String>,
@@ -103,14 +103,14 @@ struct Look {
     given_up: Option<Task>,
 }
 
-/// Waits until the service has converged, has stopped to try, or the user has enough of it.
+/// Waits until the service converges or stops trying, or the user interrupts.
 pub(super) async fn wait(session: &mut Session, wait: Wait) -> Result<()> {
     let mut watch = Watch::new(wait);
     let end = poll(session, async |session: &mut Session| {
-        let look = look(session, &watch.wait.name).await?;
-        let end = watch.judge(session, &look)?;
+        let snapshot = snapshot(session, &watch.wait.name).await?;
+        let end = watch.judge(session, &snapshot)?;
         if end.is_none() && watch.lacks_tasks() {
-            let why = nowhere::reason(session, &look.service).await?;
+            let why = nowhere::reason(session, &snapshot.service).await?;
             return Ok(why.map(failed));
         }
         Ok(end)
@@ -119,14 +119,14 @@ pub(super) async fn wait(session: &mut Session, wait: Wait) -> Result<()> {
         Some(end) => end,
         None => {
             if !watch.converged && !watch.wait.quiet {
-                goes_on(session, &watch.wait.name)?;
+                print_continuing(session, &watch.wait.name)?;
             }
             Err(Error::Detached)
         }
     }
 }
 
-fn goes_on(session: &mut Session, name: &str) -> Result<()> {
+fn print_continuing(session: &mut Session, name: &str) -> Result<()> {
     session
         .console
         .line("Operation continuing in background.")?;
@@ -136,7 +136,7 @@ fn goes_on(session: &mut Session, name: &str) -> Result<()> {
     ))
 }
 
-/// Waits until no task of a service runs any more.
+/// Waits until a service has no running tasks.
 pub(super) async fn wait_until_gone(
     session: &mut Session,
     id: &str,
@@ -146,7 +146,7 @@ pub(super) async fn wait_until_gone(
     let mut filters = Filters::new();
     filters.add("service", id);
     let filters = filters.to_json();
-    let mut board = Board::default();
+    let mut progress_lines = ProgressLines::default();
     let end = poll(session, async |session: &mut Session| {
         let tasks: Vec<Task> = session
             .client
@@ -158,7 +158,7 @@ pub(super) async fn wait_until_gone(
             .count();
         if !quiet {
             let text = format!("{left} tasks left");
-            board.set(&mut session.console, "stopping", &text)?;
+            progress_lines.set(&mut session.console, "stopping", &text)?;
         }
         Ok((left == 0).then_some(()))
     });
@@ -166,38 +166,38 @@ pub(super) async fn wait_until_gone(
         return Ok(());
     }
     if !quiet {
-        goes_on(session, name)?;
+        print_continuing(session, name)?;
     }
     Err(Error::Detached)
 }
 
 struct Watch {
     wait: Wait,
-    board: Board,
+    progress_lines: ProgressLines,
     converged: bool,
     converged_at: Option<Instant>,
     rollback: bool,
-    /// Why the update was rolled back, once it was.
+    /// Why the update was rolled back, if it was.
     rolled_back: Option<String>,
     /// Contiguous numbers for slots, in the order in which they were seen.
     slots: BTreeMap<i64, u64>,
-    /// Nodes that a global job had at the beginning; later ones are not waited for.
+    /// The nodes that a global job had at the start. Nodes that join later are not waited for.
     job_nodes: Option<BTreeSet<String>>,
     started: bool,
-    /// The task that the last look found to be given up.
+    /// The abandoned task that the previous poll found.
     given_up: Option<String>,
-    /// Since when there is no task at all, in a mode in which the nodes decide how many there are.
+    /// Since when a global service or job has had no tasks.
     no_task_since: Option<Instant>,
 }
 
-/// How a wait ended; none when it goes on.
+/// The result of a wait, or `None` while it continues.
 type End = Option<Result<()>>;
 
 impl Watch {
     fn new(wait: Wait) -> Self {
         Watch {
             wait,
-            board: Board::default(),
+            progress_lines: ProgressLines::default(),
             converged: false,
             converged_at: None,
             rollback: false,
@@ -210,15 +210,15 @@ impl Watch {
         }
     }
 
-    /// Whether it is time to ask why there are no tasks; asked again only after the same time.
+    /// Returns whether it is time to check why there are no tasks, and if so resets the timer.
     fn lacks_tasks(&mut self) -> bool {
         let due = |since: &mut Instant| since.elapsed() >= NO_TASK_PATIENCE;
         self.no_task_since.take_if(due).is_some()
     }
 
-    /// Decides what a look means.
-    fn judge(&mut self, session: &mut Session, look: &Look) -> Result<End> {
-        if stopped(&look.service).is_some() {
+    /// Evaluates one poll.
+    fn judge(&mut self, session: &mut Session, snapshot: &Snapshot) -> Result<End> {
+        if stopped(&snapshot.service).is_some() {
             let text = format!(
                 "nothing runs until '{} service start {}'",
                 program::name(),
@@ -227,39 +227,39 @@ impl Watch {
             self.show(session, "stopped", &text)?;
             return Ok(Some(Ok(())));
         }
-        // Single tasks that are replaced leave the status of the last update alone.
+        // Replacing individual tasks does not change the status of the last update.
         if self.wait.leaving.is_empty()
-            && let Some(status) = &look.service.update_status
+            && let Some(status) = &snapshot.service.update_status
             && let Some(end) = self.status(session, status)?
         {
             return Ok(Some(end));
         }
-        let monitor = monitor(&look.service);
+        let monitor = monitor(&snapshot.service);
         if self.converged && self.converged_at.is_some_and(|at| at.elapsed() >= monitor) {
             let text = format!("Service {} converged", self.wait.name);
             self.show(session, "verify", &text)?;
-            return Ok(Some(self.outcome(session, look)?));
+            return Ok(Some(self.outcome(session, snapshot)?));
         }
-        self.converged = self.update(session, look)?;
-        if self.converged && look.service.job_status.is_some() {
+        self.converged = self.update(session, snapshot)?;
+        if self.converged && snapshot.service.job_status.is_some() {
             self.show(session, "", "job complete")?;
             return Ok(Some(Ok(())));
         }
-        // The service and its tasks are read one after the other, so one look may see a change half done.
+        // The service and its tasks are read separately, so a single poll may see a partial change.
         let before = std::mem::replace(
             &mut self.given_up,
-            look.given_up.as_ref().map(|task| task.id.clone()),
+            snapshot.given_up.as_ref().map(|task| task.id.clone()),
         );
-        if let Some(task) = &look.given_up
+        if let Some(task) = &snapshot.given_up
             && before.as_ref() == Some(&task.id)
         {
-            return Ok(Some(failed(self.lost(&look.service, task))));
+            return Ok(Some(failed(self.lost(&snapshot.service, task))));
         }
-        self.remember(session, look, monitor)?;
+        self.remember(session, snapshot, monitor)?;
         Ok(None)
     }
 
-    /// What the status of the update says; an end when it says that it is over.
+    /// Evaluates the update status, and returns a result if the update is over.
     fn status(&mut self, session: &mut Session, status: &UpdateStatus) -> Result<End> {
         let message = &status.message;
         match status.state.as_str() {
@@ -290,12 +290,12 @@ impl Watch {
         Ok(None)
     }
 
-    /// Everything runs; but is it what was asked for?
-    fn outcome(&mut self, session: &mut Session, look: &Look) -> Result<Result<()>> {
+    /// Returns the result after convergence, which is a failure if the update was rolled back unrequested.
+    fn outcome(&mut self, session: &mut Session, snapshot: &Snapshot) -> Result<Result<()>> {
         let Some(why) = self.rolled_back.clone() else {
             return Ok(Ok(()));
         };
-        if let Some(status) = &look.service.update_status {
+        if let Some(status) = &snapshot.service.update_status {
             self.show(session, "rollback", &status.message.clone())?;
         }
         if self.wait.rollback {
@@ -307,7 +307,7 @@ impl Watch {
         )))
     }
 
-    /// Why a service does not become what was asked for, which may have been given up before.
+    /// Explains why the service cannot converge, including an earlier rollback.
     fn lost(&self, service: &Service, task: &Task) -> String {
         let why = given_up::reason(service, task);
         match self.rolled_back.as_ref().filter(|_| !self.wait.rollback) {
@@ -316,7 +316,12 @@ impl Watch {
         }
     }
 
-    fn remember(&mut self, session: &mut Session, look: &Look, monitor: Duration) -> Result<()> {
+    fn remember(
+        &mut self,
+        session: &mut Session,
+        snapshot: &Snapshot,
+        monitor: Duration,
+    ) -> Result<()> {
         if self.converged {
             let since = self.converged_at.get_or_insert_with(Instant::now).elapsed();
             if let Some(left) = monitor.checked_sub(since) {
@@ -325,7 +330,7 @@ impl Watch {
                 self.show(session, "verify", &text)?;
             }
         } else if self.converged_at.take().is_some() {
-            let text = match crashed::newest(look) {
+            let text = match crashed::newest(snapshot) {
                 Some(why) => format!("Detected task failure: {why}"),
                 None => "Detected task failure".to_owned(),
             };
@@ -338,7 +343,7 @@ impl Watch {
         if self.wait.quiet {
             Ok(())
         } else {
-            self.board.set(&mut session.console, id, text)
+            self.progress_lines.set(&mut session.console, id, text)
         }
     }
 }
@@ -347,7 +352,7 @@ fn failed(why: String) -> Result<()> {
     Err(Error::Failed(why))
 }
 
-/// How long tasks must stay up; no time when there are none.
+/// Returns how long tasks must stay up, which is zero if there are none.
 fn monitor(service: &Service) -> Duration {
     let mode = &service.spec.mode;
     if mode.replicated.as_ref().and_then(|mode| mode.replicas) == Some(0) {
@@ -362,7 +367,7 @@ fn monitor(service: &Service) -> Duration {
         })
 }
 
-async fn look(session: &Session, name: &str) -> Result<Look> {
+async fn snapshot(session: &Session, name: &str) -> Result<Snapshot> {
     let service: Service = session
         .client
         .get(
@@ -381,7 +386,7 @@ async fn look(session: &Session, name: &str) -> Result<Look> {
     let nodes: Vec<Node> = session.client.get("/nodes", &[]).await?;
     let mut given_up = given_up::find(&service, &nodes, &tasks, &tasks).cloned();
     if given_up.is_some() {
-        // A newer task of another spec may be in that slot. It is asked for only now, as that is rare.
+        // The slot may have a newer task with another spec. This is rare, so it is only queried now.
         let mut filters = Filters::new();
         filters.add("service", &service.id);
         let all: Vec<Task> = session
@@ -395,7 +400,7 @@ async fn look(session: &Session, name: &str) -> Result<Look> {
         .filter(|node| node.status.state != "down")
         .map(|node| node.id)
         .collect();
-    Ok(Look {
+    Ok(Snapshot {
         service,
         tasks,
         active,

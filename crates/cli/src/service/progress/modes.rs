@@ -1,8 +1,8 @@
-//! How far a service is, for each of its modes.
+//! The progress of a service in each mode.
 
-use super::{COMPLETE, Look, RUNNING, Watch, crashed, ended, step};
-use crate::board::bar;
+use super::{COMPLETE, RUNNING, Snapshot, Watch, crashed, ended, step};
 use crate::error::Result;
+use crate::progress_lines::bar;
 use crate::session::Session;
 use crate::table::{ellipsis, short_id};
 use api_types::service::ReplicatedJob;
@@ -13,43 +13,43 @@ use std::time::Instant;
 /// More tasks than this are only counted, not shown.
 const MAX_BARS: u64 = 20;
 const BAR_WIDTH: usize = 50;
-/// The longest name of a state that is shown, so that the bars stand in a line.
+/// The length of the longest state name shown, so that the bars line up.
 const STATE_WIDTH: usize = 9;
-/// Longer reasons are cut, so that they stay on a line.
+/// Longer reasons are truncated to fit on one line.
 const ERROR_WIDTH: usize = 75;
 
 impl Watch {
-    /// Shows what a look saw; whether all is as it should be.
-    pub(super) fn update(&mut self, session: &mut Session, look: &Look) -> Result<bool> {
-        let mode = &look.service.spec.mode;
+    /// Shows the result of a poll, and returns whether the service has converged.
+    pub(super) fn update(&mut self, session: &mut Session, snapshot: &Snapshot) -> Result<bool> {
+        let mode = &snapshot.service.spec.mode;
         if let Some(job) = &mode.replicated_job {
-            return self.update_replicated_job(session, look, job);
+            return self.update_replicated_job(session, snapshot, job);
         }
         if mode.global_job.is_some() {
-            return self.update_global_job(session, look);
+            return self.update_global_job(session, snapshot);
         }
         if mode.global.is_some() {
-            return self.update_global(session, look);
+            return self.update_global(session, snapshot);
         }
         let replicas = mode
             .replicated
             .as_ref()
             .and_then(|replicated| replicated.replicas)
             .unwrap_or(1);
-        self.update_replicated(session, look, replicas)
+        self.update_replicated(session, snapshot, replicas)
     }
 
-    /// The tasks that count: those that are to be replaced do not.
-    fn counted<'a>(&self, look: &'a Look) -> Vec<&'a Task> {
+    /// Returns the tasks that are not being replaced.
+    fn counted<'a>(&self, snapshot: &'a Snapshot) -> Vec<&'a Task> {
         let leaving = &self.wait.leaving;
         let staying = |task: &&Task| !leaving.contains(&task.id);
-        look.tasks.iter().filter(staying).collect()
+        snapshot.tasks.iter().filter(staying).collect()
     }
 
     fn update_replicated(
         &mut self,
         session: &mut Session,
-        look: &Look,
+        snapshot: &Snapshot,
         replicas: u64,
     ) -> Result<bool> {
         if !self.started {
@@ -58,23 +58,23 @@ impl Watch {
             self.empty_bars(session, replicas)?;
         }
         let on_living_node =
-            |task: &Task| task.node_id.is_empty() || look.active.contains(&task.node_id);
-        let tasks = favourites(&self.counted(look), |task| task.slot, on_living_node);
+            |task: &Task| task.node_id.is_empty() || snapshot.active.contains(&task.node_id);
+        let tasks = current_tasks(&self.counted(snapshot), |task| task.slot, on_living_node);
         let running = tasks.values().filter(|task| is_up(task)).count() as u64;
         for (slot, task) in &tasks {
             let next = self.slots.len() as u64 + 1;
             let number = *self.slots.entry(*slot).or_insert(next);
             if number <= replicas && replicas <= MAX_BARS {
                 let id = format!("{number}/{replicas}");
-                self.task(session, look, &id, task, RUNNING)?;
+                self.task(session, snapshot, &id, task, RUNNING)?;
             }
         }
-        self.uncounted_failure(session, look, replicas, running)?;
+        self.uncounted_failure(session, snapshot, replicas, running)?;
         self.overall(session, running, replicas)?;
         Ok(running == replicas)
     }
 
-    /// Places for the tasks, so that they stand in their order.
+    /// Adds placeholder lines, so that the tasks appear in order.
     fn empty_bars(&mut self, session: &mut Session, count: u64) -> Result<()> {
         for slot in 1..=if count <= MAX_BARS { count } else { 0 } {
             self.show(session, &format!("{slot}/{count}"), " ")?;
@@ -82,8 +82,12 @@ impl Watch {
         Ok(())
     }
 
-    fn update_global(&mut self, session: &mut Session, look: &Look) -> Result<bool> {
-        let tasks = favourites(&self.counted(look), |task| task.node_id.clone(), |_| true);
+    fn update_global(&mut self, session: &mut Session, snapshot: &Snapshot) -> Result<bool> {
+        let tasks = current_tasks(
+            &self.counted(snapshot),
+            |task| task.node_id.clone(),
+            |_| true,
+        );
         if tasks.is_empty() && !self.started {
             self.no_task_since.get_or_insert_with(Instant::now);
             self.show(session, "overall progress", "waiting for new tasks")?;
@@ -97,14 +101,14 @@ impl Watch {
         }
         let running = tasks
             .values()
-            .filter(|task| is_up(task) && look.active.contains(&task.node_id))
+            .filter(|task| is_up(task) && snapshot.active.contains(&task.node_id))
             .count() as u64;
         for (node, task) in tasks.iter().filter(|_| count <= MAX_BARS) {
-            if look.active.contains(node) {
-                self.task(session, look, &short_id(node), task, RUNNING)?;
+            if snapshot.active.contains(node) {
+                self.task(session, snapshot, &short_id(node), task, RUNNING)?;
             }
         }
-        self.uncounted_failure(session, look, count, running)?;
+        self.uncounted_failure(session, snapshot, count, running)?;
         self.overall(session, running, count)?;
         Ok(running == count)
     }
@@ -112,12 +116,12 @@ impl Watch {
     fn update_replicated_job(
         &mut self,
         session: &mut Session,
-        look: &Look,
+        snapshot: &Snapshot,
         job: &ReplicatedJob,
     ) -> Result<bool> {
         let total = job.total_completions.or(job.max_concurrent).unwrap_or(1);
         let concurrent = job.max_concurrent.unwrap_or(total);
-        let tasks = favourites_of_job(look, |task| task.slot);
+        let tasks = current_job_tasks(snapshot, |task| task.slot);
         // Docker's daemon counts the slots of jobs from 0.
         let first = tasks.keys().next().copied().unwrap_or(1).min(1);
         let complete = tasks.values().filter(|task| is_complete(task)).count() as u64;
@@ -133,7 +137,7 @@ impl Watch {
         }
         for (slot, task) in tasks.iter().filter(|_| total <= MAX_BARS) {
             let id = format!("{}/{total}", slot - first + 1);
-            self.task(session, look, &id, task, COMPLETE)?;
+            self.task(session, snapshot, &id, task, COMPLETE)?;
         }
         self.job(session, complete, total)?;
         let wanted = total.saturating_sub(complete).min(concurrent);
@@ -141,9 +145,9 @@ impl Watch {
         Ok(complete >= total)
     }
 
-    fn update_global_job(&mut self, session: &mut Session, look: &Look) -> Result<bool> {
-        let mut tasks = favourites_of_job(look, |task| task.node_id.clone());
-        if self.job_nodes.is_none() && tasks.is_empty() && !look.active.is_empty() {
+    fn update_global_job(&mut self, session: &mut Session, snapshot: &Snapshot) -> Result<bool> {
+        let mut tasks = current_job_tasks(snapshot, |task| task.node_id.clone());
+        if self.job_nodes.is_none() && tasks.is_empty() && !snapshot.active.is_empty() {
             self.no_task_since.get_or_insert_with(Instant::now);
             self.show(session, "job progress", "waiting for tasks")?;
             return Ok(false);
@@ -160,7 +164,7 @@ impl Watch {
             self.job(session, 0, total)?;
         }
         for (node, task) in tasks.iter().filter(|_| total <= MAX_BARS) {
-            self.task(session, look, &short_id(node), task, COMPLETE)?;
+            self.task(session, snapshot, &short_id(node), task, COMPLETE)?;
         }
         self.job(session, complete, total)?;
         Ok(complete >= total)
@@ -192,15 +196,15 @@ impl Watch {
         self.show(session, "overall progress", &text)
     }
 
-    /// Why tasks fail that are too many to be shown one by one.
+    /// Shows the last failure if there are too many tasks to list individually.
     fn uncounted_failure(
         &mut self,
         session: &mut Session,
-        look: &Look,
+        snapshot: &Snapshot,
         count: u64,
         running: u64,
     ) -> Result<()> {
-        match crashed::newest(look) {
+        match crashed::newest(snapshot) {
             Some(why) if count > MAX_BARS && running < count => {
                 self.show(session, "last failure", &ellipsis(why, ERROR_WIDTH))
             }
@@ -208,16 +212,16 @@ impl Watch {
         }
     }
 
-    /// A task's line: what is wrong with it, or how far it is on the way to its last step.
+    /// Shows a task's line: its error, or its progress towards the state `last`.
     fn task(
         &mut self,
         session: &mut Session,
-        look: &Look,
+        snapshot: &Snapshot,
         id: &str,
         task: &Task,
         last: usize,
     ) -> Result<()> {
-        if let Some(why) = crashed::before(look, task) {
+        if let Some(why) = crashed::before(snapshot, task) {
             let text = ellipsis(&crashed::words(why, task), ERROR_WIDTH);
             return self.show(session, id, &text);
         }
@@ -247,8 +251,9 @@ fn is_complete(task: &Task) -> bool {
     step(&task.status.state) == Some(COMPLETE)
 }
 
-/// One task for each key: the one that shall live longest, and of those the one that is least far, as a start-first update has two.
-pub(super) fn favourites<'a, K: Ord>(
+/// Picks one task per key, since a start-first update has two: the one with the lowest desired state, then the least
+/// advanced.
+pub(super) fn current_tasks<'a, K: Ord>(
     tasks: &[&'a Task],
     key: impl Fn(&Task) -> K,
     counts: impl Fn(&Task) -> bool,
@@ -272,16 +277,16 @@ pub(super) fn favourites<'a, K: Ord>(
         .collect()
 }
 
-/// One task of the job's present run for each key: the one that is least far, for a failed one has a successor.
-fn favourites_of_job<K: Ord>(look: &Look, key: impl Fn(&Task) -> K) -> BTreeMap<K, &Task> {
+/// Picks one task of the job's current run per key: the least advanced, since a failed task has a successor.
+fn current_job_tasks<K: Ord>(snapshot: &Snapshot, key: impl Fn(&Task) -> K) -> BTreeMap<K, &Task> {
     let iteration = |version: &api_types::Version| version.index;
-    let present = look
+    let present = snapshot
         .service
         .job_status
         .as_ref()
         .map(|status| iteration(&status.job_iteration));
     let mut chosen: BTreeMap<K, &Task> = BTreeMap::new();
-    for task in look
+    for task in snapshot
         .tasks
         .iter()
         .filter(|task| task.job_iteration.as_ref().map(iteration) == present)

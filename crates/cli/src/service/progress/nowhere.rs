@@ -1,8 +1,8 @@
-//! Global services and jobs that get no task, since no node is one for them.
+//! Detects global services and jobs that get no task because no node is eligible.
 //!
-//! Docker's client waits for ever here. A service for nodes that come later is a thing that operators want, and so the
-//! service is kept. But far more often it is a typing error in a constraint, and whoever waits wants to know that
-//! nothing runs: a script that goes on as if all was well would be the worst end. `--detach` is for the others.
+//! Docker's client waits forever here. Operators may want a service for nodes that join later, so the service is kept.
+//! But far more often a constraint has a typo, and a script must not continue as if the service were running, so the
+//! wait fails. Use `--detach` if this is intended.
 
 use crate::error::{Error, Result};
 use crate::plan::{DRY_RUN, OUR_PLATFORM};
@@ -14,16 +14,16 @@ use api_types::system::VersionInfo;
 
 use super::super::update;
 
-/// Why no node will get a task of the service; none when there are some to come.
+/// Explains why no node will get a task, or returns `None` if tasks are expected.
 pub(super) async fn reason(session: &Session, service: &Service) -> Result<Option<String>> {
-    // Docker's daemon has no dry run: it would take the question for an update.
+    // Docker's daemon has no dry run, and would treat the request as a real update.
     let version: VersionInfo = session.client.get("/version", &[]).await?;
     if version.platform.name != OUR_PLATFORM {
         return Ok(None);
     }
     let answer = update::post(session, service, &[("registryAuthFrom", "spec"), DRY_RUN]).await;
     let answer = match answer {
-        // Somebody has just changed the service; the next look sees that.
+        // The service has just been changed, which the next poll will see.
         Err(Error::Api { status, .. }) if status < 500 => return Ok(None),
         answer => answer?,
     };
@@ -38,7 +38,7 @@ pub(super) async fn reason(session: &Session, service: &Service) -> Result<Optio
     Ok(Some(words(service, &nodes)))
 }
 
-/// Whether the plan gives the service any task at all, be it one that waits for room.
+/// Returns whether the plan has any task for the service, even one that waits for resources.
 fn has_tasks(plan: &Plan, name: &str) -> bool {
     let starts = plan.start.iter().any(|task| task.service_name == name);
     let replaces = plan.replace.iter().any(|one| one.old.service_name == name);
@@ -65,14 +65,14 @@ fn words(service: &Service, nodes: &[Node]) -> String {
         .map(|(count, why)| format!("{why}: {count}"))
         .collect();
     format!(
-        "no node runs a task of {name} (nodes {}). The service is kept, and runs on each node that suits it later; \
+        "no node runs a task of {name} (nodes {}). The service is kept, and will run on any node that becomes eligible; \
          use --detach to create it before its nodes",
         counts.join(", "),
         name = service.spec.name,
     )
 }
 
-/// What a node that could take tasks does not meet.
+/// Describes the requirements that the available nodes do not meet.
 fn unsuitable(service: &Service) -> String {
     let placement = service.spec.task_template.placement.clone();
     let placement = placement.unwrap_or_default();
@@ -89,7 +89,7 @@ fn unsuitable(service: &Service) -> String {
         (false, false) => {
             format!("not satisfying {constraints} or not of the image's platforms {platforms}")
         }
-        (true, true) => "that do not suit it".to_owned(),
+        (true, true) => "that are not eligible".to_owned(),
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn platforms_are_named() {
         let mut service = Service::default();
-        assert_eq!(unsuitable(&service), "that do not suit it");
+        assert_eq!(unsuitable(&service), "that are not eligible");
         service.spec.task_template.placement = Some(Placement {
             platforms: vec![Platform {
                 os: "linux".into(),

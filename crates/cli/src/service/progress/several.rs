@@ -1,29 +1,29 @@
-//! Waits for the services of a stack, all at the same time, with a line for each.
+//! Waits for all services of a stack concurrently, with a progress line for each.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api_types::task::Task;
 
-use super::{Look, Wait, Watch, crashed, given_up, look, nowhere};
-use crate::board::Board;
+use super::{Snapshot, Wait, Watch, crashed, given_up, nowhere, snapshot};
 use crate::error::{Error, Result};
+use crate::progress_lines::ProgressLines;
 use crate::session::Session;
 use crate::wait::poll;
 
-/// Failures in one slot after which a service is taken not to come up. They count from when the last other service came
-/// up, since many programs just end until their database is there.
-const MOST_FAILURES: usize = 5;
-/// How long a task may find no node: one that is replaced frees its room within its usual grace period of 10 s.
+/// The number of failures in one slot after which a service counts as stuck. The count restarts whenever another
+/// service comes up, since many applications exit until their database is available.
+const MAX_FAILURES: usize = 5;
+/// How long a task may find no node. A task that is replaced frees its resources within the usual grace period of 10 s.
 const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
-/// How long a service may say that what it waits for has failed: the leader may not yet have seen that mended.
+/// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
 
 enum State {
-    OnItsWay(String),
-    /// It waits for another service.
+    InProgress(String),
+    /// The service is waiting for a dependency.
     Held(String),
-    /// Only another service's start could help it.
+    /// The service can only recover if another service starts.
     Stuck(String),
     Done(&'static str),
 }
@@ -31,9 +31,9 @@ enum State {
 struct Member {
     watch: Watch,
     is_written: bool,
-    /// At the first look it was on its way back, or back, to what is asked for now.
+    /// Whether, at the first poll, the service was rolling back or had rolled back to the spec that is now requested.
     was_rolled_back: Option<bool>,
-    /// The tasks whose end was seen; none before the first look.
+    /// The tasks that were seen to exit, or `None` before the first poll.
     ended: Option<BTreeSet<String>>,
     /// The slot of each failure.
     failures: Vec<(i64, String)>,
@@ -41,33 +41,35 @@ struct Member {
     paused_since: Option<Instant>,
 }
 
-/// Whether a service has a slot whose task has ended and gets no successor.
+/// Returns whether a service has a slot whose task has exited and will not be replaced.
 pub(crate) async fn has_given_up(session: &Session, name: &str) -> Result<bool> {
-    Ok(look(session, name).await?.given_up.is_some())
+    Ok(snapshot(session, name).await?.given_up.is_some())
 }
 
-/// Whether a service that is no job has done its work all the same.
+/// Returns whether a service that is not a job has nevertheless completed.
 pub(crate) async fn has_completed(session: &Session, name: &str) -> Result<bool> {
-    Ok(is_complete(&look(session, name).await?).unwrap_or(false))
+    Ok(is_complete(&snapshot(session, name).await?).unwrap_or(false))
 }
 
-/// Whether it is a one-shot that has no more tasks to start. It fails where some have ended well and others not.
-fn is_complete(look: &Look) -> Result<bool> {
-    let finished = given_up::finished(&look.service, &look.tasks);
+/// Returns whether the service is a one-shot with no more tasks to start. Fails if some tasks succeeded and others did
+/// not.
+fn is_complete(snapshot: &Snapshot) -> Result<bool> {
+    let finished = given_up::finished(&snapshot.service, &snapshot.tasks);
     if !finished.iter().any(|it| it.status.state == "complete") {
         return Ok(false);
     }
     if let Some(task) = finished.iter().find(|it| it.status.state != "complete") {
-        return Err(Error::Failed(given_up::reason(&look.service, task)));
+        return Err(Error::Failed(given_up::reason(&snapshot.service, task)));
     }
-    let wanted = || look.tasks.iter().filter(|it| given_up::is_wanted(it));
-    let replicated = look.service.spec.mode.replicated.as_ref();
+    let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
+    let replicated = snapshot.service.spec.mode.replicated.as_ref();
     let replicas = replicated.and_then(|it| it.replicas).unwrap_or(0);
     Ok((finished.len() + wanted().count()) as u64 >= replicas
         && wanted().all(|it| it.status.state == "running"))
 }
 
-/// Waits until each service runs or has completed, or one will not. Each name comes with whether it was just written.
+/// Waits until every service is running or has completed, or one fails. Each name is paired with whether the service
+/// was just created or updated.
 pub(crate) async fn wait_for_all(
     session: &mut Session,
     services: impl Iterator<Item = (&str, bool)>,
@@ -83,21 +85,21 @@ pub(crate) async fn wait_for_all(
         paused_since: None,
     };
     let mut open: Vec<Member> = services.map(member).collect();
-    let mut board = Board::default();
+    let mut progress_lines = ProgressLines::default();
     let end = poll(session, async |session: &mut Session| {
-        let (mut stuck, mut has_hope, mut at) = (Vec::new(), false, 0);
+        let (mut stuck, mut can_progress, mut at) = (Vec::new(), false, 0);
         while let Some(member) = open.get_mut(at) {
             let name = member.watch.wait.name.clone();
             let state = member.state(session).await.map_err(|err| match err {
                 Error::Failed(why) => Error::Failed(format!("{name}: {why}")),
                 other => other,
             })?;
-            has_hope |= matches!(state, State::OnItsWay(_) | State::Done(_));
+            can_progress |= matches!(state, State::InProgress(_) | State::Done(_));
             if let State::Stuck(why) = &state {
                 stuck.push(format!("{name}: {why}"));
             }
             let text = match &state {
-                State::OnItsWay(text) | State::Held(text) | State::Stuck(text) => {
+                State::InProgress(text) | State::Held(text) | State::Stuck(text) => {
                     at += 1;
                     text.as_str()
                 }
@@ -108,12 +110,12 @@ pub(crate) async fn wait_for_all(
                 }
             };
             if !quiet {
-                board.set(&mut session.console, &name, text)?;
+                progress_lines.set(&mut session.console, &name, text)?;
             }
         }
-        if !has_hope && !stuck.is_empty() {
+        if !can_progress && !stuck.is_empty() {
             return Err(Error::Failed(format!(
-                "{}\nThe cluster goes on trying.",
+                "{}\nThe swarm keeps retrying.",
                 stuck.join("\n")
             )));
         }
@@ -128,7 +130,7 @@ pub(crate) async fn wait_for_all(
     Ok(())
 }
 
-/// Whether something has been so for that long.
+/// Returns whether a condition has held for at least `patience`.
 fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
     *since = is_so.then(|| since.unwrap_or_else(Instant::now));
     since.is_some_and(|it| it.elapsed() >= patience)
@@ -136,9 +138,9 @@ fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
 
 impl Member {
     async fn state(&mut self, session: &mut Session) -> Result<State> {
-        let mut look = look(session, &self.watch.wait.name).await?;
-        // How an earlier update ended says nothing of today.
-        if let Some(status) = look
+        let mut snapshot = snapshot(session, &self.watch.wait.name).await?;
+        // The outcome of an earlier update is irrelevant to this deploy.
+        if let Some(status) = snapshot
             .service
             .update_status
             .as_mut()
@@ -150,12 +152,12 @@ impl Member {
             match (status.state.as_str(), is_earlier) {
                 ("rollback_started", true) => "updating".clone_into(&mut status.state),
                 ("completed", _) | ("rollback_completed", true) => {
-                    look.service.update_status = None
+                    snapshot.service.update_status = None
                 }
                 _ => {}
             }
         }
-        let status = look.service.update_status.clone().unwrap_or_default();
+        let status = snapshot.service.update_status.clone().unwrap_or_default();
         let is_held = status.message.starts_with("waits for ");
         if lasts(
             &mut self.paused_since,
@@ -167,52 +169,54 @@ impl Member {
         if is_held {
             return Ok(State::Held(status.message));
         }
-        if is_complete(&look)? {
+        if is_complete(&snapshot)? {
             return Ok(State::Done("completed"));
         }
-        // Its other tasks are still on their way.
-        look.given_up.take_if(|it| it.status.state == "complete");
-        let end = self.watch.judge(session, &look)?.transpose()?;
+        // The service's other tasks are still in progress.
+        snapshot
+            .given_up
+            .take_if(|it| it.status.state == "complete");
+        let end = self.watch.judge(session, &snapshot)?.transpose()?;
         if end.is_some()
             || (self.watch.converged
                 && !self.is_written
                 && status.state.is_empty()
-                && crashed::newest(&look).is_none())
+                && crashed::newest(&snapshot).is_none())
         {
-            return Ok(State::Done(if look.service.job_status.is_some() {
+            return Ok(State::Done(if snapshot.service.job_status.is_some() {
                 "completed"
             } else {
                 "converged"
             }));
         }
         if self.watch.lacks_tasks()
-            && let Some(why) = nowhere::reason(session, &look.service).await?
+            && let Some(why) = nowhere::reason(session, &snapshot.service).await?
         {
             return Err(Error::Failed(why));
         }
-        Ok(self.progress(&look))
+        Ok(self.progress(&snapshot))
     }
 
-    fn progress(&mut self, look: &Look) -> State {
-        let is_job = look.service.job_status.is_some();
+    fn progress(&mut self, snapshot: &Snapshot) -> State {
+        let is_job = snapshot.service.job_status.is_some();
         let has_failed = |task: &&Task| {
             matches!(
                 (task.status.state.as_str(), is_job),
                 ("failed" | "rejected", _) | ("complete", false)
             )
         };
-        let failed = || look.tasks.iter().filter(has_failed);
+        let failed = || snapshot.tasks.iter().filter(has_failed);
         let seen = self
             .ended
             .get_or_insert_with(|| failed().map(|it| it.id.clone()).collect());
         for task in failed().filter(|it| seen.insert(it.id.clone())) {
-            let (slot, node) = given_up::slot(&look.service, task);
+            let (slot, node) = given_up::slot(&snapshot.service, task);
             self.failures.push((slot, node.to_owned()));
         }
         if self.watch.converged {
-            return State::OnItsWay("verifying that tasks are stable".to_owned());
+            return State::InProgress("verifying that tasks are stable".to_owned());
         }
-        let wanted = || look.tasks.iter().filter(|it| given_up::is_wanted(it));
+        let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
         let unplaced = wanted()
             .map(|it| &it.status.err)
             .find(|it| it.starts_with("no suitable node"));
@@ -225,9 +229,9 @@ impl Member {
         let keeps_failing = self
             .failures
             .chunk_by(|a, b| a == b)
-            .any(|it| it.len() >= MOST_FAILURES);
+            .any(|it| it.len() >= MAX_FAILURES);
         let running = wanted().filter(|it| it.status.state == "running").count();
-        let replicas = look
+        let replicas = snapshot
             .service
             .spec
             .mode
@@ -240,15 +244,15 @@ impl Member {
         );
         match (
             unplaced,
-            crashed::newest(look).filter(|_| !self.failures.is_empty()),
+            crashed::newest(snapshot).filter(|_| !self.failures.is_empty()),
         ) {
             (Some(why), _) if is_overdue => State::Stuck(why.clone()),
             (_, Some(why)) if keeps_failing => {
-                State::Stuck(format!("its tasks end again and again: {why}"))
+                State::Stuck(format!("its tasks keep exiting: {why}"))
             }
-            (Some(why), _) => State::OnItsWay(format!("{count}: {why}")),
-            (_, Some(why)) => State::OnItsWay(format!("{count}: {why}")),
-            (None, None) => State::OnItsWay(count),
+            (Some(why), _) => State::InProgress(format!("{count}: {why}")),
+            (_, Some(why)) => State::InProgress(format!("{count}: {why}")),
+            (None, None) => State::InProgress(count),
         }
     }
 }

@@ -1,8 +1,8 @@
-use super::modes::favourites;
+use super::modes::current_tasks;
 use super::*;
-use crate::board::tests::Shared;
 use crate::client::{Client, Host};
 use crate::console::Console;
+use crate::progress_lines::tests::Shared;
 use api_types::service::{
     GlobalService, ReplicatedService, ServiceMode, UpdateConfig, UpdateStatus,
 };
@@ -23,7 +23,7 @@ fn task(slot: i64, desired: &str, state: &str, err: &str) -> Task {
     }
 }
 
-fn seen(replicas: u64, tasks: Vec<Task>, update: Option<(&str, &str)>) -> Look {
+fn seen(replicas: u64, tasks: Vec<Task>, update: Option<(&str, &str)>) -> Snapshot {
     let mut service = Service::default();
     service.spec.mode.replicated = Some(ReplicatedService {
         replicas: Some(replicas),
@@ -37,7 +37,7 @@ fn seen(replicas: u64, tasks: Vec<Task>, update: Option<(&str, &str)>) -> Look {
         message: message.into(),
         ..UpdateStatus::default()
     });
-    Look {
+    Snapshot {
         service,
         tasks,
         active: ["n1".to_owned()].into(),
@@ -53,13 +53,13 @@ fn session(out: &Shared) -> Session {
     }
 }
 
-fn play(looks: &[Look]) -> (String, Option<Result<()>>) {
+fn play(snapshots: &[Snapshot]) -> (String, Option<Result<()>>) {
     let out = Shared::default();
     let mut session = session(&out);
     let mut watch = Watch::new(Wait::new("web", false));
     let mut end = None;
-    for look in looks {
-        end = watch.judge(&mut session, look).unwrap();
+    for snapshot in snapshots {
+        end = watch.judge(&mut session, snapshot).unwrap();
     }
     (out.text(), end)
 }
@@ -75,12 +75,12 @@ fn until_it_stays_up() {
     ]);
     assert!(matches!(end, Some(Ok(()))), "{text}");
     // Whether there is still something to wait for depends on the clock.
-    let told: Vec<&str> = text
+    let printed: Vec<&str> = text
         .lines()
         .filter(|line| !line.contains("Waiting"))
         .collect();
     assert_eq!(
-        told,
+        printed,
         [
             "overall progress: 0 out of 1 tasks",
             "1/1: preparing",
@@ -93,12 +93,12 @@ fn until_it_stays_up() {
 
 #[test]
 fn without_tasks_there_is_nothing_to_verify() {
-    let look = || {
-        let mut look = seen(0, vec![], None);
-        look.service.spec.update_config = None;
-        look
+    let snapshot = || {
+        let mut snapshot = seen(0, vec![], None);
+        snapshot.service.spec.update_config = None;
+        snapshot
     };
-    let (text, end) = play(&[look(), look()]);
+    let (text, end) = play(&[snapshot(), snapshot()]);
     assert!(matches!(end, Some(Ok(()))), "{text}");
     assert!(!text.contains("Waiting"), "{text}");
 }
@@ -189,7 +189,7 @@ fn of_two_tasks_in_a_slot_the_new_one_counts() {
         task(2, "remove", "running", ""),
     ];
     let all: Vec<&Task> = tasks.iter().collect();
-    let chosen = favourites(&all, |task| task.slot, |_| true);
+    let chosen = current_tasks(&all, |task| task.slot, |_| true);
     assert_eq!(chosen.len(), 1);
     assert_eq!(chosen[&1].status.state, "starting");
     let (_, end) = play(&[seen(1, tasks.to_vec(), None)]);
@@ -215,14 +215,14 @@ fn an_update_that_was_done_before_we_looked() {
     ));
 }
 
-fn job_look(mode: api_types::service::ServiceMode, tasks: Vec<Task>) -> Look {
-    let mut look = seen(1, tasks, None);
-    look.service.spec.mode = mode;
-    look.service.job_status = Some(Default::default());
-    for task in &mut look.tasks {
+fn job_look(mode: api_types::service::ServiceMode, tasks: Vec<Task>) -> Snapshot {
+    let mut snapshot = seen(1, tasks, None);
+    snapshot.service.spec.mode = mode;
+    snapshot.service.job_status = Some(Default::default());
+    for task in &mut snapshot.tasks {
         task.job_iteration = Some(Default::default());
     }
-    look
+    snapshot
 }
 
 fn replicated_job(total: u64, concurrent: u64) -> api_types::service::ServiceMode {
@@ -238,18 +238,18 @@ fn replicated_job(total: u64, concurrent: u64) -> api_types::service::ServiceMod
 
 #[test]
 fn a_job_ends_when_all_its_tasks_did() {
-    // Wherever the counting of slots begins.
+    // The slot numbers may start at 0 or 1.
     for first in [0, 1] {
-        let look = |tasks| job_look(replicated_job(2, 1), tasks);
+        let snapshot = |tasks| job_look(replicated_job(2, 1), tasks);
         let (text, end) = play(&[
-            look(vec![]),
-            look(vec![task(first, "complete", "running", "")]),
-            look(vec![
+            snapshot(vec![]),
+            snapshot(vec![task(first, "complete", "running", "")]),
+            snapshot(vec![
                 task(first, "complete", "complete", ""),
                 task(first + 1, "complete", "failed", "task: non-zero exit (1)"),
                 task(first + 1, "complete", "preparing", ""),
             ]),
-            look(vec![
+            snapshot(vec![
                 task(first, "complete", "complete", ""),
                 task(first + 1, "complete", "complete", ""),
             ]),
@@ -274,21 +274,21 @@ fn a_job_ends_when_all_its_tasks_did() {
 }
 
 #[test]
-fn a_slot_that_is_given_up_ends_the_wait_at_the_second_look() {
+fn an_abandoned_slot_ends_the_wait_at_the_second_poll() {
     let last = |id: &str| Task {
         id: id.into(),
         ..task(1, "shutdown", "failed", "task: non-zero exit (1)")
     };
-    let look = |id: &str| Look {
+    let snapshot = |id: &str| Snapshot {
         given_up: Some(last(id)),
         ..seen(1, vec![last(id)], None)
     };
     let other = || seen(1, vec![task(1, "running", "starting", "")], None);
-    let end = |looks: &[Look]| play(looks).1;
-    assert!(end(&[look("a")]).is_none());
-    assert!(end(&[look("a"), look("b")]).is_none());
-    assert!(end(&[look("a"), other(), look("a")]).is_none());
-    let why = end(&[look("a"), look("a")]).unwrap().unwrap_err();
+    let end = |snapshots: &[Snapshot]| play(snapshots).1;
+    assert!(end(&[snapshot("a")]).is_none());
+    assert!(end(&[snapshot("a"), snapshot("b")]).is_none());
+    assert!(end(&[snapshot("a"), other(), snapshot("a")]).is_none());
+    let why = end(&[snapshot("a"), snapshot("a")]).unwrap().unwrap_err();
     assert!(
         why.to_string().ends_with(
             "a failed and will not be started again (restart policy): task: non-zero exit (1)"
@@ -303,14 +303,14 @@ fn a_slot_that_is_given_up_after_a_rollback_ends_the_wait() {
         id: "a".into(),
         ..task(1, "shutdown", "failed", "")
     };
-    let look = |state: &str| Look {
+    let snapshot = |state: &str| Snapshot {
         given_up: (state == "rollback_completed").then(last),
         ..seen(1, vec![last()], Some((state, "because of b")))
     };
     let (_, end) = play(&[
-        look("rollback_started"),
-        look("rollback_completed"),
-        look("rollback_completed"),
+        snapshot("rollback_started"),
+        snapshot("rollback_completed"),
+        snapshot("rollback_completed"),
     ]);
     let why = end.unwrap().unwrap_err().to_string();
     assert!(
@@ -353,23 +353,23 @@ fn a_global_job_waits_for_the_nodes_of_its_beginning() {
 
 #[test]
 fn a_global_service_is_shown_node_by_node() {
-    let mut look = seen(1, vec![], None);
-    look.service.spec.mode = api_types::service::ServiceMode {
+    let mut snapshot = seen(1, vec![], None);
+    snapshot.service.spec.mode = api_types::service::ServiceMode {
         global: Some(Default::default()),
         ..Default::default()
     };
-    let empty = || Look {
-        service: look.service.clone(),
+    let empty = || Snapshot {
+        service: snapshot.service.clone(),
         tasks: vec![],
-        active: look.active.clone(),
+        active: snapshot.active.clone(),
         given_up: None,
     };
-    let with = |state: &str| Look {
+    let with = |state: &str| Snapshot {
         tasks: vec![task(0, "running", state, "")],
         ..empty()
     };
     let (text, _) = play(&[empty(), with("preparing"), with("running")]);
-    let told: Vec<&str> = text
+    let printed: Vec<&str> = text
         .lines()
         .filter(|line| !line.contains("Waiting"))
         .collect();
@@ -380,7 +380,7 @@ fn a_global_service_is_shown_node_by_node() {
         "n1: running",
         "overall progress: 1 out of 1 tasks",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(printed, expected);
 }
 
 #[test]
@@ -394,7 +394,7 @@ fn many_tasks_are_only_counted() {
         seen(21, tasks("starting"), None),
         seen(21, tasks("running"), None),
     ]);
-    let told: Vec<&str> = text
+    let printed: Vec<&str> = text
         .lines()
         .filter(|line| !line.contains("Waiting"))
         .collect();
@@ -402,7 +402,7 @@ fn many_tasks_are_only_counted() {
         "overall progress: 0 out of 21 tasks",
         "overall progress: 21 out of 21 tasks",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(printed, expected);
 }
 
 #[test]
@@ -418,20 +418,34 @@ fn tasks_that_are_replaced_do_not_count() {
         id: id.into(),
         ..task(1, "running", "running", "")
     };
-    // The paused update of long ago is none of our business.
-    let look = |id: &str| seen(1, vec![named(id)], Some(("paused", "long ago")));
-    assert!(watch.judge(&mut session, &look("old")).unwrap().is_none());
+    // An update that paused long ago is irrelevant.
+    let snapshot = |id: &str| seen(1, vec![named(id)], Some(("paused", "long ago")));
+    assert!(
+        watch
+            .judge(&mut session, &snapshot("old"))
+            .unwrap()
+            .is_none()
+    );
     assert!(!watch.converged);
-    assert!(watch.judge(&mut session, &look("new")).unwrap().is_none());
+    assert!(
+        watch
+            .judge(&mut session, &snapshot("new"))
+            .unwrap()
+            .is_none()
+    );
     assert!(watch.converged);
 }
 
 #[test]
 fn a_stopped_service_is_not_waited_for() {
-    let mut look = seen(0, vec![], None);
-    look.service.spec.starling.get_or_insert_default().stopped =
-        api_types::starling::Change::Set(Default::default());
-    let (text, end) = play(&[look]);
+    let mut snapshot = seen(0, vec![], None);
+    snapshot
+        .service
+        .spec
+        .starling
+        .get_or_insert_default()
+        .stopped = api_types::starling::Change::Set(Default::default());
+    let (text, end) = play(&[snapshot]);
     assert!(matches!(end, Some(Ok(()))));
     assert_eq!(
         text,
@@ -441,24 +455,24 @@ fn a_stopped_service_is_not_waited_for() {
 
 #[test]
 fn a_global_service_without_tasks_asks_why_after_some_time() {
-    let mut look = seen(0, vec![], None);
-    look.service.spec.mode = ServiceMode {
+    let mut snapshot = seen(0, vec![], None);
+    snapshot.service.spec.mode = ServiceMode {
         global: Some(GlobalService {}),
         ..ServiceMode::default()
     };
     let out = Shared::default();
     let mut session = session(&out);
     let mut watch = Watch::new(Wait::new("web", false));
-    watch.judge(&mut session, &look).unwrap();
+    watch.judge(&mut session, &snapshot).unwrap();
     assert!(!watch.lacks_tasks(), "the orchestrator has its time");
     let before = Instant::now().checked_sub(NO_TASK_PATIENCE).unwrap();
     watch.no_task_since = Some(before);
-    watch.judge(&mut session, &look).unwrap();
+    watch.judge(&mut session, &snapshot).unwrap();
     assert!(watch.lacks_tasks());
-    watch.judge(&mut session, &look).unwrap();
+    watch.judge(&mut session, &snapshot).unwrap();
     assert!(!watch.lacks_tasks(), "asked again at once");
     watch.no_task_since = Some(before);
-    look.tasks = vec![task(0, "running", "preparing", "")];
-    watch.judge(&mut session, &look).unwrap();
+    snapshot.tasks = vec![task(0, "running", "preparing", "")];
+    watch.judge(&mut session, &snapshot).unwrap();
     assert!(!watch.lacks_tasks(), "there is a task");
 }

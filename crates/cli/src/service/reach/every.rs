@@ -1,4 +1,4 @@
-//! One command in several tasks at a time; each line says whose it is.
+//! Runs one command in several tasks concurrently, prefixing each line with the task's name.
 
 use super::target::Target;
 use crate::FAILURE;
@@ -9,17 +9,17 @@ use futures_util::{StreamExt, stream};
 use std::io::{self, Write};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-/// Bytes after which a line is shown though it has not ended, so that output without lines fills no memory.
+/// An unterminated line is printed after this many bytes, to bound memory use.
 const LONGEST_LINE: usize = 64 << 10;
 
-/// Does `work` for each, whatever becomes of the others. The highest exit code counts.
+/// Runs `work` for each target, regardless of failures in the others. Returns the highest exit code.
 pub(super) async fn each(
     console: &mut Console,
     targets: &[Target],
     at_once: usize,
     work: impl AsyncFn(&Target, &mut Console) -> Result<i32>,
 ) -> Result<i32> {
-    // It stays short: while the console takes no more, this one thread reads nothing either.
+    // The channel stays short: while the console blocks, this single thread reads no input either.
     let (lines, mut written) = unbounded_channel();
     let width = targets
         .iter()
@@ -66,7 +66,7 @@ pub(super) async fn each(
     tokio::try_join!(working, showing).map(|(code, ())| code)
 }
 
-/// Passes whole lines on, each behind a name.
+/// Forwards complete lines, each prefixed with a name.
 struct Named {
     prefix: String,
     stream: Stream,
@@ -85,7 +85,7 @@ impl Named {
                 text.push(b'\n');
             }
         }
-        // Nobody takes it when the console has failed, which is told.
+        // The receiver is gone only if the console has failed, which is reported.
         let _ = self.lines.send((self.stream, text));
     }
 }

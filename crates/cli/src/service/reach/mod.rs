@@ -1,11 +1,11 @@
-//! What is done to a container, done to a task on whichever host it runs: a manager passes the requests on.
+//! Container commands for tasks on any host. A manager forwards the requests.
 
 mod every;
 mod target;
 
 use crate::console::Console;
 use crate::container::attach::{self, AttachFlags};
-use crate::container::copy::{CopyFlags, Place, copy_in, copy_out};
+use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};
 use crate::container::exec::{self, ExecFlags};
 use crate::container::stats::{self, StatsFlags};
 use crate::container::{exit, first_and_rest, top};
@@ -15,24 +15,24 @@ use clap::{Args, Subcommand};
 use std::num::NonZeroUsize;
 use target::Target;
 
-/// The verbs that reach into tasks.
+/// The subcommands that operate on a task's container.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ReachCommand {
-    /// Run a command in a task, or in all tasks of a service, on whichever host
+    /// Execute a command in one task or all tasks of a service, on any host
     #[command(
         override_usage = "starling service exec [OPTIONS] SERVICE|TASK COMMAND [ARG...]",
         after_help = "Examples:\n  starling service exec -it web.2 sh\n  starling service exec --all web nginx -s reload"
     )]
     Exec(Box<ExecArgs>),
-    /// Copy files out of a task or into it
+    /// Copy files/folders between a task and the local filesystem
     #[command(after_help = "Example:\n  starling service cp web.2:/etc/nginx/nginx.conf .")]
     Cp(CopyArgs),
-    /// Show what the tasks that run now use of their hosts
+    /// Display a live stream of resource usage statistics for running tasks
     Stats(StatsArgs),
-    /// Show the processes of tasks
+    /// Display the running processes of tasks
     #[command(override_usage = "starling service top SERVICE|TASK [ps OPTIONS]")]
     Top(TopArgs),
-    /// Connect to the input and output of a task; signals are not passed on
+    /// Attach to the input and output of a task; signals are not forwarded
     #[command(mut_arg("sig_proxy", |arg| arg.hide(true)))]
     Attach(AttachArgs),
 }
@@ -40,13 +40,13 @@ pub enum ReachCommand {
 /// Flags of `service exec`.
 #[derive(Debug, Clone, Args)]
 pub struct ExecArgs {
-    /// SERVICE.SLOT, SERVICE.NODE, a task's ID, or a service for its first task; then the command
+    /// SERVICE.SLOT, SERVICE.NODE, a task ID, or a service (its first task); then the command
     #[arg(value_name = "SERVICE|TASK", required = true, num_args = 1.., trailing_var_arg = true)]
     words: Vec<String>,
-    /// In all running tasks of the service; the highest exit code counts
+    /// Run in all running tasks of the service, and exit with the highest code
     #[arg(short, long, conflicts_with_all = ["interactive", "tty"])]
     all: bool,
-    /// With --all: in so many tasks at a time
+    /// Maximum number of tasks to run in simultaneously with --all
     #[arg(long, value_name = "NUMBER", default_value = "16", requires = "all")]
     parallelism: NonZeroUsize,
     #[command(flatten)]
@@ -56,10 +56,10 @@ pub struct ExecArgs {
 /// Flags of `service cp`.
 #[derive(Debug, Clone, Args)]
 pub struct CopyArgs {
-    /// TASK:PATH, a local path, or - for a tar archive on standard input
+    /// TASK:PATH, a local path, or - for a tar archive on STDIN
     #[arg(value_name = "SOURCE", value_hint = clap::ValueHint::AnyPath)]
     source: String,
-    /// TASK:PATH, a local path, or - for a tar archive on standard output
+    /// TASK:PATH, a local path, or - for a tar archive on STDOUT
     #[arg(value_name = "DESTINATION", value_hint = clap::ValueHint::AnyPath)]
     destination: String,
     #[command(flatten)]
@@ -79,7 +79,7 @@ pub struct StatsArgs {
 /// Flags of `service top`.
 #[derive(Debug, Clone, Args)]
 pub struct TopArgs {
-    /// A service or a task, then options as for ps, such as aux or -o pid,comm
+    /// A service or a task, then options for ps, such as aux or -o pid,comm
     #[arg(value_name = "SERVICE|TASK", required = true, num_args = 1.., trailing_var_arg = true)]
     words: Vec<String>,
 }
@@ -87,7 +87,7 @@ pub struct TopArgs {
 /// Flags of `service attach`.
 #[derive(Debug, Clone, Args)]
 pub struct AttachArgs {
-    /// SERVICE.SLOT, SERVICE.NODE, a task's ID, or a service for its first task
+    /// SERVICE.SLOT, SERVICE.NODE, a task ID, or a service (its first task)
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
     #[command(flatten)]
@@ -133,7 +133,7 @@ async fn top(session: &mut Session, args: &TopArgs) -> Result<i32> {
     };
     match target::all(session, name).await?.as_slice() {
         [task] => work(task, &mut session.console).await,
-        // One after the other, so that the tables are in order.
+        // Run sequentially, so that the tables are in order.
         tasks => every::each(&mut session.console, tasks, 1, work).await,
     }
 }
@@ -142,7 +142,7 @@ async fn attach(session: &mut Session, args: &AttachArgs) -> Result<i32> {
     let mut flags = args.flags.clone();
     if flags.sig_proxy.replace(false) == Some(true) {
         return Err(Error::usage(
-            "signals are not passed on to tasks: use 'service exec TASK kill' or 'service restart'",
+            "signals are not forwarded to tasks: use 'service exec TASK kill' or 'service restart'",
         ));
     }
     flags.keys = flags.keys.or_configured(session);
@@ -151,8 +151,13 @@ async fn attach(session: &mut Session, args: &AttachArgs) -> Result<i32> {
 }
 
 async fn copy(session: &mut Session, args: &CopyArgs) -> Result<()> {
-    match (Place::parse(&args.source), Place::parse(&args.destination)) {
-        (Place::Container(name, inside), Place::Local(local)) if !local.is_empty() => {
+    match (
+        CopyEndpoint::parse(&args.source),
+        CopyEndpoint::parse(&args.destination),
+    ) {
+        (CopyEndpoint::Container(name, inside), CopyEndpoint::Local(local))
+            if !local.is_empty() =>
+        {
             let Target {
                 client, container, ..
             } = &target::one(session, name).await?;
@@ -166,7 +171,9 @@ async fn copy(session: &mut Session, args: &CopyArgs) -> Result<()> {
             )
             .await
         }
-        (Place::Local(local), Place::Container(name, inside)) if !local.is_empty() => {
+        (CopyEndpoint::Local(local), CopyEndpoint::Container(name, inside))
+            if !local.is_empty() =>
+        {
             let tasks = target::all(session, name).await?;
             let [
                 Target {
@@ -175,7 +182,7 @@ async fn copy(session: &mut Session, args: &CopyArgs) -> Result<()> {
             ] = tasks.as_slice()
             else {
                 return Err(Error::usage(format!(
-                    "{name} has {} tasks: say which one gets the files, as SERVICE.SLOT, SERVICE.NODE or by its ID",
+                    "{name} has {} tasks: specify which one gets the files, as SERVICE.SLOT, SERVICE.NODE or by its ID",
                     tasks.len()
                 )));
             };
@@ -190,7 +197,7 @@ async fn copy(session: &mut Session, args: &CopyArgs) -> Result<()> {
             .await
         }
         _ => Err(Error::usage(
-            "one side is a local path and the other TASK:PATH, as in web.2:/etc/hosts",
+            "one side must be a local path and the other TASK:PATH, as in web.2:/etc/hosts",
         )),
     }
 }

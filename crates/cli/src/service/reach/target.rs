@@ -1,4 +1,4 @@
-//! Which tasks a word means: `web`, `web.2`, `web.NODE`, or a task's id or name.
+//! Resolves an argument to tasks: `web`, `web.2`, `web.NODE`, or a task's ID or name.
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -13,12 +13,12 @@ use api_types::task::Task;
 pub(super) struct Target {
     /// `web.2@host`, or `web@host` in a global service.
     pub(super) name: String,
-    /// The engine of its node.
+    /// A client for the engine of the task's node.
     pub(super) client: Client,
     pub(super) container: String,
 }
 
-/// At least one, in the order of their names. Only by its id can a task be had that runs no more.
+/// Returns at least one task, sorted by name. A task that is no longer running can only be selected by ID.
 pub(super) async fn all(session: &Session, word: &str) -> Result<Vec<Target>> {
     let mut names = Resolver::new(false);
     let tasks = match of_service(session, &mut names, word).await? {
@@ -33,7 +33,7 @@ pub(super) async fn all(session: &Session, word: &str) -> Result<Vec<Target>> {
     let targets = targets(session, &mut names, tasks).await?;
     if targets.is_empty() {
         return Err(Error::Failed(format!(
-            "no task of {word} is running: 'service ps' shows which there are, and why"
+            "no task of {word} is running: 'service ps' lists its tasks and their errors"
         )));
     }
     Ok(targets)
@@ -53,13 +53,13 @@ pub(super) async fn one(session: &Session, word: &str) -> Result<Target> {
     Ok(first)
 }
 
-/// Those of all services.
+/// Returns the tasks of all services.
 pub(super) async fn everywhere(session: &Session) -> Result<Vec<Target>> {
     let tasks = live(session, &Filters::new()).await?;
     targets(session, &mut Resolver::new(false), tasks).await
 }
 
-/// None when the word is not about a service. Their names have no dots.
+/// Returns `None` if the argument does not name a service. Service names contain no dots.
 async fn of_service(
     session: &Session,
     names: &mut Resolver,
@@ -97,7 +97,7 @@ async fn of_service(
     Ok(Some(meant))
 }
 
-/// Tasks whose programs run and shall go on; also those that wait for their health check.
+/// Returns the tasks that are running and meant to keep running, including those waiting for their health check.
 async fn live(session: &Session, filters: &Filters) -> Result<Vec<Task>> {
     let mut tasks: Vec<Task> = session
         .client

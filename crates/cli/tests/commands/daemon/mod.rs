@@ -1,27 +1,27 @@
-//! A daemon that answers what a test tells it to, and remembers what it was asked.
+//! A mock daemon that returns scripted responses and records its requests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// One request as it came.
+/// A recorded request.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) method: String,
-    /// With its query, unescaped.
+    /// The path with its query, unescaped.
     pub(crate) path: String,
     pub(crate) body: Vec<u8>,
     /// `X-Registry-Auth`.
     pub(crate) auth: Option<String>,
 }
 
-/// What is answered.
+/// A scripted response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
-    /// Close the connection behind the answer, without saying so before.
+    /// Whether to close the connection after the response without announcing it.
     pub(crate) hang_up: bool,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn error(status: u16, message: &str) -> Answer {
     }
 }
 
-/// The program's side of a test.
+/// A running mock daemon.
 pub(crate) struct Daemon {
     pub(crate) socket: PathBuf,
     requests: Arc<Mutex<Vec<Request>>>,
@@ -54,7 +54,7 @@ impl Drop for Daemon {
     }
 }
 
-/// Starts one; `answer` gets each request but pings, with the version cut from its path.
+/// Starts a daemon. `answer` receives each request except pings, without the version prefix in its path.
 pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 'static) -> Daemon {
     let directory =
         std::env::temp_dir().join(format!("starling-cli-{name}-{}", std::process::id()));
@@ -65,7 +65,7 @@ pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 
     let requests = Arc::new(Mutex::new(Vec::new()));
     let answer = Arc::new(Mutex::new(answer));
     let shared = requests.clone();
-    // The thread ends with the test's process; its connections end with their clients.
+    // The thread exits with the test process, and each connection closes with its client.
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             let (requests, answer) = (shared.clone(), answer.clone());
@@ -80,7 +80,7 @@ pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 
 }
 
 impl Daemon {
-    /// What was asked, as `METHOD path`, without the pings.
+    /// Returns the requests as `METHOD path`, without the pings.
     pub(crate) fn asked(&self) -> Vec<String> {
         self.requests
             .lock()
@@ -90,7 +90,7 @@ impl Daemon {
             .collect()
     }
 
-    /// The credentials that came with the requests, as `METHOD path`.
+    /// Returns the credentials that were sent, with their requests as `METHOD path`.
     pub(crate) fn with_credentials(&self) -> Vec<String> {
         let requests = self.requests.lock().unwrap();
         requests
@@ -209,7 +209,7 @@ fn read_chunks(reader: &mut BufReader<UnixStream>) -> Option<Vec<u8>> {
     }
 }
 
-/// Takes the escapes out, and `/v1.50` off the front.
+/// Decodes escapes and strips the `/v1.50` prefix.
 fn unescape(target: &str) -> String {
     let mut bytes = Vec::new();
     let mut rest = target.bytes();

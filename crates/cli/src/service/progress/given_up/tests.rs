@@ -3,7 +3,7 @@ use api_types::service::{ReplicatedJob, ReplicatedService, ServiceMode, UpdateSt
 use api_types::task::{RestartPolicy, TaskStatus};
 use api_types::{Timestamp, Version};
 
-/// A task that ended in slot 1 and is given up; created at the second of its number.
+/// A task in slot 1 that exited and was shut down, created at second `number`.
 fn ended(number: i64, state: &str, policy: RestartPolicy) -> Task {
     let mut task = Task {
         id: format!("t{number}"),

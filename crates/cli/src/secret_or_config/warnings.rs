@@ -1,9 +1,9 @@
-//! What is stored as it came, and is often not what was meant.
+//! Warnings about content that is stored unchanged but is probably a mistake.
 
-/// Longer lines are keys and certificates, which end in a line end everywhere.
+/// Longer lines are keys and certificates, which normally end in a line ending.
 const PASSWORD_BYTES: usize = 128;
 
-/// Words about the content, without any of it.
+/// Returns warnings about the content, without quoting any of it.
 pub(super) fn find(kind: &str, data: &[u8]) -> Vec<String> {
     let mut words = Vec::new();
     let mark = match data {
@@ -18,12 +18,12 @@ pub(super) fn find(kind: &str, data: &[u8]) -> Vec<String> {
     }
     if let Some(end) = end_of_password(data).filter(|_| kind == "secret") {
         words.push(format!(
-            "the secret ends in a line end ({end}), which is part of it: if it is a password, send it with printf %s \"$PASSWORD\""
+            "the secret ends in a line ending ({end}), which is part of it: if it is a password, send it with printf %s \"$PASSWORD\""
         ));
     }
     if data.starts_with(b"#!") && first_line(data).ends_with(b"\r") {
         words.push(format!(
-            "the {kind} is a script with the line ends of Windows (CR LF): no container finds its interpreter, so save it with LF"
+            "the {kind} is a script with Windows line endings (CR LF): containers will not find its interpreter, so save it with LF"
         ));
     }
     words
@@ -33,7 +33,7 @@ fn first_line(data: &[u8]) -> &[u8] {
     data.split(|byte| *byte == b'\n').next().unwrap_or(data)
 }
 
-/// The line end behind the one short word of a file.
+/// Returns the name of the line ending if the file is one short word followed by one.
 fn end_of_password(data: &[u8]) -> Option<&'static str> {
     let text = std::str::from_utf8(data).ok()?;
     let ends = [("\r\n", "CR LF"), ("\n", "LF"), ("\r", "CR")];

@@ -1,4 +1,4 @@
-//! A project and its daemon: what all commands begin with.
+//! The context that all Compose commands share: a project and its daemon.
 
 use super::ComposeArgs;
 use super::progress::Progress;
@@ -20,20 +20,21 @@ use std::rc::Rc;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-/// Calls at once: each has a connection, and a process has about a thousand descriptors.
-const AT_ONCE: usize = 64;
-/// Digits of an id in a temporary name, as Docker's Compose writes it.
+/// The maximum number of concurrent calls. Each needs a connection, and a process has about a thousand file
+/// descriptors.
+const CONCURRENCY: usize = 64;
+/// The length of the ID in a temporary name, as in Docker Compose.
 const SHORT_ID: usize = 12;
 
 /// Clones differ in their projects only.
 #[derive(Clone)]
-pub(super) struct Site {
+pub(super) struct ProjectContext {
     pub(super) project: Project,
     pub(super) client: Rc<Client>,
     pub(super) progress: Rc<Progress>,
-    /// Ids of the containers that this command has stopped: their end is no news.
+    /// The IDs of the containers that this command has stopped, whose exit is expected.
     pub(super) stopped: Rc<RefCell<BTreeSet<String>>>,
-    /// When waits for containers end, with the seconds that `--wait-timeout` has given.
+    /// The deadline for waits, and the `--wait-timeout` in seconds.
     pub(super) deadline: Rc<Cell<Option<(Instant, u64)>>>,
     pub(super) colours: bool,
     is_named: bool,
@@ -41,24 +42,25 @@ pub(super) struct Site {
     turns: Rc<Semaphore>,
 }
 
-impl Site {
-    /// For commands that need the file. The profiles of `services` are enabled.
+impl ProjectContext {
+    /// Loads the project for commands that need the Compose file. Enables the profiles of `services`.
     pub(super) async fn of_file(
         session: &Session,
         all: &ComposeArgs,
         services: &[String],
-    ) -> Result<Site> {
-        let mut site = Site::new(session, all, all.source.load(session, services)?).await?;
-        site.add_proxies();
-        Ok(site)
+    ) -> Result<ProjectContext> {
+        let mut ctx =
+            ProjectContext::new(session, all, all.source.load(session, services)?).await?;
+        ctx.add_proxies();
+        Ok(ctx)
     }
 
-    /// For commands to which a name is enough; with all containers of the project.
+    /// Loads the project for commands that only need its name, and returns all its containers.
     pub(super) async fn of_containers(
         session: &Session,
         all: &ComposeArgs,
         services: &[String],
-    ) -> Result<(Site, Vec<Existing>)> {
+    ) -> Result<(ProjectContext, Vec<Existing>)> {
         let source = &all.source;
         let load = || {
             let options = Options {
@@ -68,11 +70,11 @@ impl Site {
             Ok::<_, Error>(project::load(session, &options))
         };
         let Some(name) = source.given_name().filter(|_| source.files.is_empty()) else {
-            let site = Site::new(session, all, load()??).await?;
-            let containers = site.containers().await?;
-            return Ok((site, containers));
+            let ctx = ProjectContext::new(session, all, load()??).await?;
+            let containers = ctx.containers().await?;
+            return Ok((ctx, containers));
         };
-        let mut site = Site::new(
+        let mut ctx = ProjectContext::new(
             session,
             all,
             Project {
@@ -81,8 +83,8 @@ impl Site {
             },
         )
         .await?;
-        let containers = site.containers().await?;
-        // A file that lies here by chance says nothing of the project of that name.
+        let containers = ctx.containers().await?;
+        // An unrelated Compose file in this directory does not describe the named project.
         let here = std::env::current_dir().unwrap_or_default();
         let is_from_here = |it: &Existing| {
             let first = Path::new(
@@ -103,38 +105,38 @@ impl Site {
             },
             false => None,
         };
-        site.project = loaded.unwrap_or_else(|| {
+        ctx.project = loaded.unwrap_or_else(|| {
             labels::project(
-                &site.project.name,
+                &ctx.project.name,
                 containers.iter().map(|it| &it.summary.labels),
             )
         });
         for service in services {
-            site.project.service(service)?;
+            ctx.project.service(service)?;
         }
-        Ok((site, containers))
+        Ok((ctx, containers))
     }
 
-    /// As [`Site::of_containers`], for a command that changes these services alone.
+    /// Like [`Self::of_containers`], for a command that changes only these services.
     pub(super) async fn to_change(
         session: &Session,
         all: &ComposeArgs,
         services: &[String],
-    ) -> Result<(Site, Vec<Existing>)> {
-        let (mut site, containers) = Site::of_containers(session, all, services).await?;
-        site.check_directory(&containers)?;
-        site.project.select(services, false)?;
-        Ok((site, containers))
+    ) -> Result<(ProjectContext, Vec<Existing>)> {
+        let (mut ctx, containers) = ProjectContext::of_containers(session, all, services).await?;
+        ctx.check_directory(&containers)?;
+        ctx.project.select(services, false)?;
+        Ok((ctx, containers))
     }
 
-    async fn new(session: &Session, all: &ComposeArgs, project: Project) -> Result<Site> {
-        // Once, for all calls that follow side by side.
+    async fn new(session: &Session, all: &ComposeArgs, project: Project) -> Result<ProjectContext> {
+        // Negotiate the version once, before the concurrent calls.
         session.client.version().await?;
         let turns = all
             .parallel
             .and_then(|it| usize::try_from(it).ok())
             .filter(|it| *it > 0);
-        Ok(Site {
+        Ok(ProjectContext {
             project,
             client: Rc::new(session.client.under("")),
             progress: Rc::new(Progress::new(&session.console, all.progress, &all.ansi)),
@@ -146,11 +148,11 @@ impl Site {
                     && std::env::var_os("NO_COLOR").is_none(),
             is_named: all.source.given_name().is_some(),
             config: session.config.clone(),
-            turns: Rc::new(Semaphore::new(turns.unwrap_or(AT_ONCE))),
+            turns: Rc::new(Semaphore::new(turns.unwrap_or(CONCURRENCY))),
         })
     }
 
-    /// Those of the user's `config.json`, below the file's variables.
+    /// Adds the proxies from the user's `config.json`. Variables in the Compose file take precedence.
     fn add_proxies(&mut self) {
         let file = self
             .config
@@ -169,7 +171,7 @@ impl Site {
         }
     }
 
-    /// For another command on the way; it has credentials of its own.
+    /// Returns a session with separate credentials for a nested command.
     pub(super) fn session(&self, quiet: bool) -> Session {
         Session {
             client: self.client.under(""),
@@ -186,7 +188,7 @@ impl Site {
             .is_some_and(|it| crate::parse::flag(it) == Ok(true))
     }
 
-    /// For what has the project's label.
+    /// Returns the filters that match the project's label.
     pub(super) fn filters(&self) -> Filters {
         let mut filters = Filters::new();
         filters.add(
@@ -196,17 +198,17 @@ impl Site {
         filters
     }
 
-    /// All of the project, by service and number.
+    /// Returns all containers of the project, sorted by service and number.
     pub(super) async fn containers(&self) -> Result<Vec<Existing>> {
         list(&self.client, &self.filters()).await
     }
 
-    /// Whether it is a replica of an enabled service.
+    /// Returns whether the container is a replica of an enabled service.
     pub(super) fn has(&self, container: &Existing) -> bool {
         container.is_replica() && self.project.services.contains_key(container.service())
     }
 
-    /// Refuses when the containers are those of another directory, whose name is the same by chance.
+    /// Fails if the containers belong to another directory that happens to have the same name.
     pub(super) fn check_directory(&self, containers: &[Existing]) -> Result<()> {
         let Project {
             name, directory, ..
@@ -218,19 +220,22 @@ impl Site {
         if others.contains(directory.as_str()) {
             return Ok(());
         }
-        match others.into_iter().find(|it| self.is_namesake(it)) {
+        match others
+            .into_iter()
+            .find(|it| self.is_same_name_directory(it))
+        {
             Some(other) => Err(Error::Failed(format!(
-                "the containers of project {name} were made in {other}, not in {directory}. Give this project another name with -p, or take them over with 'up --adopt'; '-p {name}' reaches them from anywhere"
+                "the containers of project {name} were created in {other}, not in {directory}. Give this project another name with -p, or take them over with 'up --adopt'; '-p {name}' reaches them from anywhere"
             ))),
             None => Ok(()),
         }
     }
 
-    /// Whether this is another directory, whose name is the same by chance.
-    fn is_namesake(&self, other: &str) -> bool {
+    /// Returns whether `other` is a different directory that happens to have the same name.
+    fn is_same_name_directory(&self, other: &str) -> bool {
         let (own, other) = (Path::new(&self.project.directory), Path::new(other));
         let last = |path: &Path| path.file_name().map(|it| it.to_ascii_lowercase());
-        // One that is gone was moved here.
+        // If the other directory no longer exists, it was moved here.
         !self.is_named
             && last(other) == last(own)
             && other
@@ -238,19 +243,19 @@ impl Site {
                 .is_ok_and(|it| Some(it) != own.canonicalize().ok())
     }
 
-    /// The directory of that kind which has made a volume. After its `down`, no container tells of it.
+    /// Returns the other directory with the same name that created a volume. After its `down`, no container records it.
     pub(super) fn other_owner<'a>(&self, volume: &'a Volume) -> Option<&'a str> {
         Some(labels::get(volume.labels.as_ref()?, labels::DIRECTORY))
-            .filter(|it| self.is_namesake(it))
+            .filter(|it| self.is_same_name_directory(it))
     }
 
-    /// Makes a call when it is its turn.
-    pub(super) async fn in_turn<T>(&self, call: impl Future<Output = T>) -> T {
+    /// Runs a call within the concurrency limit.
+    pub(super) async fn limited<T>(&self, call: impl Future<Output = T>) -> T {
         let _turn = self.turns.acquire().await;
         call.await
     }
 
-    /// Does all at once, and each to its end, so that no failure leaves another thing half done.
+    /// Runs all futures concurrently and to completion, so that one failure leaves nothing else half done.
     pub(super) async fn all<T>(
         &self,
         work: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
@@ -269,20 +274,20 @@ impl Site {
         last.map_or(Ok(done), |(_, err)| Err(err))
     }
 
-    /// Does something for each enabled service, as soon as it is done for those that it depends on. When one fails, those that
-    /// require it are left out.
+    /// Runs `act` for each enabled service once it has completed for the service's dependencies. If it fails for a
+    /// service, the services that require that one are skipped.
     pub(super) async fn upwards(&self, act: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
         self.ordered(|one, other| self.requires(one, other), act)
             .await
     }
 
-    /// The other way round, and for all.
+    /// Runs `act` in reverse dependency order, and skips no service.
     pub(super) async fn downwards(&self, act: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
         self.ordered(|one, other| self.requires(other, one).map(|_| false), act)
             .await
     }
 
-    /// None if it does not depend on the other at all.
+    /// Returns whether the dependency of `one` on `other` is required, or `None` without a dependency.
     fn requires(&self, one: &str, other: &str) -> Option<bool> {
         Some(
             self.project
@@ -341,7 +346,7 @@ pub(super) async fn list(client: &Client, filters: &Filters) -> Result<Vec<Exist
             ..Existing::default()
         })
         .collect();
-    // Others have the project's label only from an image that Compose has built.
+    // Other containers only inherit the project's label from an image that Compose built.
     all.retain(|it| !it.label(labels::ONE_OFF).is_empty() || !it.label(labels::HOOK).is_empty());
     all.sort_by_cached_key(|it| {
         (
@@ -363,7 +368,8 @@ pub(super) fn replicas<'a>(
         .filter(move |it| it.is_replica() && it.service() == service)
 }
 
-/// Where an update has left two containers of a replica, the one that runs, or else the one that has its name.
+/// Returns one container per replica. If an update has left two, prefers the running one, then the one with the
+/// replica's name.
 pub(super) fn one_of_each<'a>(
     containers: &'a [Existing],
     service: &str,
@@ -374,12 +380,12 @@ pub(super) fn one_of_each<'a>(
     all.into_iter()
 }
 
-/// The name of a container while the one with the id `other` has the replica's `name`.
-pub(super) fn aside(other: &str, name: &str) -> String {
+/// Returns the temporary name of a container while the container with the ID `other` has the replica's `name`.
+pub(super) fn temporary_name(other: &str, name: &str) -> String {
     format!("{other:.SHORT_ID$}_{name}")
 }
 
-/// Without what [`aside`] puts before it.
+/// Strips the prefix of a temporary name.
 pub(super) fn own_name(name: &str) -> &str {
     let is_id =
         |text: &str| text.len() == SHORT_ID && text.bytes().all(|it| it.is_ascii_hexdigit());
@@ -404,8 +410,8 @@ pub(super) fn peers(containers: &[Existing]) -> Peers {
     peers
 }
 
-/// That something is not there is an answer.
-pub(super) fn if_there<T>(answer: Result<T>) -> Result<Option<T>> {
+/// Converts "not found" to `None`.
+pub(super) fn ignore_not_found<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(err) if err.is_not_found() => Ok(None),
         answer => answer.map(Some),

@@ -1,4 +1,4 @@
-//! What a container may do, and shares with others.
+//! A container's privileges and shared namespaces.
 
 use super::{Parsed, list, set};
 use crate::error::{Error, Result};
@@ -6,45 +6,46 @@ use api_types::container::{DeviceMapping, HostConfig};
 use clap::Args;
 
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Rights")]
-pub(super) struct RightFlags {
-    /// All capabilities and devices, and no filters: it can take over the host
+#[command(next_help_heading = "Security")]
+pub(super) struct SecurityFlags {
+    /// Give all capabilities and devices, and disable security filters; the container can take over the host
     #[arg(long)]
     privileged: bool,
-    /// no-new-privileges, seccomp=FILE, seccomp=unconfined, apparmor=PROFILE or systempaths=unconfined
+    /// Security options: no-new-privileges, seccomp=FILE, seccomp=unconfined, apparmor=PROFILE or
+    /// systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
-    /// Groups that the user is in besides its own
+    /// Add supplementary groups for the user
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Give it a device of the host
+    /// Add a host device to the container
     #[arg(long, value_name = "DEVICE[:PATH][:rwm]", value_parser = device)]
     device: Vec<DeviceMapping>,
-    /// Allow devices by their numbers, e.g. 'c 188:* rw'
+    /// Add a rule to the cgroup allowed devices list, e.g. 'c 188:* rw'
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
-    /// Share processes with 'host' or 'container:NAME'
+    /// PID namespace to use: host or container:NAME
     #[arg(long, value_name = "MODE")]
     pid: Option<String>,
-    /// Shared memory and queues: private, shareable, none, host or container:NAME
+    /// IPC mode to use: private, shareable, none, host or container:NAME
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
-    /// Share the host name with 'host' or 'container:NAME'
+    /// UTS namespace to use: host or container:NAME
     #[arg(long, value_name = "MODE")]
     uts: Option<String>,
-    /// 'host' keeps the host's users where the daemon remaps them
+    /// User namespace to use: 'host' disables the daemon's user remapping
     #[arg(long, value_name = "MODE")]
     userns: Option<String>,
-    /// Which control groups it sees: private or host
+    /// Cgroup namespace to use: private or host
     #[arg(long, value_name = "MODE")]
     cgroupns: Option<String>,
-    /// Refused
+    /// Not supported
     #[arg(long, value_name = "GPUS", hide = true, value_parser = no_gpus)]
     gpus: Option<String>,
 }
 
 fn no_gpus(_: &str) -> Parsed<String> {
-    Err("GPUs by request are not built: name their devices with --device".to_owned())
+    Err("--gpus is not supported: add the GPU devices with --device".to_owned())
 }
 
 fn device(text: &str) -> Parsed<DeviceMapping> {
@@ -67,20 +68,23 @@ fn device(text: &str) -> Parsed<DeviceMapping> {
     })
 }
 
-/// The daemon may be on another host: it gets the content.
+/// Reads the profile on the client, since the daemon may be on another host.
 fn seccomp_profile(path: &str) -> Result<String> {
     let bytes = std::fs::read(path).map_err(Error::file(format!(
         "opening seccomp profile ({path}) failed"
     )))?;
-    let wrong =
-        |why: String| Error::usage(format!("the seccomp profile ({path}) is no JSON: {why}"));
+    let wrong = |why: String| {
+        Error::usage(format!(
+            "the seccomp profile ({path}) is not valid JSON: {why}"
+        ))
+    };
     let text = crate::text::decode(&bytes).map_err(wrong)?;
     let profile: serde_json::Value =
         serde_json::from_str(&text).map_err(|err| wrong(err.to_string()))?;
     Ok(format!("seccomp={profile}"))
 }
 
-impl RightFlags {
+impl SecurityFlags {
     pub(super) fn apply(&self, host: &mut HostConfig) -> Result<()> {
         let mut options = Vec::new();
         for option in &self.security_opt {

@@ -1,29 +1,28 @@
-//! Lines that change in place on a terminal, and are written anew when they change elsewhere.
+//! Progress lines that are redrawn in place on a terminal. Without a terminal, a line is printed again when it changes.
 
 use crate::console::Console;
 use crate::error::Result;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Longer lines would wrap on a narrow terminal and tear the picture apart.
+/// Longer lines would wrap on a narrow terminal and break the redraw.
 const MAX_WIDTH: usize = 79;
 
-/// What changes to and fro, as in a crash loop, or only counts seconds, is written again after this time: a log needs a few
-/// lines, and a sign of life.
+/// How long a repeated line (a crash loop, a countdown) is suppressed. This keeps logs short but still shows activity.
 const REPEAT_AFTER: Duration = Duration::from_secs(30);
 
-/// Some lines, each with an id in front.
+/// A set of progress lines, each prefixed with an ID.
 #[derive(Debug, Default)]
-pub struct Board {
+pub struct ProgressLines {
     lines: Vec<(String, String)>,
-    /// Lines on the terminal, from the cursor upwards.
+    /// The number of lines drawn above the cursor.
     drawn: usize,
-    /// What was written where nothing can be drawn over, without its times, and when.
-    said: BTreeMap<(String, String), Instant>,
+    /// When each line, with its durations removed, was last printed. Only used without a terminal.
+    printed: BTreeMap<(String, String), Instant>,
 }
 
-impl Board {
-    /// Sets the line `id`, which comes below the others when it is new.
+impl ProgressLines {
+    /// Sets the text of the line `id`. A new line is added at the bottom.
     pub fn set(&mut self, console: &mut Console, id: &str, text: &str) -> Result<()> {
         match self.lines.iter_mut().find(|(there, _)| there == id) {
             Some((_, old)) if old == text => return Ok(()),
@@ -33,18 +32,18 @@ impl Board {
         if console.redraws {
             return self.draw(console);
         }
-        // Blank lines only hold a place on a terminal.
-        if text.trim().is_empty() || self.was_said(id, text) {
+        // Blank lines are only placeholders on a terminal.
+        if text.trim().is_empty() || self.was_printed(id, text) {
             Ok(())
         } else {
             console.line(joined(id, text))
         }
     }
 
-    /// Whether the same was written not long ago; if not, it is now.
-    fn was_said(&mut self, id: &str, text: &str) -> bool {
+    /// Returns whether the same line was printed recently. If not, records it as printed now.
+    fn was_printed(&mut self, id: &str, text: &str) -> bool {
         let now = Instant::now();
-        let last = self.said.entry((id.to_owned(), without_times(text)));
+        let last = self.printed.entry((id.to_owned(), without_times(text)));
         let mut is_new = false;
         let last = last.or_insert_with(|| {
             is_new = true;
@@ -58,21 +57,21 @@ impl Board {
     }
 
     fn draw(&mut self, console: &mut Console) -> Result<()> {
-        let mut picture = if self.drawn > 0 {
+        let mut frame = if self.drawn > 0 {
             format!("\x1b[{}A", self.drawn)
         } else {
             String::new()
         };
         for (id, text) in &self.lines {
             let line: String = joined(id, text).chars().take(MAX_WIDTH).collect();
-            picture.push_str(&format!("\r\x1b[2K{line}\n"));
+            frame.push_str(&format!("\r\x1b[2K{line}\n"));
         }
         self.drawn = self.lines.len();
-        console.write(picture.as_bytes())
+        console.write(frame.as_bytes())
     }
 }
 
-/// The text without `5s`, `1m30s` and `5 seconds`.
+/// Removes durations such as `5s`, `1m30s` and `5 seconds` from the text.
 fn without_times(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let is_time = |index: usize| {
@@ -100,7 +99,7 @@ fn joined(id: &str, text: &str) -> String {
     }
 }
 
-/// A bar of `width` characters.
+/// Renders a progress bar of `width` characters.
 pub fn bar(current: u64, total: u64, width: usize) -> String {
     let filled = if total == 0 {
         0
@@ -145,7 +144,7 @@ pub(crate) mod tests {
         let out = Shared::default();
         let mut console = Console::new(out.clone(), io::sink());
         console.redraws = redraws;
-        let mut board = Board::default();
+        let mut progress_lines = ProgressLines::default();
         for (id, text) in [
             ("all", "0 of 2"),
             ("1/2", " "),
@@ -153,35 +152,35 @@ pub(crate) mod tests {
             ("1/2", "running"),
             ("all", "1 of 2"),
         ] {
-            board.set(&mut console, id, text).unwrap();
+            progress_lines.set(&mut console, id, text).unwrap();
         }
         out.text()
     }
 
     #[test]
-    fn elsewhere_only_changes_are_written() {
+    fn without_a_terminal_only_changes_are_written() {
         assert_eq!(play(false), "all: 0 of 2\n1/2: running\nall: 1 of 2\n");
     }
 
     #[test]
-    fn a_crash_loop_is_a_few_lines_elsewhere() {
+    fn a_crash_loop_is_a_few_lines_without_a_terminal() {
         let out = Shared::default();
         let mut console = Console::new(out.clone(), io::sink());
-        let mut board = Board::default();
+        let mut progress_lines = ProgressLines::default();
         for _ in 0..3 {
             for text in [
                 "starting",
                 "exit (3), restart in 2s",
                 "exit (3), restart in 1s",
             ] {
-                board.set(&mut console, "1/1", text).unwrap();
+                progress_lines.set(&mut console, "1/1", text).unwrap();
             }
         }
         assert_eq!(out.text(), "1/1: starting\n1/1: exit (3), restart in 2s\n");
-        for said in board.said.values_mut() {
-            *said = said.checked_sub(REPEAT_AFTER).unwrap();
+        for printed in progress_lines.printed.values_mut() {
+            *printed = printed.checked_sub(REPEAT_AFTER).unwrap();
         }
-        board.set(&mut console, "1/1", "starting").unwrap();
+        progress_lines.set(&mut console, "1/1", "starting").unwrap();
         assert!(out.text().ends_with("2s\n1/1: starting\n"));
         assert_eq!(
             without_times("Waiting 5 seconds (1m30s) 1 of 3"),
@@ -190,13 +189,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_terminal_is_drawn_over() {
-        let picture = play(true);
+    fn a_terminal_is_redrawn() {
+        let frame = play(true);
         assert!(
-            picture.ends_with("\x1b[2A\r\x1b[2Kall: 1 of 2\n\r\x1b[2K1/2: running\n"),
-            "{picture:?}"
+            frame.ends_with("\x1b[2A\r\x1b[2Kall: 1 of 2\n\r\x1b[2K1/2: running\n"),
+            "{frame:?}"
         );
-        assert_eq!(picture.matches("\x1b[2A").count(), 2);
+        assert_eq!(frame.matches("\x1b[2A").count(), 2);
     }
 
     #[test]
