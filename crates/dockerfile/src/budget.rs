@@ -1,10 +1,10 @@
-//! One limit for all that a short file can make large: `ENV A=$A$A` doubles with each line.
+//! A single limit on all the ways in which a short file can blow up: `ENV A=$A$A` doubles with each line.
 
 use std::cell::Cell;
 
-/// Bytes that planning may make or compare. A thousand RUNs with 30 kB of variables each take half of it.
+/// The bytes that planning may produce or compare. A thousand RUNs with 30 kB of variables each use half of this.
 const MAX_WORK: usize = 64 << 20;
-/// Bytes that a text takes in a list or map beside its letters.
+/// The overhead in bytes of a string in a list or map.
 const ENTRY: usize = 48;
 
 #[derive(Default)]
@@ -15,7 +15,7 @@ impl Budget {
         self.0.set(self.0.get().saturating_add(bytes));
         if self.0.get() > MAX_WORK {
             return Err(format!(
-                "the Dockerfile grows beyond {} MiB with its variables put in: keep large values in files",
+                "the Dockerfile grows beyond {} MiB with its variables expanded: keep large values in files",
                 MAX_WORK >> 20
             ));
         }

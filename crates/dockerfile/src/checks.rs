@@ -1,4 +1,4 @@
-//! The rules of Docker's build checks, and which of them a file wants.
+//! The rules of Docker's build checks, and which of them a file enables.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use crate::syntax::Instruction;
 use crate::values::boolean;
 use crate::{Error, Warning};
 
-/// Warnings of one build; nobody reads more.
+/// The maximum number of warnings per build. More would not be read.
 const MAX_WARNINGS: usize = 500;
 
 macro_rules! rules {
@@ -70,7 +70,7 @@ rules! {
         "Comment for build stage or argument should follow the format: `# <arg/stage name> <description>`"
 }
 
-/// What `# check=` says.
+/// The settings of a `# check=` directive.
 #[derive(Default)]
 pub(crate) struct Settings {
     skip: Vec<String>,
@@ -101,7 +101,7 @@ impl Settings {
     }
 }
 
-/// Collects what is found.
+/// Collects warnings.
 pub(crate) struct Checks {
     settings: Settings,
     found: RefCell<BTreeSet<Warning>>,
@@ -138,7 +138,7 @@ impl Checks {
         }
     }
 
-    /// The warnings, and the error that they are if the file says so.
+    /// Returns the warnings, and an error if the file treats warnings as errors.
     pub(crate) fn finish(&self) -> (Vec<Warning>, Option<Error>) {
         let warnings = Vec::from_iter(self.found.take());
         let rules: BTreeSet<_> = warnings.iter().map(|warning| warning.rule).collect();

@@ -1,21 +1,21 @@
-//! `--chmod`: a number, or the letters of chmod(1).
+//! `--chmod`: an octal number, or a symbolic mode as in chmod(1).
 
 /// All bits that a mode can set.
 const ALL: u32 = 0o7777;
 
-/// A change of mode that is known to be sound.
+/// A validated mode change.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Chmod(String);
 
 impl Chmod {
-    /// Reads `755` or `u=rwX,go-w`.
+    /// Parses `755` or `u=rwX,go-w`.
     pub fn parse(text: &str) -> Result<Self, String> {
         change(text, 0, false).map(|_| Self(text.into())).ok_or_else(|| {
             format!("invalid chmod parameter: '{text}'. it should be octal string and between 0 and 07777, or like u=rwX,go=rX")
         })
     }
 
-    /// The permission bits of a file that had `mode`.
+    /// Returns the new permission bits for a file with `mode`.
     pub fn apply(&self, mode: u32, directory: bool) -> u32 {
         change(&self.0, mode & ALL, directory).unwrap_or(mode & ALL)
     }

@@ -1,4 +1,4 @@
-//! The `config` object of an image: how its containers are run unless told otherwise.
+//! The `config` object of an image: the default settings of its containers.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct ImageConfig {
     /// `NAME=value`.
     #[serde(deserialize_with = "texts")]
     pub env: Vec<String>,
-    /// What is run before the command's words; none and empty are the same.
+    /// The arguments that precede the command. `None` and empty are equivalent.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "words")]
     pub entrypoint: Option<Vec<String>>,
     /// The default command, or the default arguments of the entrypoint.
@@ -33,7 +33,7 @@ pub struct ImageConfig {
         deserialize_with = "null_is_default"
     )]
     pub volumes: StringSet,
-    /// Empty is `/`.
+    /// The working directory; empty means `/`.
     #[serde(deserialize_with = "null_is_default")]
     pub working_dir: String,
     /// Labels of the image.
@@ -42,13 +42,13 @@ pub struct ImageConfig {
         deserialize_with = "labels"
     )]
     pub labels: BTreeMap<String, String>,
-    /// The signal that asks a container to end, by name or number.
+    /// The signal that stops a container, by name or number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<String>,
-    /// Seconds to wait after it.
+    /// Seconds to wait after the stop signal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_timeout: Option<i64>,
-    /// The health check as it stands in the image (`Test`, and durations in nanoseconds).
+    /// The health check as stored in the image (`Test`, and durations in nanoseconds).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<Value>,
     /// Instructions for a build on top of this image.
@@ -57,22 +57,22 @@ pub struct ImageConfig {
     /// The shell of shell-form commands in a build.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "words")]
     pub shell: Option<Vec<String>>,
-    /// Everything else that stood there, so that `inspect` shows it.
+    /// All other fields, kept so that `inspect` shows them.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }
 
-/// A set of texts; in JSON an object with empty objects, as Go marshals `map[string]struct{}`.
+/// A set of strings. In JSON it is an object of empty objects, as Go marshals `map[string]struct{}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StringSet(pub std::collections::BTreeSet<String>);
 
 impl StringSet {
-    /// Whether nothing is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Its texts in order.
+    /// Iterates over the strings in order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
@@ -98,7 +98,7 @@ fn null_is_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Go reads `null` as an empty text, too.
+/// Go also reads `null` as an empty string.
 fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let texts: Vec<Option<String>> = null_is_default(deserializer)?;
     Ok(texts.into_iter().map(Option::unwrap_or_default).collect())
@@ -112,7 +112,7 @@ fn labels<'de, D: Deserializer<'de>>(
     Ok(labels.into_iter().map(text).collect())
 }
 
-/// A list of words; images of old Docker versions have one string.
+/// Reads a list of arguments. Images from old Docker versions have a single string.
 fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::budget::Budget;
 use crate::substitute::Glob;
 
-/// Levels of `${a:-${b:-…}}`; each takes stack.
+/// The maximum nesting of `${a:-${b:-…}}`. Each level uses stack space.
 const MAX_DEPTH: usize = 32;
 
-/// By name; none is declared and has no value.
+/// Variables by name. `None` means declared without a value.
 pub(crate) type Variables = BTreeMap<String, Option<String>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Word,
-    /// Quotes are letters, and the escape is always a backslash.
+    /// Quotes are literal, and the escape character is always a backslash.
     Heredoc,
-    /// For the progress: quotes, escapes and what is not set stay as written.
+    /// For progress output: quotes, escapes and unset variables stay as written.
     Shown,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Expander<'a> {
 }
 
 impl Expander<'_> {
-    /// The text, and the names in it that are not declared.
+    /// Returns the expanded text, and the undeclared names that it uses.
     pub(crate) fn expand(
         &self,
         text: &str,
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
         name
     }
 
-    /// What follows a `$`.
+    /// Expands what follows a `$`.
     fn variable(&mut self) -> Result<String, String> {
         let written = self.rest;
         let braced = self.eat('{');
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
         Ok(out)
     }
 
-    /// What follows `${name`.
+    /// Expands what follows `${name`.
     fn modified(&mut self, name: &str, value: Option<&str>) -> Result<String, String> {
         let colon = if self.eat(':') { ":" } else { "" };
         let set = value.filter(|value| colon.is_empty() || !value.is_empty());
@@ -180,7 +180,7 @@ impl<'a> Reader<'a> {
                 })
             }
             other => Err(format!(
-                "unsupported modifier ({colon}{other}) in substitution: there are - + ? :- :+ :? # ## % %% / //"
+                "unsupported modifier ({colon}{other}) in substitution: the supported modifiers are - + ? :- :+ :? # ## % %% / //"
             )),
         }
     }

@@ -1,49 +1,49 @@
-//! What the planner answers.
+//! The planner's output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{ImageConfig, ImageRef, Input, Lines, Platform, Step, Warning};
 
-/// The `comment` of each entry in an image's history, by which tools know the entry's form.
+/// The `comment` of each entry in an image's history. Tools use it to recognize the entry's format.
 pub const HISTORY_COMMENT: &str = "buildkit.dockerfile.v0";
 
 /// How far planning got.
 #[derive(Debug, Clone)]
 pub enum Planned {
-    /// Look these up, all at once, add them to the bases and plan again. Never empty, and never what is there already.
+    /// Images to look up concurrently and add to the bases before planning again. Never empty, and never a known base.
     Needs(Vec<Need>),
-    /// Done.
-    Ready(Box<Plan>),
+    /// The finished plan.
+    Ready(Box<BuildPlan>),
 }
 
 /// An image to look up.
 #[derive(Debug, Clone)]
 pub struct Need {
-    /// Which.
+    /// The image.
     pub image: ImageRef,
-    /// For the progress: `[internal] load metadata for …`.
+    /// The name in progress output: `[internal] load metadata for …`.
     pub name: String,
-    /// Where it is first named.
+    /// Where the image is first referenced.
     pub lines: Lines,
-    /// To add if it is not found: the name of a stage is nearly the same.
+    /// A hint to show if the image is not found, when a stage has a similar name.
     pub hint: Option<String>,
 }
 
-/// All that a build does.
+/// Everything that a build does.
 #[derive(Debug, Clone, Default)]
-pub struct Plan {
+pub struct BuildPlan {
     /// The steps of the needed stages; each comes after its inputs.
     pub steps: Vec<Step>,
-    /// The image to make.
+    /// The image to build.
     pub target: Stage,
     /// The global ARGs, then every instruction of the needed stages, in the order of the steps: `Step 1/3 : …`.
     pub instructions: Vec<Listed>,
-    /// For [`Input::Context`] and each [`Input::Named`] in use, the paths that are read: relative, perhaps with wildcards.
-    /// `.` stands alone and is everything.
+    /// For [`Input::Context`] and each [`Input::Named`] in use, the paths that are read. They are relative and may have
+    /// wildcards. `.` means everything and is then the only path.
     pub paths: BTreeMap<Input, BTreeSet<String>>,
     /// Build arguments that no ARG declares.
     pub unconsumed_args: Vec<String>,
-    /// Warnings about the options, which no check of the file turns off or into an error.
+    /// Warnings about the options. The file's check settings cannot disable them or turn them into errors.
     pub remarks: Vec<String>,
     /// What the checks found, by line.
     pub warnings: Vec<Warning>,
@@ -53,14 +53,14 @@ pub struct Plan {
     pub source_date_epoch: Option<i64>,
 }
 
-/// The image that a stage ends with.
+/// The image that a stage produces.
 #[derive(Debug, Clone, Default)]
 pub struct Stage {
     /// Its name, or `stage-N`.
     pub name: String,
     /// Its files: [`Input::Step`] or [`Input::Scratch`].
     pub root: Input,
-    /// The image at its bottom, whose history comes before [`Self::history`].
+    /// Its base image, whose history comes before [`Self::history`].
     pub base: Option<ImageRef>,
     /// Its platform.
     pub platform: Platform,
@@ -68,7 +68,7 @@ pub struct Stage {
     pub config: ImageConfig,
     /// MAINTAINER.
     pub author: Option<String>,
-    /// What it and the stages below it add to the base's history.
+    /// The entries that this stage and its parent stages add to the base's history.
     pub history: Vec<History>,
 }
 
@@ -77,18 +77,18 @@ pub struct Stage {
 pub struct History {
     /// `RUN /bin/sh -c make # buildkit`.
     pub created_by: String,
-    /// The step that makes its one layer; none is `empty_layer`.
+    /// The step that creates the entry's layer; `None` means `empty_layer`.
     pub step: Option<usize>,
 }
 
 /// An instruction as the classic stream shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// As written, on one line.
+    /// The instruction as written, on one line.
     pub text: String,
-    /// Where.
+    /// Its location in the file.
     pub lines: Lines,
-    /// The step that does its work, if it has any.
+    /// The step that executes it, if any.
     pub step: Option<usize>,
     /// The stage's files after it.
     pub root: Input,

@@ -1,7 +1,7 @@
 //! Dockerfiles and .dockerignore: parsed, checked, and planned as a graph of steps.
 //!
-//! [`Dockerfile::parse`] reads a file. [`plan()`] makes a [`Plan`] of it, or names the images whose configuration it must know
-//! first. [`Step::key`] says when a step's result may be used again.
+//! [`Dockerfile::parse`] parses a file. [`plan()`] turns it into a [`BuildPlan`], or returns the images whose
+//! configuration it needs first. [`Step::key`] determines when a step's result may be reused.
 #![forbid(unsafe_code)]
 
 mod budget;

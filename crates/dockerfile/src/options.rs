@@ -1,54 +1,54 @@
-//! What the planner is told.
+//! The planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::{ImageConfig, Network, Patterns};
 
-/// What the one who builds has asked for.
+/// The options of a build.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// The stage to build; none or empty is the last.
+    /// The stage to build; `None` or empty means the last.
     pub target: Option<String>,
     /// `--build-arg`.
     pub build_args: BTreeMap<String, String>,
-    /// `--label`, for the target alone.
+    /// `--label`, which applies only to the target.
     pub labels: BTreeMap<String, String>,
     /// The host's platform.
     pub build_platform: Platform,
-    /// `--platform`; none is the host's.
+    /// `--platform`; `None` means the host's.
     pub target_platform: Option<Platform>,
     /// `--no-cache`.
     pub no_cache: bool,
     /// `--no-cache-filter`: names of stages.
     pub no_cache_stages: BTreeSet<String>,
-    /// `--build-context`. A value `docker-image://NAME` is an image; any other is files, as [`crate::Input::Named`].
+    /// `--build-context`. The value `docker-image://NAME` is an image; any other is files, as [`crate::Input::Named`].
     pub contexts: BTreeMap<String, String>,
-    /// `--network`, for a RUN that names none.
+    /// `--network`, for a RUN that does not specify one.
     pub network: Network,
-    /// The names, without addresses, of `--add-host`: part of a RUN's key.
+    /// The host names of `--add-host`, without addresses. They are part of a RUN's key.
     pub extra_host_names: Vec<String>,
     /// The host name of a RUN.
     pub hostname: Option<String>,
-    /// The context's ignore file, for the check `CopyIgnoredFile` alone.
+    /// The context's ignore file, used only for the `CopyIgnoredFile` check.
     pub ignore: Patterns,
-    /// Plan the stages that the target does not need too, as `--check` does when no target is named.
+    /// Also plan the stages that the target does not need, as `--check` does when no target is given.
     pub all_stages: bool,
 }
 
-/// A platform in Go's words.
+/// A platform, using Go's names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Platform {
     /// `linux`.
     pub os: String,
     /// `amd64`, `arm64`, …
     pub architecture: String,
-    /// `v7`; empty mostly.
+    /// `v7`; usually empty.
     pub variant: String,
 }
 
 impl Platform {
-    /// Reads `linux/arm/v7`, `linux/x86_64` or `arm64`, and gives each platform one spelling.
+    /// Parses `linux/arm/v7`, `linux/x86_64` or `arm64`, and normalizes the spelling.
     pub fn parse(text: &str) -> Result<Self, String> {
         let lower = text.to_ascii_lowercase();
         let parts: Vec<&str> = lower.split('/').collect();
@@ -96,20 +96,20 @@ impl fmt::Display for Platform {
 /// An image that a build starts from, copies from or mounts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageRef {
-    /// As the Dockerfile has it, with variables put in: a name or an ID.
+    /// The name or ID from the Dockerfile, with variables expanded.
     pub name: String,
-    /// The platform that is wanted.
+    /// The requested platform.
     pub platform: Platform,
 }
 
-/// What the planner must know of an image.
+/// What the planner needs to know about an image.
 #[derive(Debug, Clone, Default)]
 pub struct Base {
     /// Its configuration.
     pub config: ImageConfig,
-    /// The platform that it is for.
+    /// Its platform.
     pub platform: Platform,
-    /// Shown behind its name in the progress; may be empty.
+    /// Shown after its name in progress output; may be empty.
     pub digest: String,
 }
 

@@ -1,6 +1,6 @@
-//! Paths as texts, with `/` between their parts.
+//! Paths as strings, with `/` as the separator.
 
-/// The shortest way to write a path, as Go's `path.Clean`: `.` for nothing, and no `..` above the root.
+/// Returns the shortest equivalent path, like Go's `path.Clean`: `.` for an empty path, and no `..` above the root.
 pub fn clean(path: &str) -> String {
     let absolute = path.starts_with('/');
     let mut parts = Vec::new();
@@ -20,7 +20,7 @@ pub fn clean(path: &str) -> String {
     }
 }
 
-/// `path` as seen from `directory`: absolute and clean.
+/// Resolves `path` against `directory`. The result is absolute and clean.
 pub fn absolute(directory: &str, path: &str) -> String {
     let directory = if path.starts_with('/') { "" } else { directory };
     clean(&format!("/{directory}/{path}"))

@@ -1,6 +1,6 @@
 //! `.dockerignore`, `--exclude` and the wildcards of COPY.
 //!
-//! A pattern is matched by following all its possible places at once, so the time is at most the product of the two lengths.
+//! Matching tracks all possible positions in a pattern at once, so the time is at most the product of the two lengths.
 
 use crate::path::clean;
 
@@ -9,13 +9,13 @@ enum Token {
     Letter(char),
     /// `?`.
     One,
-    /// `[a-z]`, and whether it began with `^`.
+    /// `[a-z]`, and whether it starts with `^`.
     Class(Vec<(char, char)>, bool),
     /// `*`.
     Within,
     /// Anything, across directories.
     Across,
-    /// The next two tokens may be left out: how `**/` also matches no directory at all.
+    /// The next two tokens may be skipped, which lets `**/` match zero directories.
     Optional,
 }
 
@@ -23,11 +23,11 @@ enum Token {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wildcard {
     tokens: Vec<Token>,
-    /// The longest run of plain letters: a path without it is turned down at once.
+    /// The longest run of literal characters. A path without it is rejected immediately.
     needle: String,
 }
 
-/// What a pattern says of a path.
+/// The result of matching a pattern against a path.
 #[derive(Default)]
 struct Found {
     itself: bool,
@@ -37,7 +37,7 @@ struct Found {
 }
 
 impl Wildcard {
-    /// Whether a source of COPY has a wildcard; if not, it is a name as it stands.
+    /// Whether a COPY source has a wildcard. If not, it is a literal name.
     pub fn is_in(text: &str) -> bool {
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
@@ -52,9 +52,9 @@ impl Wildcard {
         false
     }
 
-    /// Reads a pattern of one name or of a whole path.
+    /// Parses a pattern for one name or for a whole path.
     pub fn new(text: &str) -> Result<Self, String> {
-        let tokens = tokens(text).ok_or_else(|| format!("syntax error in pattern {text:?}: close each [ and write \\[ or \\\\ for the letter itself"))?;
+        let tokens = tokens(text).ok_or_else(|| format!("syntax error in pattern {text:?}: close each [ and write \\[ or \\\\ for the literal character"))?;
         let letter = |token: &Token| match token {
             Token::Letter(c) if *c != '/' => Some(*c),
             _ => None,
@@ -119,12 +119,14 @@ impl Wildcard {
         }
     }
 
-    /// Adds the places that are reached without a letter.
-    fn spread(&self, places: &mut [bool]) {
+    /// Adds the positions that are reachable without consuming a character.
+    fn spread(&self, positions: &mut [bool]) {
         for (at, token) in self.tokens.iter().enumerate() {
             match token {
-                Token::Within | Token::Across if places[at] => places[at + 1] = true,
-                Token::Optional if places[at] => (places[at + 1], places[at + 3]) = (true, true),
+                Token::Within | Token::Across if positions[at] => positions[at + 1] = true,
+                Token::Optional if positions[at] => {
+                    (positions[at + 1], positions[at + 3]) = (true, true)
+                }
                 _ => {}
             }
         }
@@ -132,7 +134,7 @@ impl Wildcard {
 }
 
 fn tokens(text: &str) -> Option<Vec<Token>> {
-    // Docker takes `**` before plain letters for "ends with", so `**.log` matches `a/b.log`.
+    // Docker treats `**` before literal characters as "ends with", so `**.log` matches `a/b.log`.
     if let Some(end) = text.strip_prefix("**")
         && !end.starts_with('/')
         && !end.contains(['*', '?', '[', ']', '\\'])
@@ -161,7 +163,7 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
                 let (negated, mut ranges) = (chars.next_if_eq(&'^').is_some(), Vec::new());
                 while ranges.is_empty() || chars.next_if_eq(&']').is_none() {
                     let low = member(&mut chars)?;
-                    // A dash at either end is a letter.
+                    // A dash at either end is literal.
                     let ends = chars.clone().nth(1) == Some(']');
                     ranges.push((
                         low,
@@ -187,7 +189,7 @@ fn member(chars: &mut impl Iterator<Item = char>) -> Option<char> {
     }
 }
 
-/// A list of patterns of which the last that matches wins; `!` makes an exception. Paths are relative and clean: `a/b`.
+/// A list of patterns in which the last match wins; `!` marks an exception. Paths are relative and clean: `a/b`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Patterns(Vec<Rule>);
 
@@ -199,7 +201,7 @@ struct Rule {
 }
 
 impl Patterns {
-    /// Reads a `.dockerignore` as it was saved.
+    /// Parses the raw bytes of a `.dockerignore`.
     pub fn parse_ignore_file(bytes: &[u8]) -> Result<Self, String> {
         let mut rules = Vec::new();
         for (index, line) in crate::text::decode(bytes)?.lines().enumerate() {
@@ -214,7 +216,7 @@ impl Patterns {
         Ok(Self(rules))
     }
 
-    /// Of single patterns, as `--exclude` and the protocol have them.
+    /// Parses individual patterns, as given by `--exclude` and the protocol.
     pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, String> {
         let mut rules = Vec::new();
         for pattern in patterns {
@@ -222,7 +224,7 @@ impl Patterns {
                 "" => continue,
                 "!" => {
                     return Err(
-                        "illegal exclusion pattern: \"!\": write the path to keep behind it".into(),
+                        "illegal exclusion pattern: \"!\": follow it with the path to keep".into(),
                     );
                 }
                 text => text.split_at(usize::from(text.starts_with('!'))),
@@ -251,7 +253,7 @@ impl Patterns {
         self.0.is_empty()
     }
 
-    /// Whether `path` is meant, by itself or by a directory above it: for an ignore file, whether it is left out.
+    /// Whether `path` or one of its parent directories matches. For an ignore file, whether `path` is ignored.
     pub fn matches(&self, path: &str) -> bool {
         !matches!(path, "" | ".")
             && self
@@ -261,7 +263,8 @@ impl Patterns {
                 .is_some_and(|rule| !rule.exception)
     }
 
-    /// Whether `directory` and all that can be in it are meant, so that a walk which leaves them out need not enter.
+    /// Whether `directory` and everything that it could contain match, so that a walk that excludes matches can skip
+    /// it.
     pub fn may_skip(&self, directory: &str) -> bool {
         let mut later = self
             .0
@@ -272,7 +275,7 @@ impl Patterns {
             && !later.any(|rule| rule.exception && rule.wildcard.may_match_below(directory))
     }
 
-    /// Whether something within `directory` could be meant, so that a walk which looks for matches must enter.
+    /// Whether anything within `directory` could match, so that a walk that looks for matches must enter it.
     pub fn may_match_below(&self, directory: &str) -> bool {
         self.matches(directory)
             || self

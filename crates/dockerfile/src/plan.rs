@@ -1,4 +1,4 @@
-//! From a parsed file to its plan: first which stages are needed, then each of them in the order of the file.
+//! Turns a parsed file into a plan: finds the needed stages, then plans each of them in file order.
 
 mod copy;
 mod globals;
@@ -16,10 +16,10 @@ use crate::checks::{Checks, Settings};
 use crate::expand::{Expander, Variables};
 use crate::redact::without_credentials;
 use crate::syntax::{Body, check_frontend};
-use crate::{Bases, Dockerfile, Error, Input, Listed, Options, Plan, Planned, Platform};
+use crate::{Bases, BuildPlan, Dockerfile, Error, Input, Listed, Options, Planned, Platform};
 use outline::Outline;
 
-/// What is the same for all stages.
+/// State shared by all stages.
 struct Build<'a> {
     file: &'a Dockerfile,
     options: &'a Options,
@@ -44,7 +44,7 @@ impl Build<'_> {
             .unwrap_or(&self.options.build_platform)
     }
 
-    /// A build argument that means something without an ARG.
+    /// Returns a build argument that takes effect without an ARG.
     fn special(&self, name: &str) -> Option<&str> {
         self.options
             .build_args
@@ -54,7 +54,7 @@ impl Build<'_> {
     }
 }
 
-/// Plans a build. Called again with more `bases` until it needs none.
+/// Plans a build. Call it again with more `bases` until it needs none.
 pub fn plan(file: &Dockerfile, options: &Options, bases: &Bases) -> Result<Planned, Error> {
     let check = options
         .build_args
@@ -80,7 +80,7 @@ pub fn plan(file: &Dockerfile, options: &Options, bases: &Bases) -> Result<Plann
         .instructions
         .iter()
         .take_while(|it| matches!(it.body, Body::Arg(_)));
-    let mut plan = Plan {
+    let mut plan = BuildPlan {
         instructions: global
             .map(|it| Listed {
                 text: without_credentials(&it.text),
@@ -92,7 +92,7 @@ pub fn plan(file: &Dockerfile, options: &Options, bases: &Bases) -> Result<Plann
         source_date_epoch: globals::epoch(build, &outline.globals)?,
         unconsumed_args: globals::unconsumed(&outline),
         remarks: outline.unknown_stages(&build.options.no_cache_stages),
-        ..Plan::default()
+        ..BuildPlan::default()
     };
     let mut done = BTreeMap::new();
     for (index, stage) in outline

@@ -1,12 +1,12 @@
-//! What of a Dockerfile is not shown.
+//! Redacts the parts of a Dockerfile that must not be shown.
 
-/// A password in a URL is for its server, not for the progress or for all who get the image.
+/// Masks credentials in URLs, so that they appear neither in progress output nor in the image.
 pub fn without_credentials(mut text: &str) -> String {
     let mut shown = String::new();
     while let Some((before, rest)) = text.split_once("://") {
         shown.extend([before, "://"]);
         text = rest;
-        // The user of ssh is no secret.
+        // An SSH user name is not secret.
         if let Some(at) = authority(rest)
             .rfind('@')
             .filter(|_| !before.ends_with("ssh"))
@@ -18,7 +18,7 @@ pub fn without_credentials(mut text: &str) -> String {
     shown + text
 }
 
-/// Commas and quotes may be part of a password; only together they end a word of the JSON form.
+/// A password may contain commas and quotes. Only the sequence `","` ends an argument in the JSON form.
 fn authority(after_scheme: &str) -> &str {
     let word = after_scheme
         .split_once(['/', ' ', '\t', '\n'])
@@ -26,7 +26,7 @@ fn authority(after_scheme: &str) -> &str {
     word.split_once(r#"",""#).map_or(word, |(word, _)| word)
 }
 
-/// A Dockerfile for those who quote from it: in UTF-8, line for line, without the credentials of URLs.
+/// Returns a Dockerfile that is safe to quote: in UTF-8, with the same lines, and without credentials in URLs.
 pub fn quotable(file: &[u8]) -> String {
     without_credentials(&crate::text::decode(file).unwrap_or_default())
 }

@@ -1,13 +1,13 @@
-//! Errors and warnings, with their place in the file.
+//! Errors and warnings, with their location in the file.
 
-/// Lines shown before and after the ones that are meant, as buildx does.
+/// The number of context lines shown before and after the marked lines, as in buildx.
 const LINES_AROUND: usize = 2;
-/// Letters in which a slip differs from what was meant.
-const MAX_SLIP: usize = 2;
-/// Bytes of a name for which a like one is looked for; comparing takes their square.
+/// The maximum edit distance between a typo and the intended name.
+const MAX_EDIT_DISTANCE: usize = 2;
+/// The maximum length in bytes of a name for which a suggestion is sought. Comparison takes quadratic time.
 const MAX_COMPARED: usize = 64;
 
-/// ` (did you mean X?)` with `mark` before the nearest name, or nothing.
+/// Returns ` (did you mean X?)` with `mark` before the closest name, or an empty string.
 pub(crate) fn did_you_mean(
     word: &str,
     mark: &str,
@@ -18,7 +18,7 @@ pub(crate) fn did_you_mean(
         let comparable = name != word && name.len().max(word.len()) <= MAX_COMPARED;
         let distance =
             comparable.then(|| strsim::osa_distance(&word.to_lowercase(), &name.to_lowercase()))?;
-        (distance <= MAX_SLIP.min(word.len() / 2))
+        (distance <= MAX_EDIT_DISTANCE.min(word.len() / 2))
             .then(|| (distance, format!(" (did you mean {mark}{name}?)")))
     });
     near.min().unwrap_or_default().1
@@ -27,9 +27,9 @@ pub(crate) fn did_you_mean(
 /// A range of lines, counted from 1, both ends included.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lines {
-    /// The first.
+    /// The first line.
     pub start: usize,
-    /// The last.
+    /// The last line.
     pub end: usize,
 }
 
@@ -41,7 +41,7 @@ impl Lines {
         }
     }
 
-    /// These lines of a file, marked by `>>>` among their neighbours.
+    /// Formats these lines of a file with their context, marked by `>>>`.
     pub fn excerpt(self, file_name: &str, file: &[u8]) -> String {
         const RULE: &str = "--------------------\n";
         let shown = self.start.saturating_sub(LINES_AROUND)..=self.end.saturating_add(LINES_AROUND);
@@ -66,9 +66,9 @@ impl Lines {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Docker's words, then what to do.
+    /// Docker's message, followed by advice.
     pub message: String,
-    /// Where, if it is about a place.
+    /// The location, if the error has one.
     pub lines: Option<Lines>,
 }
 
@@ -84,11 +84,11 @@ impl Error {
 /// What a check found.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Warning {
-    /// Where.
+    /// The location.
     pub lines: Lines,
-    /// `StageNameCasing`.
+    /// The rule's name, such as `StageNameCasing`.
     pub rule: &'static str,
-    /// What the rule asks for in general.
+    /// A general description of the rule.
     pub description: &'static str,
     /// Where the rule is explained.
     pub url: String,

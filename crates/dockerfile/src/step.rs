@@ -1,4 +1,4 @@
-//! The steps of a plan, with every variable put in. What `Serialize` writes of them is what their keys are made of.
+//! The steps of a plan, with all variables expanded. Their cache keys are computed from their `Serialize` output.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use crate::{Chmod, ImageRef, Lines, Platform};
 /// A tree of files that a step reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Input {
-    /// Nothing.
+    /// An empty tree.
     #[default]
     Scratch,
     /// The result of an earlier step, by its index in the plan. Images are steps too.
@@ -18,18 +18,18 @@ pub enum Input {
     Named(String),
 }
 
-/// One vertex of the graph. Each but an image makes exactly one layer.
+/// One vertex of the graph. Every step except an image creates exactly one layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// For the progress: `[build 2/4] RUN make`.
+    /// The name in progress output: `[build 2/4] RUN make`.
     pub name: String,
-    /// Where it stands.
+    /// The step's location in the file.
     pub lines: Lines,
-    /// What it changes: [`Input::Step`] or [`Input::Scratch`].
+    /// The files that the step changes: [`Input::Step`] or [`Input::Scratch`].
     pub parent: Input,
-    /// Whether it is done even if the cache has it.
+    /// Whether the step runs even if it is cached.
     pub no_cache: bool,
-    /// What it does.
+    /// The step's operation.
     pub op: Op,
 }
 
@@ -53,22 +53,22 @@ pub struct Run {
     pub args: Vec<String>,
     /// `NAME=value`: ENV, the ARGs in scope, `PATH`, `SSH_AUTH_SOCK`.
     pub env: Vec<String>,
-    /// More of the environment, which is in no key: the proxy variables.
+    /// The proxy variables, which are added to the environment but not to the key.
     #[serde(skip)]
     pub proxy_env: Vec<String>,
-    /// Absolute.
+    /// The absolute working directory.
     pub workdir: String,
-    /// As USER has it; empty is root.
+    /// The user as given to USER; empty means root.
     pub user: String,
-    /// In the order written.
+    /// The mounts, in the order written.
     pub mounts: Vec<Mount>,
-    /// Its own, or else the build's.
+    /// The instruction's network, or else the build's.
     pub network: Network,
-    /// `--security=insecure`; whether that is allowed is for the builder to say.
+    /// `--security=insecure`. The builder decides whether this is allowed.
     pub insecure: bool,
-    /// Of its stage.
+    /// The stage's platform.
     pub platform: Platform,
-    /// If one was asked for.
+    /// The hostname, if one was requested.
     pub hostname: Option<String>,
     /// The names of `--add-host`.
     pub extra_host_names: Vec<String>,
@@ -80,17 +80,17 @@ pub enum Network {
     /// The builder's choice.
     #[default]
     Default,
-    /// Loopback alone.
+    /// Loopback only.
     None,
-    /// The host's; whether that is allowed is for the builder to say.
+    /// The host's network. The builder decides whether this is allowed.
     Host,
 }
 
-/// Something that a RUN sees and that is not in its layer. All paths are absolute and clean.
+/// A mount that a RUN sees but that is not part of its layer. All paths are absolute and clean.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[allow(missing_docs, reason = "the fields are the options of --mount")]
 pub enum Mount {
-    /// Files; what is written to them is dropped.
+    /// A bind mount. Writes to it are discarded.
     Bind {
         target: String,
         #[serde(skip)]
@@ -98,7 +98,7 @@ pub enum Mount {
         source: String,
         read_only: bool,
     },
-    /// A directory that is kept between builds. A new one begins as `source` of `from`, which mostly is [`Input::Scratch`].
+    /// A directory that is kept between builds. It starts as a copy of `source` in `from`, usually [`Input::Scratch`].
     Cache {
         target: String,
         id: String,
@@ -109,7 +109,7 @@ pub enum Mount {
         read_only: bool,
         access: Access,
     },
-    /// Memory, of `size` bytes.
+    /// A tmpfs of `size` bytes.
     Tmpfs { target: String, size: Option<u64> },
     /// A secret as a file, as a variable, or both.
     Secret {
@@ -130,7 +130,7 @@ pub enum Mount {
     Script { target: String, text: String },
 }
 
-/// Owner and mode of what is mounted.
+/// The owner and mode of a mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Access {
     /// The owner.
@@ -141,37 +141,37 @@ pub struct Access {
     pub mode: u32,
 }
 
-/// What happens when two steps want one cache mount.
+/// What happens when two steps request the same cache mount.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub enum Sharing {
-    /// Both use it.
+    /// Both steps use it.
     #[default]
     Shared,
-    /// The second gets another.
+    /// The second step gets a separate cache.
     Private,
-    /// The second waits.
+    /// The second step waits.
     Locked,
 }
 
 /// COPY or ADD.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct CopyFiles {
-    /// Where each [`Source::Path`] is; [`Input::Scratch`] if there is none.
+    /// The tree that contains each [`Source::Path`]; [`Input::Scratch`] if there is none.
     #[serde(skip)]
     pub from: Input,
-    /// In order; never empty.
+    /// The sources, in order. Never empty.
     pub sources: Vec<Source>,
-    /// Absolute and clean, but with a `/` at the end if it was written as a directory.
+    /// The destination: absolute and clean, with a trailing `/` if it was written as a directory.
     pub dest: String,
     /// `user[:group]`, names or numbers.
     pub chown: Option<String>,
     /// `--chmod`.
     pub chmod: Option<Chmod>,
-    /// The layer is made as if on nothing, and then put on the parent. Never with names in `chown`.
+    /// Whether the layer is built on an empty base and then stacked on the parent. Never set with names in `chown`.
     pub link: bool,
     /// `--parents`.
     pub parents: bool,
-    /// `--exclude`, sound for [`crate::Patterns::new`].
+    /// `--exclude` patterns, valid for [`crate::Patterns::new`].
     pub exclude: Vec<String>,
     /// Whether it was written as ADD, for messages.
     #[serde(skip)]
@@ -182,7 +182,7 @@ pub struct CopyFiles {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[allow(missing_docs, reason = "the variants explain their fields")]
 pub enum Source {
-    /// Absolute and clean from the root of `from`, perhaps with wildcards. With `--parents` it may have one `/./`.
+    /// A clean absolute path in `from`, which may have wildcards. With `--parents` it may contain one `/./`.
     Path { path: String, unpack: bool },
     /// A heredoc: a file of mode 0644.
     Text { name: String, text: String },
@@ -192,7 +192,7 @@ pub enum Source {
         checksum: Option<String>,
         unpack: bool,
     },
-    /// A repository, as written with `#ref:dir`; `checksum` is the commit or its beginning.
+    /// A repository, as written with `#ref:dir`; `checksum` is the commit ID or a prefix of it.
     Git {
         url: String,
         checksum: Option<String>,
@@ -200,11 +200,11 @@ pub enum Source {
     },
 }
 
-/// A directory with its parents, of mode 0755, where they are missing.
+/// Creates a directory and its parents with mode 0755, where they are missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Mkdir {
-    /// Absolute and clean.
+    /// The clean absolute path.
     pub path: String,
-    /// The owner of what is made, as USER has it; empty is root.
+    /// The owner of new directories, as given to USER; empty means root.
     pub user: String,
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// The pieces between the stars; none in a piece is `?`.
+/// The pieces between the stars. `None` in a piece stands for `?`.
 pub(crate) struct Glob(Vec<Vec<Option<char>>>);
 
 impl Glob {
@@ -30,12 +30,12 @@ impl Glob {
                     .zip(&text[*at..])
                     .all(|(want, c)| want.is_none_or(|want| want == *c))
             };
-            let mut places = end..=text.len().checked_sub(piece.len())?;
+            let mut positions = end..=text.len().checked_sub(piece.len())?;
             let last = index > 0 && index + 1 == self.0.len();
             let at = if longest && last {
-                places.rfind(fits)
+                positions.rfind(fits)
             } else {
-                places.find(fits)
+                positions.find(fits)
             }?;
             (start, end) = (start.or(Some(at)), at + piece.len());
         }

@@ -1,4 +1,4 @@
-//! A Dockerfile as it is written: no variable is put in yet.
+//! A Dockerfile as written, before variable expansion.
 
 mod arguments;
 mod health;
@@ -57,7 +57,7 @@ pub const INSTRUCTIONS: [(&str, &[&str]); 18] = [
     ("WORKDIR", &[]),
 ];
 
-/// A parsed Dockerfile. Two are equal if they say the same, whatever their layout; `Display` prints one that is equal.
+/// A parsed Dockerfile. Equality ignores the layout, and `Display` prints an equal file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Dockerfile {
     pub(crate) escape: char,
@@ -69,7 +69,7 @@ pub struct Dockerfile {
 #[derive(Debug, Clone)]
 pub(crate) struct Instruction {
     pub(crate) lines: Lines,
-    /// As written, on one line and without the heredocs' texts.
+    /// The instruction as written, on one line and without heredoc bodies.
     pub(crate) text: String,
     pub(crate) flags: Flags,
     pub(crate) body: Body,
@@ -91,7 +91,7 @@ impl PartialEq for Instruction {
 }
 
 impl Instruction {
-    /// In the case that it was written in.
+    /// The keyword in its original case.
     pub(crate) fn keyword(&self) -> &str {
         words::first(&self.text).0
     }
@@ -129,7 +129,7 @@ pub(crate) enum Body {
     Onbuild(String),
 }
 
-/// What FROM says.
+/// The arguments of FROM.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Header {
     pub(crate) image: String,
@@ -162,7 +162,7 @@ impl Flags {
             .map(|flag| flag.1.as_str())
     }
 
-    /// An empty value is as good as none.
+    /// An empty value counts as absent.
     pub(crate) fn get(&self, name: &'static str) -> Option<&str> {
         self.all(name).find(|value| !value.is_empty())
     }
@@ -175,7 +175,7 @@ impl Flags {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Heredoc {
     pub(crate) name: String,
-    /// No part of the name was quoted.
+    /// Whether variables are expanded, which they are if no part of the name was quoted.
     pub(crate) expand: bool,
     strip_tabs: bool,
     raw: String,

@@ -1,7 +1,7 @@
-//! Files as people save them.
+//! Decodes the encodings and line endings that editors produce.
 
-/// The text of a file in UTF-8 or UTF-16, without its BOM and with `\n` at the end of lines. Bytes of another encoding pass
-/// in comments, where they change nothing.
+/// Decodes a UTF-8 or UTF-16 file, removing the BOM and normalizing line endings to `\n`. Bytes in another encoding are
+/// accepted in comments, where they have no effect.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, _, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
@@ -9,7 +9,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))?,
     };
     if text.contains('\0') {
-        return Err("the file has zero bytes, so it is no text: save it as UTF-8".into());
+        return Err("the file contains NUL bytes, so it is not text: save it as UTF-8".into());
     }
     let text = text.trim_start_matches('\u{feff}');
     let end = if text.contains('\n') { '\n' } else { '\r' };
@@ -37,5 +37,5 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
     text.ok()
         .filter(|_| rest.is_empty())
-        .ok_or_else(|| "the file is broken UTF-16: save it as UTF-8".into())
+        .ok_or_else(|| "the file is not valid UTF-16: save it as UTF-8".into())
 }

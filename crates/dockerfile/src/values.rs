@@ -1,11 +1,11 @@
-//! Small values of flags and instructions.
+//! Parses simple values of flags and instructions.
 
 /// Linux's highest signal.
 const MAX_SIGNAL: u8 = 64;
 const SIGNALS: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT STOP SYS TERM \
     TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ RTMIN RTMAX";
 
-/// As Go reads one.
+/// Parses a boolean as Go does.
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),

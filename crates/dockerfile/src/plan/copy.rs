@@ -52,7 +52,7 @@ impl Planner<'_> {
             self.flag("checksum")?,
         );
         let dest = self.path(dest)?;
-        // Names are looked up in the files below, so that layer depends on them after all.
+        // User and group names are resolved in the parent's files, so such a layer does depend on the parent.
         let names = chown
             .iter()
             .flat_map(|owner| owner.split(':'))
@@ -74,9 +74,9 @@ impl Planner<'_> {
         if copy.dest != "/" && matches!(dest.rsplit('/').next(), Some("" | "." | "..")) {
             copy.dest.push('/');
         }
-        let mut said = Vec::from_iter(copy.parents.then(|| "--parents".to_owned()));
-        said.extend(copy.chown.iter().map(|owner| format!("--chown={owner}")));
-        said.extend(chmod.map(|mode| format!("--chmod={mode}")));
+        let mut history_text = Vec::from_iter(copy.parents.then(|| "--parents".to_owned()));
+        history_text.extend(copy.chown.iter().map(|owner| format!("--chown={owner}")));
+        history_text.extend(chmod.map(|mode| format!("--chmod={mode}")));
         let heredocs = &self.at.heredocs;
         for word in sources
             .iter()
@@ -85,7 +85,7 @@ impl Planner<'_> {
             let text = self.path(word)?;
             copy.sources
                 .push(self.source(&copy, &text, checksum.clone())?);
-            said.push(text);
+            history_text.push(text);
         }
         for doc in heredocs {
             let text = if doc.expand {
@@ -97,9 +97,9 @@ impl Planner<'_> {
                 name: doc.file_name()?.into(),
                 text,
             });
-            said.push(format!("<<{}", doc.name));
+            history_text.push(format!("<<{}", doc.name));
         }
-        said.push(dest);
+        history_text.push(dest);
         match (checksum, &copy.sources[..]) {
             (Some(sum), [Source::Url { .. }]) if !notation::reference::is_digest(&sum) => {
                 return Err(format!(
@@ -121,13 +121,13 @@ impl Planner<'_> {
             self.title(&self.state.variables, Mode::Word),
             Op::Copy(copy),
         )?;
-        Ok(said.join(" "))
+        Ok(history_text.join(" "))
     }
 
     fn path(&self, word: &str) -> Result<String, String> {
         self.word(word).map_err(|why| {
             if why.ends_with("-quote") {
-                why + r#": write paths with blanks as ["a b", "/c"]"#
+                why + r#": write paths with spaces as ["a b", "/c"]"#
             } else {
                 why
             }

@@ -1,4 +1,4 @@
-//! Arguments of the whole build: those before the first FROM, and those that need no ARG.
+//! Global build arguments: those before the first FROM, and those that need no ARG.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +15,14 @@ const PROXIES: [&str; 5] = [
     "ALL_PROXY",
 ];
 const EPOCH: &str = "SOURCE_DATE_EPOCH";
-/// Seconds at the end of the year 9999, the last that an image's configuration can name.
+/// The Unix time at the end of the year 9999, the latest that an image's configuration can represent.
 const MAX_EPOCH: i64 = 253_402_300_799;
 
 fn is_proxy(name: &str) -> bool {
     PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(name))
 }
 
-/// What FROM sees, with the values that are `given`.
+/// Returns the variables that FROM sees, with the `given` values applied.
 pub(super) fn variables(
     build: &Build,
     target: &str,
@@ -64,7 +64,7 @@ pub(super) fn variables(
     Ok(all)
 }
 
-/// The proxy variables in both cases.
+/// The proxy variables in both upper and lower case.
 pub(super) fn proxy_env(build: &Build) -> Vec<String> {
     let given = build
         .options

@@ -7,7 +7,7 @@ use crate::report::did_you_mean;
 use crate::values::boolean;
 use crate::{Access, Input, Mount, Sharing, path};
 
-/// Each type with its options beside `type`, `target`, `id` and `readonly`.
+/// Each mount type with its options besides `type`, `target`, `id` and `readonly`.
 const TYPES: [(&str, &[&str]); 5] = [
     ("bind", &["from", "source"]),
     (
@@ -23,7 +23,7 @@ const TYPES: [(&str, &[&str]); 5] = [
 ];
 const COMMON: [&str; 4] = ["type", "target", "id", "readonly"];
 
-/// Keys in lower case with their values. A field in double quotes may have commas.
+/// Returns lower-case keys with their values. A field in double quotes may contain commas.
 fn fields(text: &str) -> impl Iterator<Item = (String, Option<String>)> {
     let mut quoted = false;
     let fields = text.split(move |c| {
@@ -42,7 +42,7 @@ fn fields(text: &str) -> impl Iterator<Item = (String, Option<String>)> {
     })
 }
 
-/// Its `from`, which is known before any variable is.
+/// Returns the mount's `from`, which is known before any variable is.
 pub(super) fn origin(text: &str) -> Option<String> {
     fields(text)
         .filter(|(key, _)| key == "from")
@@ -94,7 +94,7 @@ impl Given {
         }
     }
 
-    /// The type, if all options go with it.
+    /// Returns the mount type, if all options are valid for it.
     fn kind(&self) -> Result<&'static str, String> {
         let written = self.get("type").unwrap_or("bind");
         let Some((kind, own)) = TYPES
@@ -140,7 +140,7 @@ impl Planner<'_> {
         Ok(Given(all))
     }
 
-    /// `agents` is the number of SSH mounts before it.
+    /// `agents` is the number of preceding SSH mounts.
     pub(super) fn mount(&mut self, text: &str, agents: usize) -> Result<Mount, String> {
         let given = self.given(text)?;
         let kind = given.kind()?;

@@ -1,4 +1,4 @@
-//! The stages of a file, what their names stand for, and which of them the target needs.
+//! The stages of a file, what their names refer to, and which of them the target needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::report::did_you_mean;
 use crate::syntax::{Body, Header, Instruction, trigger};
 use crate::{Error, ImageRef, Lines, Need, Platform};
 
-/// What a name behind FROM or `from=` stands for.
+/// What a name after FROM or `from=` refers to.
 #[derive(Clone)]
 pub(super) enum Origin {
     Scratch,
@@ -23,14 +23,14 @@ pub(super) enum Origin {
 
 pub(super) struct Section<'a> {
     pub(super) from: &'a Instruction,
-    /// In lower case, or `stage-N`.
+    /// The stage's name in lower case, or `stage-N`.
     pub(super) name: String,
     pub(super) origin: Origin,
     pub(super) platform: Platform,
     pub(super) needed: bool,
     triggers: Vec<Instruction>,
     own: &'a [Instruction],
-    /// The stages that it reads, and where.
+    /// The stages that it reads, with the lines that reference them.
     uses: Vec<(usize, Lines)>,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Outline<'a> {
     names: BTreeMap<String, usize>,
 }
 
-/// With registry and tag.
+/// Returns the image name with its registry and tag.
 pub(super) fn full_name(name: &str) -> Result<String, String> {
     let Parts {
         domain,
@@ -145,7 +145,7 @@ impl<'a> Outline<'a> {
         Ok(outline)
     }
 
-    /// A warning for each name of `--no-cache-filter` that no stage has.
+    /// Returns a warning for each `--no-cache-filter` name that matches no stage.
     pub(super) fn unknown_stages(&self, names: &BTreeSet<String>) -> Vec<String> {
         let all = || self.stages.iter().map(|stage| &stage.name);
         let unknown = names
@@ -242,7 +242,7 @@ impl<'a> Outline<'a> {
         Ok(platform)
     }
 
-    /// The named context that takes the place of a name, however that is spelt.
+    /// Returns the named context that overrides `name`, in any spelling.
     fn context(&self, name: &str, platform: &Platform) -> Option<Origin> {
         let contexts = &self.build.options.contexts;
         if contexts.is_empty() || matches!(name, "scratch" | "context") {
@@ -270,7 +270,7 @@ impl<'a> Outline<'a> {
             .unwrap_or_else(|| image(name, platform))
     }
 
-    /// What `--from` or a mount's `from` names.
+    /// Resolves the value of `--from` or of a mount's `from`.
     pub(super) fn source(&self, name: &str) -> Result<Origin, String> {
         if name.contains('$') {
             return Err("variable expansion is not supported for --from, define a new stage with FROM using ARG from global scope as a workaround".into());
@@ -303,7 +303,7 @@ impl<'a> Outline<'a> {
             Origin::Scratch | Origin::Files(_) => Vec::new(),
         };
         let lines = stage.from.lines;
-        // Each word becomes a text of its own.
+        // Each word becomes a separate string.
         let size = texts
             .iter()
             .map(|text| size_of::<Instruction>() + text.len() * size_of::<String>())
@@ -315,7 +315,7 @@ impl<'a> Outline<'a> {
         texts.iter().map(|text| trigger(text, lines)).collect()
     }
 
-    /// All that a stage reads, and where it says so.
+    /// Returns everything that a stage reads, with the lines that reference it.
     fn origins(&self, stage: &Section) -> Result<Vec<(Origin, Lines)>, Error> {
         let mut all = vec![(stage.origin.clone(), stage.from.lines)];
         for at in stage.instructions() {
@@ -330,7 +330,7 @@ impl<'a> Outline<'a> {
         Ok(all)
     }
 
-    /// Marks the needed stages. Returns their images that are not known yet, whose ONBUILD may need more.
+    /// Marks the needed stages. Returns their images that are still unknown, whose ONBUILD triggers may need more.
     pub(super) fn reach(&mut self) -> Result<Vec<Need>, Error> {
         let mut open = if self.build.options.all_stages {
             (0..self.stages.len()).collect()
@@ -380,7 +380,7 @@ impl<'a> Outline<'a> {
         })
     }
 
-    /// A stage reads only those above it, which rules out circles too.
+    /// Checks that each stage reads only earlier stages, which also rules out cycles.
     fn check_order(&self) -> Result<(), Error> {
         for (index, stage) in self.stages.iter().enumerate() {
             let Some(&(later, lines)) = stage.uses.iter().find(|(other, _)| *other >= index) else {

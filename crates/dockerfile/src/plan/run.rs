@@ -8,10 +8,10 @@ use crate::expand::Mode;
 use crate::syntax::{Command, shell_words};
 use crate::{Mount, Network, Op, Run, path};
 
-/// Where a heredoc that names its interpreter lies, as in Docker.
+/// The directory for heredocs with a `#!` line, as in Docker.
 const SCRIPTS: &str = "/dev/pipes";
 
-fn place(mount: &Mount) -> Option<&str> {
+fn mount_point(mount: &Mount) -> Option<&str> {
     match mount {
         Mount::Secret { target, env, .. } => target.as_deref().filter(|_| env.is_none()),
         Mount::Bind { target, .. }
@@ -22,11 +22,13 @@ fn place(mount: &Mount) -> Option<&str> {
     }
 }
 
-/// Of two at one place the later counts.
+/// If two mounts have the same target, the later one wins.
 fn drop_covered(mounts: &mut Vec<Mount>) {
     let mut taken = BTreeSet::new();
     mounts.reverse();
-    mounts.retain(|mount| place(mount).is_none_or(|place| taken.insert(place.to_owned())));
+    mounts.retain(|mount| {
+        mount_point(mount).is_none_or(|mount_point| taken.insert(mount_point.to_owned()))
+    });
     mounts.reverse();
 }
 
@@ -104,12 +106,12 @@ impl Planner<'_> {
                 variables.insert(name.clone(), Some("****".into()));
             }
         }
-        let said = self.arguments_in_scope() + &run.args.join(" ");
+        let history_text = self.arguments_in_scope() + &run.args.join(" ");
         self.step(self.title(&variables, Mode::Shown) + &summary, Op::Run(run))?;
-        Ok(said)
+        Ok(history_text)
     }
 
-    /// The words of the command, and what its title says of a heredoc that is all of it.
+    /// Returns the command's arguments, and a summary for the title if the command is a single heredoc.
     fn arguments(
         &self,
         command: &Command,
@@ -142,7 +144,7 @@ impl Planner<'_> {
         }
     }
 
-    /// `|2 A=1 B=2 `, as the history has it.
+    /// Formats the ARGs in scope for the history: `|2 A=1 B=2 `.
     fn arguments_in_scope(&self) -> String {
         let value = |name| {
             self.state

@@ -1,4 +1,4 @@
-//! What each instruction does to a stage; RUN and COPY have files of their own.
+//! The effect of each instruction on a stage. RUN and COPY have their own modules.
 
 use super::stage::Planner;
 use crate::checks::Rule;
@@ -7,7 +7,7 @@ use crate::syntax::{Body, Command, Pairs};
 use crate::values::{exposed_ports, is_signal};
 use crate::{ImageConfig, Mkdir, Op};
 
-/// Parts of a variable's name that suggest a secret, and parts that speak against one.
+/// Parts of a variable's name that suggest a secret, and parts that suggest otherwise.
 const SECRET: [&str; 10] = [
     "apikey",
     "auth",
@@ -23,9 +23,9 @@ const SECRET: [&str; 10] = [
 const HARMLESS: [&str; 3] = ["public", "file", "version"];
 
 impl Planner<'_> {
-    /// Follows the instruction at hand; returns its entry in the history.
+    /// Applies the current instruction and returns its history entry.
     pub(super) fn apply(&mut self) -> Result<Option<String>, String> {
-        let said = match &self.at.body {
+        let history_text = match &self.at.body {
             Body::From(_) => return self.begin(),
             Body::Onbuild(line) => {
                 self.state
@@ -50,7 +50,7 @@ impl Planner<'_> {
             })?,
             Body::Cmd(command) => self.command(command, |config| &mut config.cmd)?,
             Body::Entrypoint(command) => {
-                // An inherited command is the arguments of the old entrypoint.
+                // An inherited command holds the arguments of the old entrypoint.
                 if !self.singles.contains_key("CMD") {
                     self.config().cmd = None;
                 }
@@ -90,7 +90,10 @@ impl Planner<'_> {
             },
             Body::Maintainer(name) => self.state.image.author.insert(name.clone()).clone(),
         };
-        Ok(Some(format!("{} {said}", self.at.keyword().to_uppercase())))
+        Ok(Some(format!(
+            "{} {history_text}",
+            self.at.keyword().to_uppercase()
+        )))
     }
 
     fn config(&mut self) -> &mut ImageConfig {
@@ -134,7 +137,7 @@ impl Planner<'_> {
         ))
     }
 
-    /// All are expanded before the first is set: one instruction sees the old values.
+    /// Expands all pairs before setting any, so the whole instruction sees the old values.
     fn pairs(
         &mut self,
         written: &Pairs,
@@ -148,15 +151,15 @@ impl Planner<'_> {
             .pairs
             .iter()
             .map(|(name, value)| Ok((self.word(name)?, self.word(value)?)));
-        let mut said = Vec::new();
+        let mut history_text = Vec::new();
         for (name, value) in pairs.collect::<Result<Vec<_>, String>>()? {
             if name.is_empty() {
                 return Err(format!("{keyword} names can not be blank"));
             }
-            said.push(format!("{name}={value}"));
+            history_text.push(format!("{name}={value}"));
             set(self, name, value)?;
         }
-        Ok(said.join(" "))
+        Ok(history_text.join(" "))
     }
 
     fn env(&mut self, name: String, value: String) -> Result<(), String> {
@@ -191,7 +194,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Notes an instruction of which only the last counts.
+    /// Records an instruction of which only the last occurrence counts.
     fn single(&mut self) {
         let keyword = self.at.keyword();
         if let Some(before) = self.singles.insert(keyword.to_uppercase(), self.at) {
@@ -251,8 +254,8 @@ impl Planner<'_> {
             all.extend(ports);
         }
         all.sort();
-        let said = format!("[{}]", all.join(" "));
+        let history_text = format!("[{}]", all.join(" "));
         self.config().exposed_ports.0.extend(all);
-        Ok(said)
+        Ok(history_text)
     }
 }

@@ -1,4 +1,4 @@
-//! One stage: what it begins with, and how its steps and history are written down.
+//! Plans one stage: its base, its steps and its history.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::redact::without_credentials;
 use crate::report::did_you_mean;
 use crate::syntax::Instruction;
 use crate::{
-    CopyFiles, Error, History, ImageRef, Input, Listed, Op, Plan, Source, Stage, Step, path,
+    BuildPlan, CopyFiles, Error, History, ImageRef, Input, Listed, Op, Source, Stage, Step, path,
 };
 
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -26,19 +26,19 @@ pub(super) struct State {
     pub(super) workdir_set: bool,
 }
 
-/// A stage while it is planned.
+/// A stage that is being planned.
 pub(super) struct Planner<'a> {
     pub(super) build: &'a Build<'a>,
     pub(super) outline: &'a Outline<'a>,
     pub(super) section: &'a Section<'a>,
-    /// The instruction at hand.
+    /// The current instruction.
     pub(super) at: &'a Instruction,
     pub(super) state: State,
     /// The last CMD, ENTRYPOINT and HEALTHCHECK.
     pub(super) singles: BTreeMap<String, &'a Instruction>,
     done: &'a BTreeMap<usize, State>,
-    plan: &'a mut Plan,
-    /// The steps that count in `[2/4]`; none for an image that an earlier stage has shown.
+    plan: &'a mut BuildPlan,
+    /// The steps that count in `[2/4]`; `None` for an image that an earlier stage has already shown.
     counted: Vec<Option<usize>>,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn plan(
     outline: &Outline,
     section: &Section,
     done: &BTreeMap<usize, State>,
-    plan: &mut Plan,
+    plan: &mut BuildPlan,
 ) -> Result<State, Error> {
     let mut planner = Planner {
         build: outline.build,
@@ -84,7 +84,7 @@ pub(super) fn plan(
 }
 
 impl Planner<'_> {
-    /// FROM. Only a context, which becomes a layer, has an entry in the history.
+    /// Applies FROM. It has a history entry only if its base is a context, which becomes a layer.
     pub(super) fn begin(&mut self) -> Result<Option<String>, String> {
         let mut history = None;
         self.state.image.platform = self.section.platform.clone();
@@ -155,7 +155,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// An image has one step, however often it is named.
+    /// Returns an image's step. Each image has one, however often it is referenced.
     fn image_step(&mut self, image: &ImageRef) -> Result<usize, String> {
         let op = Op::Image(image.clone());
         self.build.budget.spend(self.plan.steps.len())?;
@@ -224,7 +224,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The files that `from=` names.
+    /// Resolves the input that `from=` names.
     pub(super) fn input(&mut self, name: &str) -> Result<Input, String> {
         Ok(match self.outline.source(name)? {
             Origin::Scratch => Input::Scratch,
@@ -238,7 +238,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Notes that a path is read, if it is a context's.
+    /// Records that a path is read, if it belongs to a context.
     pub(super) fn want(&mut self, from: &Input, absolute: &str) {
         if matches!(from, Input::Context | Input::Named(_)) {
             self.plan
@@ -249,7 +249,7 @@ impl Planner<'_> {
         }
     }
 
-    /// A path as seen from the working directory.
+    /// Resolves a path against the working directory.
     pub(super) fn absolute(&self, text: &str) -> Result<String, String> {
         let directory = &self.state.image.config.working_dir;
         self.build.budget.spend(directory.len())?;
@@ -280,7 +280,7 @@ impl Planner<'_> {
         Ok(text)
     }
 
-    /// The instruction as the progress names it.
+    /// The instruction's name in progress output.
     pub(super) fn title(&self, variables: &Variables, mode: Mode) -> String {
         let (keyword, rest) = self.at.text.split_at(self.at.keyword().len());
         let rest = self

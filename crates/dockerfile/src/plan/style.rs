@@ -1,4 +1,4 @@
-//! The checks that need only the text, and so cover stages that are not built.
+//! The checks that need only the text, and therefore also cover stages that are not built.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use crate::values::boolean;
 
 /// Flags that need no value.
 const SWITCHES: [&str; 4] = ["keep-git-dir", "link", "parents", "unpack"];
-/// Flags that may be given again.
+/// Flags that may be repeated.
 const REPEATED: [&str; 3] = ["device", "exclude", "mount"];
 
 pub(super) fn parse(line: &str, escape: char) -> Result<(Flags, Body, Vec<Heredoc>), String> {
@@ -72,7 +72,7 @@ fn unknown(word: &str, escape: char) -> String {
     let mut hint = did_you_mean(word, "", INSTRUCTIONS.map(|(name, _)| name));
     if let Some(odd) = word.chars().find(|c| !c.is_ascii_graphic()) {
         hint = format!(
-            " (it has the character U+{:04X}: type it anew)",
+            " (it has the character U+{:04X}: retype it)",
             u32::from(odd)
         );
     } else if hint.is_empty() {
@@ -169,7 +169,7 @@ fn copy(name: &str, mut sources: Vec<String>) -> Result<Body, String> {
 
 fn arg(word: &str) -> Result<(String, Option<String>), String> {
     match word.split_once('=') {
-        Some(("", _)) => Err("ARG names can not be blank: write no blank before =".into()),
+        Some(("", _)) => Err("ARG names can not be blank: remove the space before =".into()),
         Some((name, value)) => Ok((name.into(), Some(value.into()))),
         None => Ok((word.into(), None)),
     }

@@ -13,10 +13,10 @@ const TIMES: [(&str, &str); 4] = [
     ("start-interval", "StartInterval"),
 ];
 
-/// Zero leaves a value to the engine.
+/// A health check. Zero values select the engine's defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Health {
-    /// None is `NONE`.
+    /// `None` stands for `HEALTHCHECK NONE`.
     pub(super) command: Option<Command>,
     nanos: [i64; 4],
     retries: u32,
@@ -74,7 +74,7 @@ impl Health {
             .collect()
     }
 
-    /// As Go prints the structure.
+    /// Formats the check as Go prints the struct.
     pub(crate) fn history(&self) -> String {
         let times: String = TIMES
             .iter()

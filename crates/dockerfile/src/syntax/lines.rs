@@ -1,4 +1,4 @@
-//! From the lines of a file to its instructions: directives, comments, continued lines, heredocs.
+//! Turns a file's lines into instructions: directives, comments, line continuations, heredocs.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use super::words::BLANKS;
 use super::{Body, Dockerfile, Instruction, arguments};
 use crate::{Error, Lines};
 
-/// Bytes of a file; a hundred times those of a long one.
+/// The maximum file size in bytes: a hundred times that of a long Dockerfile.
 const MAX_FILE: usize = 4 << 20;
-/// Bytes of a line, as in Docker.
+/// The maximum line length in bytes, as in Docker.
 const MAX_LINE: usize = 65_535;
-/// Instructions of a file. Stages are compared in pairs, so there must not be millions.
+/// The maximum number of instructions. Stages are compared pairwise, so there must not be millions.
 const MAX_INSTRUCTIONS: usize = 10_000;
-/// Bytes of the value of `# check=`: all rules by name are half of it.
+/// The maximum length in bytes of a `# check=` value. Naming all rules takes half of this.
 const MAX_CHECK: usize = 1024;
 
 impl Dockerfile {
-    /// Reads a file as it was saved.
+    /// Parses the raw bytes of a file.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.is_empty() {
             return Err(Error::new("the Dockerfile cannot be empty"));
@@ -30,7 +30,7 @@ impl Dockerfile {
         let text = crate::text::decode(bytes)
             .map_err(|why| Error::new(format!("failed to read dockerfile: {why}")))?;
         let (mut file, directives) = head(&text)?;
-        // A file in another language is not a faulty one in ours.
+        // Report a file for another front end as such, not as a syntax error.
         let foreign = check_frontend(file.syntax.as_deref()).err();
         file.instructions = instructions(&text, directives, file.escape)
             .map_err(|error| foreign.unwrap_or(error))?;
@@ -44,7 +44,7 @@ impl Dockerfile {
                 ..
             }) => Ok(file),
             Some(other) => Err(other.lines.error(
-                "no build stage in current context: only ARG may stand before the first FROM",
+                "no build stage in current context: only ARG may appear before the first FROM",
             )),
             None if file.instructions.is_empty() => Err(Error::new("file with no instructions")),
             None => Err(Error::new(
@@ -54,7 +54,7 @@ impl Dockerfile {
     }
 }
 
-/// Every version of Docker's own front end, from whichever registry, is served by this crate.
+/// Accepts every version of Docker's own front end, from any registry: this crate implements them all.
 pub(crate) fn check_frontend(syntax: Option<&str>) -> Result<(), Error> {
     let Some(name) = syntax.and_then(|text| text.split_whitespace().next()) else {
         return Ok(());
@@ -74,7 +74,7 @@ pub(crate) fn check_frontend(syntax: Option<&str>) -> Result<(), Error> {
     )))
 }
 
-/// An entry of an image's `OnBuild`, as if it stood at `lines`.
+/// Parses an entry of an image's `OnBuild` as if it were at `lines`.
 pub(crate) fn trigger(text: &str, lines: Lines) -> Result<Instruction, Error> {
     let fail = |why: &str| lines.error(format!("ONBUILD {text:?} of the base image: {why}"));
     let found = instructions(text, 0, '\\').map_err(|error| fail(&error.message))?;
@@ -100,7 +100,7 @@ fn directive<'a>(line: &'a str, mark: &str) -> Option<(&'static str, &'a str)> {
     Some((key, value.trim())).filter(|(_, value)| !value.is_empty())
 }
 
-/// A file with what its directives say, and the number of their lines.
+/// Returns an empty file with the settings of the parser directives, and the number of lines that they take.
 fn head(text: &str) -> Result<(Dockerfile, usize), Error> {
     let mut count = usize::from(text.starts_with("#!"));
     let mut found = BTreeMap::new();
@@ -131,7 +131,7 @@ fn head(text: &str) -> Result<(Dockerfile, usize), Error> {
     Ok((file, count))
 }
 
-/// The line without its end, if that says that it goes on.
+/// If the line is continued, returns it without the continuation marker.
 pub(super) fn continued(line: &str, escape: char) -> Option<&str> {
     line.trim_end_matches(BLANKS)
         .strip_suffix(escape)

@@ -1,4 +1,4 @@
-//! A parsed file as text again: an instruction on each line, and no comments.
+//! Prints a parsed file, with one instruction per line and no comments.
 
 use std::fmt;
 
@@ -49,7 +49,7 @@ fn line(instruction: &Instruction, escape: char) -> String {
         },
         &arguments,
     ]);
-    // A no-break space is trimmed as the line is read, but keeps it from going on into the next one.
+    // A no-break space is trimmed when the line is parsed, but prevents a line continuation.
     if continued(&out, escape).is_some() {
         out.push('\u{a0}');
     }

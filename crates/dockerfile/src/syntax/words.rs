@@ -1,17 +1,17 @@
-//! The ways in which a line is cut into words.
+//! Splits a line into words.
 
 use super::Heredoc;
 
-/// Docker cuts at these; but it trims, and parts flags and pairs, at all of Unicode's spaces.
+/// Docker splits at these characters. It trims, and separates flags and pairs, at any Unicode whitespace.
 pub(super) const BLANKS: [char; 5] = [' ', '\t', '\r', '\x0b', '\x0c'];
 
-/// The first word, and what follows the blanks behind it.
+/// Returns the first word, and the rest without leading whitespace.
 pub(super) fn first(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(BLANKS).unwrap_or((text, ""));
     (word, rest.trim_start())
 }
 
-/// At every blank, quoted or not.
+/// Splits at all whitespace, quoted or not.
 pub(super) fn plain(text: &str) -> Vec<String> {
     text.split(BLANKS)
         .filter(|word| !word.is_empty())
@@ -19,7 +19,7 @@ pub(super) fn plain(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// The first word as written, the same without its quotes and escapes, and the rest.
+/// Returns the first word as written, the same word without quotes and escapes, and the rest.
 pub(super) fn first_quoted(text: &str, escape: char) -> (&str, String, &str) {
     let (mut chars, mut quote, mut bare) = (text.char_indices(), None, String::new());
     while let Some((at, c)) = chars.next() {
@@ -35,7 +35,7 @@ pub(super) fn first_quoted(text: &str, escape: char) -> (&str, String, &str) {
     (text, bare, "")
 }
 
-/// At blanks that are not quoted or escaped; the words stay as written.
+/// Splits at whitespace that is not quoted or escaped. The words stay as written.
 pub(super) fn quoted(mut text: &str, escape: char) -> Vec<&str> {
     let mut words = Vec::new();
     while !text.is_empty() {
@@ -46,7 +46,7 @@ pub(super) fn quoted(mut text: &str, escape: char) -> Vec<&str> {
     words
 }
 
-/// As [`quoted`], with `<< EOF` as one word, and `$((1 << 2))` too.
+/// Like [`quoted`], but `<< EOF` and `$((1 << 2))` each count as one word.
 pub(crate) fn shell_words(text: &str) -> Vec<String> {
     let (mut words, mut joins, mut arithmetic) = (Vec::<String>::new(), false, false);
     for word in quoted(text, '\\') {
@@ -64,7 +64,7 @@ pub(crate) fn shell_words(text: &str) -> Vec<String> {
     words
 }
 
-/// The heredoc that a word opens, still without its text.
+/// Returns the heredoc that a word opens, without its body.
 pub(crate) fn heredoc(word: &str) -> Option<Heredoc> {
     let rest = word
         .trim_start_matches(|c: char| c.is_ascii_digit())
@@ -84,7 +84,7 @@ pub(crate) fn heredoc(word: &str) -> Option<Heredoc> {
     })
 }
 
-/// The words of a JSON array; none if it is no array.
+/// Returns the strings of a JSON array, or `None` if the text is not an array.
 pub(super) fn json(text: &str) -> Result<Option<Vec<String>>, String> {
     let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(text) else {
         return Ok(None);

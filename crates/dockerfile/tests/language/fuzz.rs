@@ -1,11 +1,11 @@
-//! Good Dockerfiles and ignore files, damaged by chance. They may be refused, but without a panic, and what is accepted must
-//! be sound.
+//! Randomly mutates valid Dockerfiles and ignore files. They may be rejected, but must not cause a panic, and accepted
+//! ones must be consistent.
 
 use dockerfile::{Dockerfile, Input, Op, Options, Patterns};
 
 use crate::transcript::{read, solve};
 
-/// Of each target in the gate: a few seconds.
+/// The number of cases per target in the gate. They take a few seconds.
 const CASES: u64 = 3000;
 pub(crate) const PIECES: &[&str] = &[
     " ",
@@ -59,7 +59,7 @@ pub(crate) const PIECES: &[&str] = &[
 struct Dice(u64);
 
 impl Dice {
-    /// By SplitMix64.
+    /// Uses SplitMix64.
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -86,7 +86,7 @@ fn fuzz(case: impl Fn(&mut Dice) -> bool) {
     test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
 }
 
-/// Checks what holds of any file; says whether it has a plan.
+/// Checks the invariants that hold for any file, and returns whether it has a plan.
 pub(crate) fn examine(bytes: &[u8], options: &Options) -> bool {
     let Ok(file) = Dockerfile::parse(bytes) else {
         return false;

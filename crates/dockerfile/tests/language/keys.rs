@@ -1,4 +1,4 @@
-//! A key changes when, and only when, the step could make other files.
+//! A key changes if and only if the step could produce different files.
 
 use dockerfile::{Input, Op};
 use proptest::prelude::*;
@@ -27,7 +27,7 @@ RUN --network=<network> --security=<security> --mount=<mount> <command>
 COPY --link <linked> /
 ";
 
-/// Two values, and whose keys tell them apart: Copy, Workdir, Run, Linked copy.
+/// Two values, and the steps whose keys distinguish them: Copy, Workdir, Run, Linked copy.
 const CHOICES: [(&str, [&str; 2], &str); 26] = [
     ("undeclared", ["1", "2"], ""),
     ("proxy", ["a", "b"], ""),
@@ -104,7 +104,7 @@ proptest! {
 }
 
 #[test]
-fn a_declared_proxy_counts_and_the_place_of_a_source_does_not() {
+fn a_declared_proxy_counts_and_the_origin_of_a_source_does_not() {
     let key = |text: &str| planned(text).unwrap().steps.pop().unwrap().key("", &[]);
     let proxy = |value| {
         key(&format!(

@@ -3,7 +3,7 @@
 use dockerfile::{Patterns, Wildcard};
 use proptest::prelude::*;
 
-/// The lines of a file | what it leaves out | what it keeps.
+/// The lines of an ignore file | ignored paths | kept paths.
 const CASES: &str = r"
 a                  | a a/b            | b/a ab .
 /a/;./b//c/../d    | a b/d/e          | b b/c
@@ -72,7 +72,7 @@ fn a_directory_is_entered_only_for_a_later_exception_below_it() {
     }
 }
 
-/// A matcher that tries each way in turn would never end.
+/// A backtracking matcher would never finish.
 #[test]
 fn many_stars_are_matched() {
     assert!(
@@ -87,7 +87,7 @@ fn many_stars_are_matched() {
     );
 }
 
-/// The rules as one would say them.
+/// A naive reference implementation of the rules.
 fn slowly(pattern: &str, path: &str) -> bool {
     if let Some(rest) = pattern.strip_prefix("**/") {
         return slowly(rest, path)

@@ -1,4 +1,4 @@
-//! Files as people save them, the printer, and the limits.
+//! File encodings, the printer, and the limits.
 
 use dockerfile::{Chmod, Dockerfile};
 use proptest::prelude::*;
@@ -49,12 +49,12 @@ fn spaces_pasted_from_a_web_page_are_spaces() {
 }
 
 #[test]
-fn what_is_no_text_is_named() {
+fn non_text_input_is_reported() {
     for (bytes, cause) in [
         (&b"FROM a\nLABEL a=\xfc"[..], "line 2 is not UTF-8"),
-        (b"\xff\xfeF\0R", "broken UTF-16"),
+        (b"\xff\xfeF\0R", "not valid UTF-16"),
         (b"\x1f\x8b\x08\0", "not UTF-8"),
-        (b"FROM a\0", "zero bytes"),
+        (b"FROM a\0", "NUL bytes"),
         (b"FROM\xc2\xa0a", "U+00A0"),
         (b"", "cannot be empty"),
     ] {

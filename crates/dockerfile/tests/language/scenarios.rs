@@ -1,5 +1,5 @@
 //! The texts in `tests/scenarios`: `=== name`, a Dockerfile, `---`, its transcript.
-//! With `STARLING_REWRITE` set, the transcripts are written anew, to be read in the diff.
+//! With `STARLING_REWRITE` set, the transcripts are rewritten, to be reviewed in the diff.
 
 use std::fs;
 use std::path::PathBuf;

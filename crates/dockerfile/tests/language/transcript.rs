@@ -1,6 +1,6 @@
 //! Plans a Dockerfile against a few made-up images, and writes the plan as text.
 //!
-//! Lines before the Dockerfile that begin with `% ` are options of the build, or `% show` with the parts to write.
+//! Lines before the Dockerfile that start with `% ` are build options, or `% show` with the parts to write.
 
 use dockerfile::*;
 use serde_json::{Value, json};
@@ -61,8 +61,8 @@ pub(crate) fn read(mut text: &str) -> (Options, &str, &str) {
     (options, show, text)
 }
 
-/// The plan, and what it asked for in each round.
-pub(crate) fn solve(file: &[u8], options: &Options) -> Result<(Plan, Vec<Vec<Need>>), Error> {
+/// Returns the plan, and the images that it requested in each round.
+pub(crate) fn solve(file: &[u8], options: &Options) -> Result<(BuildPlan, Vec<Vec<Need>>), Error> {
     let (file, mut bases, mut rounds) = (Dockerfile::parse(file)?, Bases::new(), Vec::new());
     loop {
         match plan(&file, options, &bases)? {
@@ -83,12 +83,12 @@ pub(crate) fn solve(file: &[u8], options: &Options) -> Result<(Plan, Vec<Vec<Nee
     }
 }
 
-pub(crate) fn planned(text: &str) -> Result<Plan, Error> {
+pub(crate) fn planned(text: &str) -> Result<BuildPlan, Error> {
     let (options, _, file) = read(text);
     Ok(solve(file.as_bytes(), &options)?.0)
 }
 
-/// Without what is empty or as always.
+/// Omits empty and default values.
 fn brief(value: &Value) -> String {
     let usual = [
         "",
