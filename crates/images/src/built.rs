@@ -1,4 +1,4 @@
-//! What a build has made: a configuration with layers, which may become an image of this store.
+//! The result of a build: a configuration with layers, which can become an image in this store.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -8,17 +8,17 @@ use crate::document::ConfigDocument;
 use crate::holds::Held;
 use crate::{Chain, Digest, ImageId, Images, ImportError, Reference, StoreError};
 
-/// What a manifest names.
+/// The configuration and layers that a manifest references.
 #[derive(Clone)]
 pub struct Bundle {
     /// The configuration document.
     pub config: Vec<u8>,
-    /// The topmost layer of each, in the order of the configuration's diff IDs. They are [kept](Images::keep).
+    /// The top layer of each chain, in the order of the configuration's diff IDs. They are [kept](Images::keep).
     pub layers: Vec<Chain>,
 }
 
 impl Bundle {
-    /// The ID that it has as an image.
+    /// The bundle's image ID.
     pub fn id(&self) -> ImageId {
         ImageId(Digest::of(&self.config))
     }
@@ -34,7 +34,7 @@ impl Images {
         self.inner.store.read_document(&id.0)
     }
 
-    /// The chain IDs of all layers that images have.
+    /// The chain IDs of all layers that belong to images.
     pub fn layers_in_use(&self) -> BTreeSet<Digest> {
         let state = self.inner.state();
         state
@@ -44,7 +44,7 @@ impl Images {
             .collect()
     }
 
-    /// Makes the bundle an image with these tags. Blocks for the disk, unless all is as it should be already.
+    /// Creates an image with these tags from the bundle. Blocks on disk I/O, unless the image and tags already exist.
     pub fn create(&self, bundle: &Bundle, names: &[Reference]) -> Result<ImageId, ImportError> {
         let (inner, id) = (&self.inner, bundle.id());
         if let Some(known) = inner.state().get(&id)
@@ -55,7 +55,7 @@ impl Images {
         ConfigDocument::parse(&bundle.config)?.check_layer_count(bundle.layers.len())?;
         let _hold = inner.holds.take([Held::Blob(id.0.clone())]);
         inner.store.write_document(&bundle.config)?;
-        // The contents are on disk, but their names may not be.
+        // The contents are synced, but their directory entries may not be.
         for directory in ["blobs/sha256", "layers"] {
             let path = inner.store.root().join(directory);
             let synced = File::open(&path).and_then(|directory| directory.sync_all());
@@ -66,7 +66,7 @@ impl Images {
             manifests: Vec::new(),
             names: names.to_vec(),
         };
-        inner.record(&[naming], Origin::Here(None))?;
+        inner.record(&[naming], Origin::Local(None))?;
         Ok(id)
     }
 }

@@ -1,4 +1,4 @@
-//! [`Images`]: the images that there are, their names, and what changes them.
+//! [`Images`]: the stored images, their names, and the operations on them.
 
 mod collect;
 mod lookup;
@@ -40,17 +40,17 @@ pub(crate) struct Inner {
     write: Mutex<()>,
     state: RwLock<State>,
     pub(crate) holds: Holds,
-    /// When images were last named or got a container, since the store was opened.
+    /// When each image was last named or used for a container, since the store was opened.
     uses: Mutex<BTreeMap<ImageId, Instant>>,
-    /// Set when something needs layers that nobody can name.
+    /// Set when something needs layers that cannot be identified.
     has_unknown_users: AtomicBool,
     pub(crate) puller: Puller,
 }
 
 impl Images {
-    /// Opens or makes the store in `dir`. Work that a crash left half done is removed. An image of which something cannot be
-    /// read is left out, with a warning in the log; what is left of it stays until it is whole again or removed.
-    /// One store at a time may be open on a directory. Blocks for some file operations.
+    /// Opens or creates the store in `dir`, and removes work that a crash left incomplete. A partly unreadable image is
+    /// skipped with a logged warning; its remains stay until it is repaired or removed.
+    /// Only one store may be open on a directory at a time. Blocks for some file operations.
     pub fn open(dir: &Path, config: Config) -> Result<Self, OpenError> {
         let puller = Puller::new(&config)?;
         let store = Store::open(dir)?;
@@ -69,7 +69,7 @@ impl Images {
         })
     }
 
-    /// All images, the newest first.
+    /// Lists all images, newest first.
     pub fn list(&self) -> Vec<Arc<ImageRecord>> {
         let mut images: Vec<_> = self.inner.state().records().cloned().collect();
         images.sort_by_key(|image| {
@@ -81,12 +81,12 @@ impl Images {
         images
     }
 
-    /// The image of this name, ID or beginning of an ID.
+    /// Returns the image with this name, ID or ID prefix.
     pub fn inspect(&self, name_or_id: &str) -> Result<Arc<ImageRecord>, LookupError> {
         lookup::find(&self.inner.state(), name_or_id)
     }
 
-    /// The image's steps, the newest first.
+    /// Returns the image's history, newest first.
     pub fn history(&self, name_or_id: &str) -> Result<Vec<HistoryEntry>, LookupError> {
         let image = self.inspect(name_or_id)?;
         let mut steps = image.history.clone();
@@ -104,7 +104,7 @@ impl Images {
 
     /// The layers of an image for a container's root.
     pub fn rootfs(&self, id: &ImageId) -> Result<RootfsLayers, LookupError> {
-        // The layers are taken while the image is known to be there: its removal looks for holds after it is not.
+        // Take the hold while the image is known to exist: a removal checks for holds after it has deleted the image.
         let state = self.inner.state();
         let known = state
             .get(id)
@@ -128,13 +128,13 @@ impl Images {
         })
     }
 
-    /// The layers of a container that was made before the daemon's restart, by the chain ID of [`LayerHold`]. They are there
-    /// although the image may have been removed by force since.
+    /// Holds the layers of a container that was created before the daemon restarted, by the chain ID of [`LayerHold`].
+    /// They still exist even if the image has been force-removed since.
     pub fn hold_layers(&self, chain_id: &Digest) -> Result<LayerHold, LookupError> {
         let missing = || LookupError::NotFound(chain_id.to_string());
         let store = &self.inner.store;
         let read = || store.chain(chain_id).ok().flatten().ok_or_else(missing);
-        // The first reading tells what to hold; the second, that it is all there now that nobody can remove it.
+        // The first read finds what to hold. The second confirms that it all exists, now that it cannot be removed.
         let hold = self
             .inner
             .holds
@@ -147,19 +147,19 @@ impl Images {
         })
     }
 
-    /// From now on no layer is removed: there is a container of which nobody knows what layers it needs.
+    /// Disables the removal of layers, because there is a container whose layers are unknown.
     pub fn keep_everything(&self) {
         self.inner.has_unknown_users.store(true, Ordering::Relaxed);
     }
 
-    /// Whether layers that nobody seems to need stay, because something is damaged.
+    /// Whether apparently unused layers are kept, because something is damaged.
     pub fn keeps_everything(&self) -> bool {
         self.inner.keeps_everything()
     }
 
-    /// Removes blobs and layers that no image needs and nobody holds. For the daemon's start, after the holds of containers
-    /// were taken again ([`Images::hold_layers`]), and now and then: pulls that failed leave the blobs that they have for
-    /// the next attempt, removed images the layers of their containers. Blocks.
+    /// Removes blobs and layers that no image needs and that are not held. Call it when the daemon starts, after
+    /// containers have taken their holds again ([`Images::hold_layers`]), and periodically: failed pulls leave blobs
+    /// for the next attempt, and removed images leave the layers of their containers. Blocks.
     pub fn gc(&self) -> Result<Collected, StoreError> {
         let _write = self.inner.lock_writes();
         self.inner.remove_all_unreferenced()
@@ -167,7 +167,7 @@ impl Images {
 }
 
 impl Inner {
-    /// Removes those of the blobs that no image needs and nobody holds. Blocks.
+    /// Removes the given blobs unless an image needs them or they are held. Blocks.
     pub(crate) fn discard(&self, blobs: Vec<Digest>) -> Result<Collected, StoreError> {
         let _write = self.lock_writes();
         self.remove_unreferenced(blobs.into_iter().map(Held::Blob))

@@ -1,7 +1,7 @@
-//! Chains of layers that are no image: the states of the file system between the steps of a build.
+//! Layer chains that are not images: the states of the file system between the steps of a build.
 //!
-//! A new layer is a draft. It lies in `tmp`, where nothing else of the store finds it and which the next open empties, so it
-//! needs no sync. [`Images::keep`] syncs once for many drafts, and only then gives them their places.
+//! A new layer is a draft. It is stored in `tmp`, which the rest of the store ignores and the next open empties, so it
+//! needs no sync. [`Images::keep`] syncs once for many drafts, and only then moves them into place.
 
 mod add;
 mod keep;
@@ -19,24 +19,24 @@ use crate::layers::Layer;
 use crate::record::ImageId;
 use crate::store::Temporary;
 
-/// The tar of a draft, beside its directory `diff`.
+/// The file name of a draft's tar, next to its `diff` directory.
 const DRAFT_BLOB: &str = "blob";
 
-/// A layer cannot be added.
+/// Why a layer cannot be added.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ChainError {
-    /// Its tar is wrong.
+    /// The layer's tar is invalid.
     #[error(transparent)]
     Layer(#[from] LayerError),
-    /// There are too many.
+    /// There are too many layers.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// This host could not.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// Layers on top of one another, held against removal. Cheap to clone. The default has none: `scratch`.
+/// A stack of layers, held against removal. Cheap to clone. The default is empty: `scratch`.
 #[derive(Debug, Clone, Default)]
 pub struct Chain(Option<Arc<Link>>);
 
@@ -44,27 +44,27 @@ pub struct Chain(Option<Arc<Link>>);
 struct Link {
     parent: Chain,
     layer: Layer,
-    place: Mutex<Place>,
+    location: Mutex<LayerLocation>,
     unpinned: Condvar,
 }
 
-/// Where a layer is just now.
+/// A layer's current location on disk.
 #[derive(Debug)]
-struct Place {
+struct LayerLocation {
     files: PathBuf,
     blob: PathBuf,
-    /// How many rely on these paths.
+    /// The number of users that rely on these paths.
     pins: usize,
-    /// None of a draft.
+    /// `None` for a draft.
     hold: Option<Hold>,
-    /// Stays when an equal layer has taken its place: it may be mounted.
+    /// Kept even after an equal layer has replaced the draft, because it may be mounted.
     draft: Option<Temporary>,
 }
 
-impl Drop for Place {
+impl Drop for LayerLocation {
     fn drop(&mut self) {
         if let Some(draft) = self.draft.take() {
-            // It may have very many files. Without a thread they go here.
+            // The draft may have very many files. If no thread can be spawned, they are removed on this one.
             let thread = std::thread::Builder::new().name("images-remove".to_owned());
             let _ = thread.spawn(move || drop(draft));
         }
@@ -72,13 +72,13 @@ impl Drop for Place {
 }
 
 impl Link {
-    fn place(&self) -> MutexGuard<'_, Place> {
-        self.place.lock().unwrap_or_else(PoisonError::into_inner)
+    fn location(&self) -> MutexGuard<'_, LayerLocation> {
+        self.location.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The directories of a chain. [`Images::keep`] waits until this is dropped, since it moves them; what was opened or mounted
-/// stays good as long as the chain.
+/// The directories of a chain. [`Images::keep`] moves them, so it waits until this is dropped. Open files and mounts
+/// stay valid as long as the chain lives.
 #[derive(Debug)]
 pub struct Lower {
     /// Overlay lower directories, topmost first.
@@ -89,26 +89,26 @@ pub struct Lower {
 impl Drop for Lower {
     fn drop(&mut self) {
         for link in self.chain.links().take(self.directories.len()) {
-            link.place().pins -= 1;
+            link.location().pins -= 1;
             link.unpinned.notify_all();
         }
     }
 }
 
 impl Chain {
-    /// The chain ID, which names all its content.
+    /// The chain ID, which identifies the chain's entire content.
     pub fn id(&self) -> Option<&Digest> {
         self.top().map(|layer| &layer.chain_id)
     }
 
-    /// Lowest first.
+    /// The diff IDs, lowest first.
     pub fn diff_ids(&self) -> Vec<Digest> {
         let mut ids: Vec<_> = self.links().map(|it| it.layer.diff_id.clone()).collect();
         ids.reverse();
         ids
     }
 
-    /// How many layers it has.
+    /// The number of layers.
     pub fn depth(&self) -> usize {
         self.links().count()
     }
@@ -119,28 +119,30 @@ impl Chain {
         top.map(|link| link.parent.clone()).unwrap_or_default()
     }
 
-    /// Bytes of the top layer's files.
+    /// The size of the top layer's files, in bytes.
     pub fn size(&self) -> u64 {
         self.top().map_or(0, |layer| layer.size)
     }
 
-    /// Bytes of the top layer's files and its blob.
+    /// The size of the top layer's files and its blob, in bytes.
     pub fn disk_size(&self) -> u64 {
         self.top().map_or(0, |layer| layer.size + layer.blob_size)
     }
 
     /// Whether none of its layers is a draft.
     pub fn is_kept(&self) -> bool {
-        self.0.as_ref().is_none_or(|top| top.place().hold.is_some())
+        self.0
+            .as_ref()
+            .is_none_or(|top| top.location().hold.is_some())
     }
 
-    /// Its directories, to be opened or mounted at once.
+    /// Returns the chain's directories, which should be opened or mounted immediately.
     pub fn lower(&self) -> Lower {
         let mut directories = Vec::new();
         for link in self.links() {
-            let mut place = link.place();
-            place.pins += 1;
-            directories.push(place.files.clone());
+            let mut location = link.location();
+            location.pins += 1;
+            directories.push(location.files.clone());
             if link.layer.opaque_root {
                 break;
             }
@@ -152,8 +154,8 @@ impl Chain {
     /// The top layer's tar, which may be compressed.
     pub fn blob(&self) -> Result<Option<std::fs::File>, StoreError> {
         let open = |link: &Link| {
-            let place = link.place();
-            std::fs::File::open(&place.blob).map_err(StoreError::at("open", &place.blob))
+            let location = link.location();
+            std::fs::File::open(&location.blob).map_err(StoreError::at("open", &location.blob))
         };
         self.0.as_deref().map(open).transpose()
     }
@@ -167,23 +169,23 @@ impl Chain {
         std::iter::successors(self.0.as_deref(), |link| link.parent.0.as_deref())
     }
 
-    fn with(self, (layer, place): (Layer, Place)) -> Chain {
+    fn with(self, (layer, location): (Layer, LayerLocation)) -> Chain {
         Chain(Some(Arc::new(Link {
             parent: self,
             layer,
-            place: Mutex::new(place),
+            location: Mutex::new(location),
             unpinned: Condvar::new(),
         })))
     }
 }
 
 impl Inner {
-    fn hold_place(&self, layer: &Layer) -> Place {
+    fn hold_location(&self, layer: &Layer) -> LayerLocation {
         let needs = [
             Held::Layer(layer.chain_id.clone()),
             Held::Blob(layer.blob.clone()),
         ];
-        Place {
+        LayerLocation {
             files: self.store.diff_dir(&layer.chain_id),
             blob: self.store.blob_path(&layer.blob),
             pins: 0,
@@ -192,12 +194,12 @@ impl Inner {
         }
     }
 
-    /// A layer of the store, if it is whole.
-    fn stored(&self, chain_id: &Digest) -> Option<(Layer, Place)> {
-        // The first reading tells what to hold; the second, that it is all there now that nobody can remove it.
+    /// Returns a stored layer, if it is complete.
+    fn stored(&self, chain_id: &Digest) -> Option<(Layer, LayerLocation)> {
+        // The first read finds what to hold. The second confirms that it all exists, now that it cannot be removed.
         let layer = self.store.layer(chain_id).ok()??;
-        let place = self.hold_place(&layer);
-        (self.store.whole_layer(chain_id).ok()? == layer).then_some((layer, place))
+        let location = self.hold_location(&layer);
+        (self.store.whole_layer(chain_id).ok()? == layer).then_some((layer, location))
     }
 }
 
@@ -209,7 +211,7 @@ impl Images {
             .get(id)
             .ok_or_else(|| LookupError::NotFound(id.to_string()))?;
         self.inner.note_use(id);
-        let held = |layer: &Layer| (layer.clone(), self.inner.hold_place(layer));
+        let held = |layer: &Layer| (layer.clone(), self.inner.hold_location(layer));
         Ok(known
             .layers
             .iter()
@@ -217,20 +219,20 @@ impl Images {
             .fold(Chain::default(), Chain::with))
     }
 
-    /// A chain that was kept, if all of it is still there. Blocks.
+    /// Returns a chain that was kept, if all its layers still exist. Blocks.
     pub fn chain(&self, id: &Digest) -> Result<Chain, LookupError> {
         let (mut layers, mut next) = (Vec::new(), Some(id.clone()));
         while let Some(chain_id) = next {
             let stored = self.inner.stored(&chain_id);
             let stored = stored.filter(|_| layers.len() < crate::layers::MAX_LAYERS);
-            let (layer, place) = stored.ok_or_else(|| LookupError::NotFound(id.to_string()))?;
+            let (layer, location) = stored.ok_or_else(|| LookupError::NotFound(id.to_string()))?;
             next = layer.parent.clone();
-            layers.push((layer, place));
+            layers.push((layer, location));
         }
         Ok(layers.into_iter().rev().fold(Chain::default(), Chain::with))
     }
 
-    /// A directory in which nothing ever is: the files of a chain without layers.
+    /// Returns a directory that is always empty. It represents the files of a chain without layers.
     pub fn empty_directory(&self) -> Result<PathBuf, StoreError> {
         let path = self.inner.store.root().join("empty");
         match crate::layers::make_root(&path) {

@@ -1,4 +1,4 @@
-//! A new image of one more layer: `commit` on top of a parent, `import` on top of nothing.
+//! Creates an image with one new layer: on top of a parent for `commit`, and from scratch for `import`.
 
 use std::io::Read;
 
@@ -19,10 +19,10 @@ use crate::store::{ReceivedBlob, Store};
 use crate::tee::{Tee, TeeError};
 use crate::timestamp;
 
-/// What a child's configuration takes from its parent's.
+/// The configuration fields that a child inherits from its parent.
 const INHERITED: [&str; 5] = ["architecture", "variant", "os", "os.version", "history"];
 
-/// What is said of a new image.
+/// The metadata of a new image.
 #[derive(Debug, Clone, Default)]
 pub struct Commit {
     /// The image below the new layer.
@@ -31,23 +31,23 @@ pub struct Commit {
     pub config: ImageConfig,
     /// Dockerfile instructions: `CMD ["sh"]`, `ENV A=b`.
     pub changes: Vec<String>,
-    /// Who made it.
+    /// The image's author.
     pub author: String,
-    /// Words on it.
+    /// The commit message.
     pub comment: String,
-    /// The command that made the layer, for the history.
+    /// The command that created the layer, for the history.
     pub created_by: String,
-    /// Its name; an empty one is none.
+    /// The image's name. An empty name counts as none.
     pub reference: Option<String>,
 }
 
 impl Commit {
-    /// Refuses a wrong name and wrong changes, for callers to whom the layer costs something.
+    /// Validates the name and the changes, so that callers can fail before producing an expensive layer.
     pub fn check(&self) -> Result<(), ImportError> {
-        self.understand().map(drop)
+        self.parse().map(drop)
     }
 
-    fn understand(&self) -> Result<(Option<Reference>, ImageConfig), ImportError> {
+    fn parse(&self) -> Result<(Option<Reference>, ImageConfig), ImportError> {
         let name = self.reference.as_deref().filter(|text| !text.is_empty());
         let name = name.map(Reference::parse_normalized).transpose()?;
         if name.as_ref().is_some_and(|name| name.digest().is_some()) {
@@ -59,14 +59,14 @@ impl Commit {
 }
 
 impl Images {
-    /// Makes an image of the parent's layers and `tar`, which has OCI's whiteouts and may be compressed. On an error nothing
-    /// is changed. Blocks.
+    /// Creates an image from the parent's layers and `tar`, which has OCI whiteouts and may be compressed. On error,
+    /// nothing is changed. Blocks.
     pub fn commit(&self, mut tar: impl Read, commit: Commit) -> Result<ImageId, ImportError> {
         make(&self.inner, &mut tar, &commit, &Wanted::host())
     }
 }
 
-/// `platform` is that of an image without a parent.
+/// `platform` applies only to an image without a parent.
 pub(crate) fn make(
     inner: &Inner,
     tar: &mut dyn Read,
@@ -74,7 +74,7 @@ pub(crate) fn make(
     platform: &Wanted,
 ) -> Result<ImageId, ImportError> {
     let store = &inner.store;
-    let (name, config) = commit.understand()?;
+    let (name, config) = commit.parse()?;
     let base = match &commit.parent {
         Some(parent) => Base::of(inner, parent)?,
         None => Base::empty(platform),
@@ -83,16 +83,16 @@ pub(crate) fn make(
     let document = base.describe(&staged.layer.diff_id, &config, commit);
     let chain_id = staged.layer.chain_id.clone();
     let staged = vec![staged];
-    layers::complete(store, &staged).map_err(|misfit| misfit.source)?;
+    layers::complete(store, &staged).map_err(|invalid| invalid.source)?;
     let id = ImageId(Digest::of(&document));
-    // Held from before they are in their places until the image is recorded.
+    // Hold these from before they are moved into place until the image is recorded.
     let _hold = inner.holds.take([
         Held::Layer(chain_id.clone()),
         Held::Blob(blob.digest.clone()),
         Held::Blob(id.0.clone()),
     ]);
     store.write_document(&document)?;
-    // An equal layer that is there already has its own blob.
+    // An equal layer that already exists has its own blob.
     if store.whole_layer(&chain_id).is_err() {
         blob.adopt(store)?;
     }
@@ -103,7 +103,7 @@ pub(crate) fn make(
         manifests: Vec::new(),
         names: name.into_iter().collect(),
     };
-    inner.record(&[naming], Origin::Here(commit.parent.as_ref()))?;
+    inner.record(&[naming], Origin::Local(commit.parent.as_ref()))?;
     Ok(id)
 }
 
@@ -129,7 +129,7 @@ fn receive(
     Ok((staged, blob))
 }
 
-/// What is below the new layer.
+/// The base of the new layer.
 struct Base {
     /// Fields of the configuration: see [`INHERITED`].
     fields: Map<String, Value>,

@@ -1,4 +1,4 @@
-//! Which compression a stream has, by its first bytes, and reading it.
+//! Detects a stream's compression from its first bytes, and decompresses it.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -8,19 +8,19 @@ use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-/// First bytes that are looked at: as many as tell a tar.
+/// The number of bytes inspected: enough to recognize a tar.
 const HEAD: usize = 262;
-/// Where a tar says that it is one.
+/// The position of a tar's magic number.
 const USTAR: std::ops::Range<usize> = 257..262;
-/// Bytes read at once from what is compressed.
+/// The read buffer size for compressed data, in bytes.
 const BUFFER: usize = 64 * 1024;
-/// What reading xz may take, in KiB: `xz -9` needs 65 MiB, and an archive from anywhere could ask for 4 GiB.
+/// The memory limit for xz in KiB: `xz -9` needs 65 MiB, and an untrusted archive could demand 4 GiB.
 const MAX_XZ_KIB: u32 = 128 << 10;
 
-/// Something that is no tar, compressed or not: what it is, and what to do.
+/// A format that is not a plain or compressed tar. The message names the format and gives advice.
 pub(crate) struct Unsupported(pub(crate) &'static str);
 
-/// What people take for a tar, by its first bytes.
+/// The magic numbers of formats that are mistaken for a tar.
 const OTHERS: [(&[u8], &str); 8] = [
     (
         b"\x04\x22\x4d\x18",
@@ -34,24 +34,24 @@ const OTHERS: [(&[u8], &str); 8] = [
     (b"\xc7\x71", CPIO),
     (
         b"7z\xbc\xaf\x27\x1c",
-        "it is a 7z archive, not a tar: unpack it and make a tar of its files",
+        "it is a 7z archive, not a tar: unpack it and create a tar of its files",
     ),
 ];
-const ZIP: &str = "it is a zip archive, not a tar: unpack it and make a tar of its files";
-const CPIO: &str = "it is a cpio archive, not a tar: unpack it and make a tar of its files";
+const ZIP: &str = "it is a zip archive, not a tar: unpack it and create a tar of its files";
+const CPIO: &str = "it is a cpio archive, not a tar: unpack it and create a tar of its files";
 
-/// Reads what `reader` has inside of its compression, if it has one.
+/// Returns a reader for the decompressed content of `reader`, which need not be compressed.
 pub(crate) fn decompress<R: Read>(reader: R) -> io::Result<Result<Decompressed<R>, Unsupported>> {
     let mut reader = Pushback::new(reader);
     let head = reader.peek(HEAD)?;
-    // The name of a tar's first file could look like anything below.
+    // The name of a tar's first file could look like any of the magic numbers below.
     if head.get(USTAR) == Some(b"ustar") {
         return Ok(Ok(Decompressed::Plain(reader)));
     }
     if let Some((_, what)) = OTHERS.iter().find(|(first, _)| head.starts_with(first)) {
         return Ok(Err(Unsupported(what)));
     }
-    // Zstd frames without content, with which some archives begin, have one of 16 magic numbers.
+    // Some archives start with a skippable zstd frame, which has one of 16 magic numbers.
     let is_skippable =
         |m: &[u8]| m.len() >= 4 && m[0] & 0xf0 == 0x50 && m[1..4] == [0x2a, 0x4d, 0x18];
     let is = |first: &[u8]| head.starts_with(first);
@@ -101,7 +101,7 @@ impl<R: Read> Read for Decompressed<R> {
     }
 }
 
-/// A reader whose first bytes were looked at.
+/// A reader whose first bytes have been peeked.
 pub(crate) struct Pushback<R> {
     head: Vec<u8>,
     at: usize,
@@ -117,7 +117,7 @@ impl<R: Read> Pushback<R> {
         }
     }
 
-    /// The first `count` bytes, or all there are.
+    /// Returns the first `count` bytes, or fewer if the stream is shorter.
     fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         let missing = count.saturating_sub(self.head.len()) as u64;
         (&mut self.inner)
@@ -138,7 +138,7 @@ impl<R: Read> Read for Pushback<R> {
     }
 }
 
-/// Zstd frames one after another; the decoder knows only one.
+/// Reads consecutive zstd frames. The decoder handles only one.
 pub(crate) struct Zstd<R> {
     source: BufReader<R>,
     decoder: FrameDecoder,
@@ -154,7 +154,7 @@ impl<R: Read> Zstd<R> {
         }
     }
 
-    /// Goes to the next frame with content. False at the end of the stream.
+    /// Advances to the next frame with content. Returns false at the end of the stream.
     fn next_frame(&mut self) -> io::Result<bool> {
         while !self.source.fill_buf()?.is_empty() {
             match self.decoder.reset(&mut self.source) {
@@ -177,7 +177,7 @@ impl<R: Read> Zstd<R> {
         Ok(false)
     }
 
-    /// Reads from the current frame; nothing at its end.
+    /// Reads from the current frame. Returns 0 at its end.
     fn read_frame(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
             self.decoder

@@ -8,7 +8,7 @@ use crate::error::FormatError;
 use crate::layers::MAX_LAYERS;
 use crate::record::HistoryEntry;
 
-/// Media types, in the order in which a registry is asked for them.
+/// The manifest media types, in the order in which they are requested from a registry.
 pub(crate) const MANIFEST_TYPES: [&str; 4] =
     [OCI_INDEX, DOCKER_LIST, OCI_MANIFEST, DOCKER_MANIFEST];
 pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -53,7 +53,7 @@ pub(crate) struct RootFs {
 }
 
 impl ConfigDocument {
-    /// A configuration whose image can run here, as far as it tells.
+    /// Parses a configuration, and rejects it if it shows that the image cannot run on this host.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
         let config = Self::parse_any_os(bytes)?;
         let count = config.diff_ids().len();
@@ -82,7 +82,7 @@ impl ConfigDocument {
         self.rootfs.diff_ids.as_deref().unwrap_or_default()
     }
 
-    /// Checks that a manifest (or an archive) has as many layers.
+    /// Checks that a manifest (or an archive) has the same number of layers as the configuration.
     pub(crate) fn check_layer_count(&self, manifest: usize) -> Result<(), FormatError> {
         let config = self.diff_ids().len();
         if manifest == config {
@@ -131,7 +131,7 @@ pub(crate) enum Manifest {
     List(Vec<Descriptor>),
 }
 
-/// A manifest as it came, with what it is.
+/// A manifest's raw bytes with its parsed form and media type.
 pub(crate) struct FetchedManifest {
     pub(crate) manifest: Manifest,
     pub(crate) media_type: String,
@@ -151,7 +151,7 @@ struct RawManifest {
 }
 
 impl Manifest {
-    /// Reads a manifest and tells its media type. OCI documents need not name theirs: it follows from what they have.
+    /// Parses a manifest and returns its media type. OCI documents may omit the type, which is then inferred.
     pub(crate) fn parse(bytes: &[u8]) -> Result<(Self, String), FormatError> {
         let raw: RawManifest = parse("the manifest", bytes)?;
         let refuse = |why: String| FormatError::Json {
@@ -170,7 +170,7 @@ impl Manifest {
             (None, None, Some(list)) => (Self::List(list), OCI_INDEX),
             _ => {
                 return Err(refuse(
-                    "it is neither the manifest of an image nor a list of them".to_owned(),
+                    "it is neither an image manifest nor a manifest list".to_owned(),
                 ));
             }
         };
@@ -184,7 +184,7 @@ impl Manifest {
         if MANIFEST_TYPES.contains(&media_type.as_str())
             && says_list != matches!(manifest, Self::List(_))
         {
-            return Err(refuse(format!("its fields are not those of {media_type}")));
+            return Err(refuse(format!("its fields do not match {media_type}")));
         }
         if let Self::Image { config, layers } = &manifest {
             check_types(config, layers)?;
@@ -193,7 +193,7 @@ impl Manifest {
     }
 }
 
-/// Refuses what is no image (Helm charts and other artifacts), and layers that cannot be fetched or read.
+/// Rejects non-images (Helm charts and other artifacts), and layers that cannot be fetched or read.
 fn check_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), FormatError> {
     let unsupported = |media_type: &str| FormatError::Json {
         what: "the manifest".to_owned(),
@@ -202,7 +202,7 @@ fn check_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), FormatE
     if !matches!(
         config.media_type.as_str(),
         OCI_CONFIG | DOCKER_CONFIG | "" | "application/octet-stream"
-            // Registries of old versions lost the type, and gave what they guessed.
+            // Old registries lost the type and returned a guess.
             | "application/json" | "text/html"
     ) {
         return Err(unsupported(&config.media_type));
@@ -225,7 +225,7 @@ fn check_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), FormatE
     }
 }
 
-/// Reads JSON, with the name of the document in the error.
+/// Parses JSON, and names the document in the error.
 pub(crate) fn parse<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8]) -> Result<T, FormatError> {
     serde_json::from_slice(bytes).map_err(|error| FormatError::Json {
         what: what.to_owned(),

@@ -1,4 +1,4 @@
-//! Errors, one enum per operation. Each says in words what was wrong; [`ErrorKind`] is what an HTTP status is made of.
+//! Errors, one enum per operation. Each message describes the problem; [`ErrorKind`] determines the HTTP status.
 //!
 //! They can be cloned, because several callers may wait for one pull.
 
@@ -11,22 +11,22 @@ use thiserror::Error;
 use crate::digest::Digest;
 use crate::reference::ReferenceError;
 
-/// What sort of failure it is.
+/// The category of a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// There is no such thing (404).
+    /// The object does not exist (404).
     NotFound,
-    /// The request or its content is wrong (400).
+    /// The request or its content is invalid (400).
     InvalidArgument,
-    /// It cannot be done in the present state (409).
+    /// The operation is not possible in the current state (409).
     Conflict,
-    /// The registry wants other credentials (401).
+    /// The registry requires different credentials (401).
     Unauthorized,
-    /// These credentials may not do it (403).
+    /// The credentials do not permit the operation (403).
     Forbidden,
-    /// The registry cannot be reached or does not answer rightly (500 in Docker; trying again later may help).
+    /// The registry is unreachable or sent an invalid response (500 in Docker; a later retry may help).
     Unavailable,
-    /// This host failed (500).
+    /// An operation on this host failed (500).
     Internal,
 }
 
@@ -56,7 +56,7 @@ impl StoreError {
         }
     }
 
-    /// For `map_err`: what was being done to which path.
+    /// For `map_err`: names the failed action and its path.
     pub(crate) fn at(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let doing = format!("{doing} {}", path.display());
         move |source| Self::new(doing, source)
@@ -69,9 +69,9 @@ pub enum OpenError {
     /// The store's directory cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A later version of the daemon has been here.
+    /// The store was written by a newer version of the daemon.
     #[error(
-        "{} has the format {version}, which is of a later version: start that one again; nothing was changed",
+        "{} has format {version}, which was written by a newer version: start that version again; nothing was changed",
         path.display()
     )]
     Newer {
@@ -80,7 +80,7 @@ pub enum OpenError {
         /// The version of its format.
         version: u32,
     },
-    /// What is said of registries is wrong.
+    /// The registry settings are invalid.
     #[error(transparent)]
     Registries(#[from] registry::SettingsError),
 }
@@ -88,18 +88,18 @@ pub enum OpenError {
 /// No image was found by a name or an ID.
 #[derive(Debug, Clone, Error)]
 pub enum LookupError {
-    /// Docker's text; the name has its default tag.
+    /// Docker's message. The name includes its default tag.
     #[error("No such image: {0}")]
     NotFound(String),
-    /// Several IDs begin so.
-    #[error("image ID {prefix} is ambiguous ({count} matches found): give more of its digits")]
+    /// Several IDs have this prefix.
+    #[error("image ID {prefix} is ambiguous ({count} matches found): use a longer prefix")]
     Ambiguous {
-        /// What was given.
+        /// The given prefix.
         prefix: String,
-        /// How many images it may mean.
+        /// The number of matching images.
         count: usize,
     },
-    /// It cannot be a name.
+    /// The name is invalid.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
 }
@@ -117,7 +117,7 @@ impl LookupError {
 /// What is wrong with the tar of a layer or a root file system.
 #[derive(Debug, Clone, Error)]
 pub enum LayerError {
-    /// It is cut off or damaged.
+    /// The tar is truncated or damaged.
     #[error("the tar is damaged or cut short: {0}")]
     Corrupt(String),
     /// An entry would be written outside of the root file system.
@@ -125,10 +125,10 @@ pub enum LayerError {
     Escapes {
         /// The entry's name.
         entry: String,
-        /// By which means.
+        /// How it escapes.
         why: String,
     },
-    /// An entry cannot be made as it is described.
+    /// An entry cannot be created as described.
     #[error("entry {entry:?}: {why}")]
     Entry {
         /// The entry's name.
@@ -136,18 +136,18 @@ pub enum LayerError {
         /// What is wrong.
         why: String,
     },
-    /// It is no tar, or of a compression that is not supported; what it is, and what to do.
+    /// The data is not a tar, or its compression is not supported. The message names the format and gives advice.
     #[error("{0}")]
     Compression(&'static str),
-    /// The content is not what its digest says.
-    #[error("the content has the digest {got}, but {want} was promised")]
+    /// The content does not match its digest.
+    #[error("the content has the digest {got}, but {want} was expected")]
     Digest {
-        /// What was promised.
+        /// The expected digest.
         want: Digest,
-        /// What it is.
+        /// The actual digest.
         got: Digest,
     },
-    /// This host could not write it.
+    /// The layer could not be written on this host.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -164,12 +164,12 @@ impl LayerError {
 /// What is wrong with the configuration or a manifest of an image.
 #[derive(Debug, Clone, Error)]
 pub enum FormatError {
-    /// It is not the JSON that it should be.
+    /// The document is not the expected JSON.
     #[error("{what} cannot be read: {why}")]
     Json {
-        /// Which document.
+        /// The document's name.
         what: String,
-        /// The parser's words.
+        /// The parser's message.
         why: String,
     },
     /// Configuration and manifest do not agree.
@@ -189,7 +189,7 @@ pub enum FormatError {
 }
 
 impl FormatError {
-    /// A digest that the store cannot hold content of.
+    /// The error for a digest algorithm that the store does not support.
     pub(crate) fn digest(what: String, digest: &Digest) -> Self {
         Self::Json {
             what,
@@ -201,28 +201,28 @@ impl FormatError {
 /// [`crate::Images::load`] failed; nothing was changed.
 #[derive(Debug, Clone, Error)]
 pub enum LoadError {
-    /// The stream ended early, is no tar, or could not be received.
+    /// The stream ended early, is not a tar, or could not be received.
     #[error("cannot read the image archive: {0}")]
     Corrupt(String),
-    /// A tar, but not of an image.
+    /// The tar is not an image archive.
     #[error(
-        "the archive has neither manifest.json nor index.json, so it is no image archive \
+        "the archive has neither manifest.json nor index.json, so it is not an image archive \
          (the tar of a root file system is read by `image import`)"
     )]
     NotAnImage,
-    /// None of its images is for the platform that was asked for.
+    /// The archive has no image for the requested platform.
     #[error("the archive has no image for the platform {0}")]
     Platform(String),
-    /// Something else than what `docker save` writes.
+    /// The archive is not in a format that `docker save` writes.
     #[error("cannot read the image archive: {0}")]
     OtherFormat(&'static str),
     /// The archive names a file that it does not contain.
     #[error("the image archive names {0:?} but does not contain it")]
     Missing(String),
-    /// More or larger files than an image archive can have.
+    /// The archive has more or larger files than allowed.
     #[error("the image archive has {0}")]
     TooLarge(String),
-    /// A name in it is no reference.
+    /// A name in the archive is not a valid reference.
     #[error("the image archive has the name {name:?}: {source}")]
     Name {
         /// The name.
@@ -230,10 +230,10 @@ pub enum LoadError {
         /// What is wrong with it.
         source: ReferenceError,
     },
-    /// A configuration or a manifest is wrong.
+    /// A configuration or a manifest is invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// A layer is wrong.
+    /// A layer is invalid.
     #[error("layer {layer}: {source}")]
     Layer {
         /// Its path in the archive.
@@ -241,7 +241,7 @@ pub enum LoadError {
         /// What is wrong with it.
         source: LayerError,
     },
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -263,25 +263,25 @@ pub enum ImportError {
     /// The stream could not be received.
     #[error("cannot read the tar: {0}")]
     Corrupt(String),
-    /// The URL is wrong, or its server does not give the tar.
+    /// The URL is invalid, or its server does not return the tar.
     #[error(transparent)]
     Download(#[from] registry::RegistryError),
-    /// The parent is gone.
+    /// The parent image no longer exists.
     #[error(transparent)]
     Parent(#[from] LookupError),
-    /// The image could not be used here.
+    /// The image could not be used on this host.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// The tar is wrong.
+    /// The tar is invalid.
     #[error(transparent)]
     Layer(#[from] LayerError),
-    /// The name for the image is wrong.
+    /// The image name is invalid.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// A name with a digest was given; the digest is what comes out.
+    /// The name has a digest, but the digest is a result of the import.
     #[error("cannot import digest reference")]
     DigestReference,
-    /// `--change` is wrong.
+    /// A `--change` is invalid.
     #[error("change {change:?}: {why}")]
     Change {
         /// The instruction.
@@ -289,7 +289,7 @@ pub enum ImportError {
         /// What is wrong with it.
         why: String,
     },
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -310,13 +310,13 @@ impl ImportError {
 /// [`crate::Images::save`] failed before its first byte; later failures are errors of the stream.
 #[derive(Debug, Clone, Error)]
 pub enum SaveError {
-    /// A name means no image.
+    /// A name matches no image.
     #[error(transparent)]
     Lookup(#[from] LookupError),
-    /// Nothing was named.
+    /// No image was named.
     #[error("no image was named: give at least one name or ID")]
     NoNames,
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -335,10 +335,10 @@ impl SaveError {
 /// [`crate::Images::tag`] failed.
 #[derive(Debug, Clone, Error)]
 pub enum TagError {
-    /// The source means no image.
+    /// The source matches no image.
     #[error(transparent)]
     Lookup(#[from] LookupError),
-    /// The target is no name.
+    /// The target is not a valid name.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
     /// `sha256:abc` would read like an ID.
@@ -347,7 +347,7 @@ pub enum TagError {
     /// A digest cannot be given as a name.
     #[error("refusing to create a tag with a digest reference")]
     DigestReference,
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -368,13 +368,13 @@ impl TagError {
 /// [`crate::Images::remove`] failed.
 #[derive(Debug, Clone, Error)]
 pub enum RemoveError {
-    /// The name means no image.
+    /// The name matches no image.
     #[error(transparent)]
     Lookup(#[from] LookupError),
-    /// It is in use; the whole text is Docker's (`conflict: unable to …`).
+    /// The image is in use. The whole message is Docker's (`conflict: unable to …`).
     #[error("conflict: unable to {0}")]
     Conflict(String),
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -393,39 +393,39 @@ impl RemoveError {
 /// [`crate::Images::pull`] or [`crate::Images::distribution`] failed; nothing was changed.
 #[derive(Debug, Clone, Error)]
 pub enum PullError {
-    /// The name is wrong.
+    /// The name is invalid.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// The registry does not have it, or hides it from these credentials.
+    /// The registry does not have the image, or hides it from these credentials.
     #[error("{0}")]
     NotFound(String),
-    /// The registry wants other credentials.
+    /// The registry requires different credentials.
     #[error("{0}")]
     Unauthorized(String),
-    /// The registry has no such repository, or not for these credentials: it does not say which.
+    /// The repository does not exist, or these credentials cannot access it. The registry does not report which.
     #[error("{0}")]
     Denied(String),
-    /// The registry cannot be reached, or its answer cannot be used.
+    /// The registry is unreachable, or its response is unusable.
     #[error("{0}")]
     Registry(String),
     /// The platform is not written as `os/arch[/variant]`.
-    #[error("{0:?} is not a platform: write os/architecture[/variant], such as linux/amd64")]
+    #[error("{0:?} is not a platform: use os/architecture[/variant], such as linux/amd64")]
     BadPlatform(String),
-    /// There is nothing for the platform.
+    /// There is no image for the platform.
     #[error("{0}")]
     Platform(String),
-    /// What came is not what its digest says.
+    /// The received content does not match its digest.
     #[error("{what} verification failed for digest {digest}")]
     Verification {
         /// `manifest`, `image config` or `filesystem layer`.
         what: &'static str,
-        /// The digest that was asked for.
+        /// The requested digest.
         digest: String,
     },
-    /// A configuration or a manifest is wrong.
+    /// A configuration or a manifest is invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// A layer is wrong.
+    /// A layer is invalid.
     #[error("failed to register layer {layer}: {source}")]
     Layer {
         /// The digest of its blob.
@@ -433,10 +433,10 @@ pub enum PullError {
         /// What is wrong with it.
         source: LayerError,
     },
-    /// The pull was given up because the daemon stops, or it failed in an unforeseen way.
+    /// The pull was aborted because the daemon is stopping, or it failed unexpectedly.
     #[error("the pull was interrupted: {0}")]
     Interrupted(String),
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

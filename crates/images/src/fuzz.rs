@@ -1,5 +1,5 @@
-//! The readers of tars and of JSON documents, fed with good input that is damaged by chance. They may refuse, but not panic,
-//! and what they accept must be sound.
+//! Feeds randomly mutated input to the tar and JSON readers. They may reject it but must not panic, and what they
+//! accept must be consistent.
 
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -14,7 +14,7 @@ use crate::pull::platform::Wanted;
 use crate::store::Store;
 use crate::tarball::TarReader;
 
-/// Of each target in the gate: a few seconds.
+/// The number of cases per target in the gate. They take a few seconds.
 const CASES: u64 = 500;
 const NUMBERS: [&str; 12] = [
     "0",
@@ -80,12 +80,12 @@ impl Dice {
     }
 }
 
-/// `case` tells whether its input was accepted.
+/// `case` returns whether its input was accepted.
 fn fuzz(case: impl Fn(&mut Dice) -> bool) {
     test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
 }
 
-/// Headers are damaged before they get their checksums, or the reader would look no further.
+/// Mutates headers before computing their checksums, because the reader stops at a bad checksum.
 fn odd_tar(dice: &mut Dice) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
     for _ in 0..=dice.below(3) {
@@ -157,7 +157,7 @@ fn tars_are_read_or_refused() {
     });
 }
 
-/// Few names, so that entries go through each other's links, which point to the test's own directory `outside`.
+/// Uses few names, so that entries pass through each other's links, which point to the test's own directory `outside`.
 fn tar_of_links(dice: &mut Dice, outside: &str) -> Vec<u8> {
     let names = [
         "a",
@@ -297,7 +297,7 @@ fn mutate(dice: &mut Dice, value: &mut Value) {
 #[test]
 fn manifests_and_configurations_are_read_or_refused() {
     let good = good_documents();
-    // Digests become names of files.
+    // Digests become file names.
     let is_sound = |digest: &Digest| {
         digest.is_sha256() && digest.hex().bytes().all(|byte| byte.is_ascii_hexdigit())
     };

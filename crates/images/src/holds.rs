@@ -1,15 +1,15 @@
-//! Who needs which blob or layer just now: pulls before their image is recorded, containers, archives being saved.
+//! Tracks which blobs and layers are in use: by pulls whose image is not recorded yet, by containers, and by saves.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::digest::Digest;
 
-/// A thing of the store.
+/// An object in the store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Held {
     Blob(Digest),
-    /// By chain ID.
+    /// A layer, by chain ID.
     Layer(Digest),
 }
 
@@ -19,7 +19,7 @@ type Counts = BTreeMap<Held, usize>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Holds(Arc<Mutex<Counts>>);
 
-/// Some holds, given up when this is dropped.
+/// A set of holds, released on drop.
 #[derive(Debug)]
 pub(crate) struct Hold {
     holds: Holds,
@@ -27,7 +27,7 @@ pub(crate) struct Hold {
 }
 
 impl Holds {
-    /// Takes the things, whether they are there yet or not. To be taken *before* looking whether they are.
+    /// Holds the objects, whether or not they exist yet. Take the hold *before* checking that they exist.
     pub(crate) fn take(&self, held: impl IntoIterator<Item = Held>) -> Hold {
         let held: Vec<Held> = held.into_iter().collect();
         let mut counts = self.counts();
@@ -41,7 +41,7 @@ impl Holds {
         }
     }
 
-    /// Calls `remove` for each of `things` that nobody holds; nobody can take one meanwhile.
+    /// Calls `remove` for each of `things` that is not held. No hold can be taken in the meantime.
     pub(crate) fn remove_free<E>(
         &self,
         things: impl IntoIterator<Item = Held>,

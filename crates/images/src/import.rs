@@ -1,4 +1,4 @@
-//! `image import`: an image of one layer from the tar of a root file system.
+//! `image import`: creates a single-layer image from the tar of a root file system.
 
 pub(crate) mod changes;
 mod instruction;
@@ -15,12 +15,12 @@ use crate::progress::Progress;
 use crate::pull::platform::Wanted;
 use crate::record::ImageId;
 
-/// The comment of an image whose importer gives none.
+/// The default comment of an imported image.
 const DEFAULT_MESSAGE: &str = "Imported from -";
 
 impl Images {
-    /// Makes an image of the tar of a root file system, which may be compressed. `changes` are Dockerfile instructions
-    /// (`CMD ["sh"]`, `ENV A=b`); the image gets the name `reference`, if there is one. On an error nothing is changed.
+    /// Creates an image from the tar of a root file system, which may be compressed. `changes` are Dockerfile
+    /// instructions (`CMD ["sh"]`, `ENV A=b`). The image is named `reference`, if given. On error, nothing is changed.
     pub async fn import(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,
@@ -37,7 +37,7 @@ impl Images {
         self.import_for(tar, commit, None).await
     }
 
-    /// [`Images::import_for`] of what a web server has.
+    /// Like [`Images::import_for`], but downloads the tar from a URL.
     pub async fn import_url(
         &self,
         url: &str,
@@ -61,7 +61,7 @@ impl Images {
             .await
     }
 
-    /// [`Images::import`] of an image for `platform`; none is this host's.
+    /// Like [`Images::import`], for `platform`. `None` means the host's platform.
     pub async fn import_for(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,

@@ -1,4 +1,4 @@
-//! Unpacked layers: made in a temporary directory, renamed to their place when they are on disk.
+//! Unpacked layers. They are created in a temporary directory and renamed into place once they are synced.
 
 mod complete;
 pub(crate) mod relay;
@@ -15,16 +15,16 @@ use crate::digest::Digest;
 use crate::error::{LayerError, StoreError};
 use crate::store::{Store, Temporary};
 use crate::unpack;
-pub(crate) use complete::{Misfit, complete, complete_above};
+pub(crate) use complete::{CompletionError, complete, complete_above};
 
-/// The most layers of an image, as Docker's overlay2 driver has it.
+/// The maximum number of layers in an image, as in Docker's overlay2 driver.
 pub(crate) const MAX_LAYERS: usize = 127;
 /// The version of `layer.json`.
 const VERSION: u32 = 1;
-/// The file that describes a layer, beside its directory `diff`.
+/// The file that describes a layer, next to its `diff` directory.
 const DESCRIPTION: &str = "layer.json";
 
-/// What is known of a layer.
+/// A layer's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Layer {
@@ -36,9 +36,9 @@ pub(crate) struct Layer {
     /// The blob that it was unpacked from, compressed or not.
     pub(crate) blob: Digest,
     pub(crate) blob_size: u64,
-    /// Bytes of the uncompressed tar.
+    /// The size of the uncompressed tar in bytes.
     pub(crate) tar_size: u64,
-    /// Bytes of its files.
+    /// The size of its files in bytes.
     pub(crate) size: u64,
     /// Whether it hides all layers below.
     pub(crate) opaque_root: bool,
@@ -50,7 +50,7 @@ impl Layer {
     }
 }
 
-/// Which layer is to be made of which blob.
+/// The IDs of a layer that is to be created from a blob.
 #[derive(Debug, Clone)]
 pub(crate) struct LayerPlan {
     pub(crate) chain_id: Digest,
@@ -59,8 +59,8 @@ pub(crate) struct LayerPlan {
 }
 
 impl LayerPlan {
-    /// The layers of an image from its diff IDs, lowest first. The chain ID of the lowest is its diff ID; that of another is
-    /// the digest of `<chain ID below> <diff ID>` (OCI image specification, "Layer ChainID").
+    /// The layers of an image from its diff IDs, lowest first. The chain ID of the lowest is its diff ID; that of
+    /// another is the digest of `<chain ID below> <diff ID>` (OCI image specification, "Layer ChainID").
     pub(crate) fn of(diff_ids: &[Digest]) -> Vec<Self> {
         let mut plans: Vec<Self> = Vec::with_capacity(diff_ids.len());
         for diff_id in diff_ids {
@@ -83,13 +83,13 @@ impl LayerPlan {
     }
 }
 
-/// A layer that is unpacked, but not yet in its place.
+/// A layer that is unpacked, but not yet moved into place.
 #[derive(Debug)]
 pub(crate) struct StagedLayer {
     pub(crate) layer: Layer,
     pub(crate) directory: Temporary,
-    /// Decided by [`complete`].
-    open: unpack::Open,
+    /// Resolved by [`complete`].
+    open: unpack::Unresolved,
 }
 
 /// Unpacks a layer from a blob's bytes. The diff ID is checked against the plan's.
@@ -119,7 +119,7 @@ pub(crate) fn stage_above(
     finish_staging(unpacked, directory, blob, plan)
 }
 
-/// Inflates and unpacks a blob's bytes into a temporary directory.
+/// Decompresses and unpacks a blob into a temporary directory.
 pub(crate) fn unpack_blob(
     store: &Store,
     bytes: impl Read,
@@ -137,10 +137,10 @@ pub(crate) fn unpack_blob(
     Ok((unpacked, directory))
 }
 
-/// Makes the directory of a layer's files.
+/// Creates the directory for a layer's files.
 pub(crate) fn make_root(diff: &Path) -> Result<(), StoreError> {
     let made = fs::DirBuilder::new().mode(0o755).create(diff);
-    // The umask must not decide how the root of a container looks.
+    // The umask must not affect the mode of a container's root directory.
     let made = made.and_then(|()| fs::set_permissions(diff, fs::Permissions::from_mode(0o755)));
     made.map_err(StoreError::at("create", diff))
 }
@@ -163,7 +163,7 @@ fn finish_staging(
         opaque_root: unpacked.opaque_root,
     };
     let path = directory.path().join(DESCRIPTION);
-    // The whole image is synced before its layers are moved to their places.
+    // The whole image is synced before its layers are moved into place.
     fs::write(&path, layer.to_json()).map_err(StoreError::at("write", &path))?;
     Ok(StagedLayer {
         layer,
@@ -172,7 +172,7 @@ fn finish_staging(
     })
 }
 
-/// Moves staged layers to their places. They must be complete and on disk: see [`Store::sync`].
+/// Moves staged layers into place. They must be complete and synced: see [`Store::sync`].
 pub(crate) fn publish(store: &Store, staged: Vec<StagedLayer>) -> Result<(), StoreError> {
     for StagedLayer {
         layer, directory, ..
@@ -185,23 +185,23 @@ pub(crate) fn publish(store: &Store, staged: Vec<StagedLayer>) -> Result<(), Sto
     Ok(())
 }
 
-/// [`publish`] of one layer; whether its directory was moved.
+/// Like [`publish`], for one layer. Returns whether its directory was moved.
 pub(crate) fn put_in_place(
     store: &Store,
     layer: &Layer,
     directory: &Temporary,
 ) -> Result<bool, StoreError> {
-    let place = store.layer_dir(&layer.chain_id);
-    match fs::rename(directory.path(), &place) {
+    let destination = store.layer_dir(&layer.chain_id);
+    match fs::rename(directory.path(), &destination) {
         Ok(()) => Ok(true),
-        Err(error) if is_taken(&error) => mend(store, layer, directory).map(|()| false),
-        Err(error) => Err(StoreError::at("write", &place)(error)),
+        Err(error) if is_taken(&error) => repair(store, layer, directory).map(|()| false),
+        Err(error) => Err(StoreError::at("write", &destination)(error)),
     }
 }
 
-/// Somebody else has brought the same layer meanwhile, or it was there and is damaged. Then only what it lacks is replaced:
-/// containers may use its files.
-fn mend(store: &Store, layer: &Layer, staged: &Temporary) -> Result<(), StoreError> {
+/// Handles a layer directory that already exists, because it was added concurrently or is damaged. Only the missing
+/// parts are replaced, because containers may be using its files.
+fn repair(store: &Store, layer: &Layer, staged: &Temporary) -> Result<(), StoreError> {
     if store.whole_layer(&layer.chain_id).is_ok() {
         return Ok(());
     }
@@ -230,7 +230,7 @@ impl Store {
         self.layer_dir(chain_id).join("diff")
     }
 
-    /// What is known of a layer; none if it is not there.
+    /// Reads a layer's metadata. Returns `None` if the layer does not exist.
     pub(crate) fn layer(&self, chain_id: &Digest) -> Result<Option<Layer>, StoreError> {
         let path = self.layer_dir(chain_id).join(DESCRIPTION);
         let bytes = match fs::read(&path) {
@@ -242,14 +242,14 @@ impl Store {
         if layer.version != VERSION || layer.chain_id != *chain_id {
             let error = io::Error::new(
                 io::ErrorKind::InvalidData,
-                "it describes another layer or is of another version",
+                "it describes another layer or has a different format version",
             );
             return Err(StoreError::at("use", &path)(error));
         }
         Ok(Some(layer))
     }
 
-    /// What is known of a layer of which nothing is missing. The error says in words what is.
+    /// Reads a layer's metadata and checks that the layer is complete. The error describes what is missing.
     pub(crate) fn whole_layer(&self, chain_id: &Digest) -> Result<Layer, String> {
         let layer = self.layer(chain_id).map_err(|error| error.to_string())?;
         let layer = layer.ok_or_else(|| format!("its layer {chain_id} is missing"))?;
@@ -262,7 +262,7 @@ impl Store {
         Ok(layer)
     }
 
-    /// A layer with all that are below it, topmost first; none if one of them is not there.
+    /// Returns a layer and all layers below it, topmost first, or `None` if any of them is missing.
     pub(crate) fn chain(&self, top: &Digest) -> Result<Option<Vec<Layer>>, StoreError> {
         let mut chain = Vec::new();
         let mut next = Some(top.clone());
@@ -286,7 +286,7 @@ impl Store {
         self.digests_in("blobs/sha256", "")
     }
 
-    /// The names in a directory that are hex digits of a digest, without `suffix`.
+    /// Lists the digests in a directory whose entries are named by hex digits plus `suffix`.
     pub(crate) fn digests_in(
         &self,
         directory: &str,
@@ -305,7 +305,7 @@ impl Store {
     }
 }
 
-/// Overlay lower directories of a chain that is given topmost first. What is below an opaque root is never seen.
+/// Returns the overlay lower directories of a chain given topmost first. Layers below an opaque root are left out.
 pub(crate) fn lower_dirs<'a>(
     store: &Store,
     chain: impl IntoIterator<Item = &'a Layer>,

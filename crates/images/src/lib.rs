@@ -1,16 +1,16 @@
 //! Images: content store, pulls, layers.
 //!
-//! [`Images`] is the whole API: it loads, saves, imports, commits, pulls, pushes, lists, tags and removes images, and hands
-//! out the overlay lower directories of an image to the engine ([`Images::rootfs`]).
+//! [`Images`] is the whole API: it loads, saves, imports, commits, pulls, pushes, lists, tags and removes images, and
+//! hands out the overlay lower directories of an image to the engine ([`Images::rootfs`]).
 //!
 //! # On disk
 //! ```text
-//! <dir>/blobs/sha256/<hex>          configs, manifests and layers, byte for byte as they came; the name is the digest
+//! <dir>/blobs/sha256/<hex>          configs, manifests and layers, exactly as received; the name is the digest
 //! <dir>/layers/<chain id hex>/diff  an unpacked layer, usable as an overlayfs lower directory
-//! <dir>/layers/<chain id hex>/layer.json   what it is: chain id, diff id, parent, blob, sizes
+//! <dir>/layers/<chain id hex>/layer.json   its metadata: chain id, diff id, parent, blob, sizes
 //! <dir>/layers/<chain id hex>/packed.json  digest and size that a push compressed it to; may be lost
-//! <dir>/records/<image id hex>.json what else is known of an image: its names, its manifests, when it was tagged
-//! <dir>/tmp/                        work in progress and drafts of a [`Chain`], emptied at open
+//! <dir>/records/<image id hex>.json an image's other metadata: its names, its manifests, when it was tagged
+//! <dir>/tmp/                        work in progress and drafts of a [`Chain`], emptied on open
 //! ```
 //! A name appears under `blobs`, `layers` and `records` by rename only, after its content is on disk, so
 //! everything found there is complete. An image is acknowledged after its record is on disk; there is no other list of

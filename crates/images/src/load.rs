@@ -1,8 +1,8 @@
 //! `image load`: archives that `docker save`, skopeo, buildah and others write.
 //!
-//! The tar arrives once, as a stream, and what it is (docker-archive or OCI layout) often stands at its end. So its files
-//! are spooled to the disk first, where the layers' blobs must go anyway. Nothing of the store changes before all
-//! images of the archive are read and checked.
+//! The tar arrives once, as a stream, and its format (docker-archive or OCI layout) is often known only at the end.
+//! So its files are first spooled to disk, where the layer blobs must go anyway. The store does not change until all
+//! images in the archive have been read and checked.
 
 mod docker_archive;
 mod oci_layout;
@@ -29,8 +29,8 @@ use crate::types::Loaded;
 use spool::Spool;
 
 impl Images {
-    /// Reads a docker-archive or an OCI layout, as a tar that may be compressed as a whole; its layers may be plain, gzip or
-    /// zstd. On an error nothing is changed.
+    /// Loads a docker-archive or an OCI layout from a tar that may be compressed. Its layers may be plain, gzip or
+    /// zstd. On error, nothing is changed.
     pub async fn load(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,
@@ -39,7 +39,7 @@ impl Images {
         self.load_for(tar, None, progress).await
     }
 
-    /// [`Images::load`] of only those images that are for `platform`.
+    /// Like [`Images::load`], but loads only the images for `platform`.
     pub async fn load_for(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,
@@ -67,7 +67,7 @@ struct ArchiveImage {
     names: Vec<Reference>,
 }
 
-/// An archive that is here by then needs no message that it is on its way.
+/// An archive that is received within this time gets no progress message.
 const QUIET: Duration = Duration::from_secs(2);
 
 fn load(
@@ -94,7 +94,7 @@ fn load(
     }
     let namings: Vec<Naming> = images.iter().map(ArchiveImage::naming).collect();
     loading.finish(&documents)?;
-    let moved = inner.record(&namings, Origin::Here(None))?;
+    let moved = inner.record(&namings, Origin::Local(None))?;
     for (name, old) in moved {
         let name = name.familiar();
         progress.line(format!(
@@ -112,13 +112,13 @@ fn images_of(spool: &Spool, platform: Option<&Wanted>) -> Result<Vec<ArchiveImag
             None => oci_layout::read(spool, &Wanted::host())?.ok_or(LoadError::NotAnImage),
         };
     };
-    // What cannot be read is refused later, with its reason.
+    // An unreadable configuration is rejected later, with its reason.
     let fits = |image: &ArchiveImage| {
         ConfigDocument::parse_any_os(&image.config)
             .ok()
             .is_none_or(|config| wanted.accepts(&config.os, &config.architecture, &config.variant))
     };
-    // `manifest.json` names one platform of an image, the index beside it all.
+    // `manifest.json` lists one platform of an image, while the index lists all of them.
     let mut images: Vec<_> = listed.into_iter().flatten().filter(fits).collect();
     if images.is_empty() {
         images.extend(
@@ -165,15 +165,15 @@ impl ArchiveImage {
     }
 }
 
-/// A load under way.
+/// A load in progress.
 struct Loading<'a> {
     inner: &'a Inner,
     spool: Spool,
     progress: &'a Progress,
-    /// Keep what this load found in the store from being removed.
+    /// Holds on the stored objects that this load reuses.
     holds: Vec<crate::holds::Hold>,
     staged: Vec<StagedLayer>,
-    /// Paths in the archive of the blobs of staged layers.
+    /// The archive paths of the staged layers' blobs.
     blobs: Vec<String>,
 }
 
@@ -213,7 +213,7 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Whether the layer is in the store, with its blob, which is held then.
+    /// Returns whether the store has the layer and its blob. If so, holds the blob.
     fn has_layer(&mut self, plan: &LayerPlan) -> bool {
         let Ok(layer) = self.inner.store.whole_layer(&plan.chain_id) else {
             return false;
@@ -223,12 +223,12 @@ impl Loading<'_> {
         self.inner.store.has_blob(&layer.blob)
     }
 
-    /// Puts everything in its place, on disk. The holds live until the caller has recorded the images.
+    /// Syncs everything and moves it into place. The holds live until the caller has recorded the images.
     fn finish(&mut self, documents: &[Vec<u8>]) -> Result<(), LoadError> {
         let store = &self.inner.store;
-        layers::complete(store, &self.staged).map_err(|misfit| LoadError::Layer {
-            layer: misfit.blob.to_string(),
-            source: misfit.source,
+        layers::complete(store, &self.staged).map_err(|invalid| LoadError::Layer {
+            layer: invalid.blob.to_string(),
+            source: invalid.source,
         })?;
         for document in documents {
             self.holds

@@ -1,4 +1,4 @@
-//! `login`: whether a registry takes a user's credentials.
+//! `login`: checks whether a registry accepts a user's credentials.
 
 use registry::RegistryError;
 use thiserror::Error;
@@ -7,7 +7,7 @@ use crate::catalog::Images;
 use crate::error::ErrorKind;
 use crate::types::Auth;
 
-/// A login failed; the registry's reason.
+/// A failed login, with the registry's reason.
 #[derive(Debug, Clone, Error)]
 #[error(transparent)]
 pub struct LoginError(#[from] RegistryError);
@@ -25,8 +25,8 @@ impl LoginError {
 }
 
 impl Images {
-    /// Shows the credentials to the registry at `address` (`host[:port]`; empty for Docker Hub). Gives the identity token that is
-    /// to be kept in place of the password, where the registry has one.
+    /// Authenticates with the registry at `address` (`host[:port]`; empty for Docker Hub). Returns the identity token
+    /// to store instead of the password, if the registry issues one.
     pub async fn login(&self, address: &str, auth: Auth) -> Result<Option<String>, LoginError> {
         let done = self.inner.puller.registries.login(address, auth).await?;
         Ok(done.identity_token)

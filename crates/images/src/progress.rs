@@ -1,4 +1,4 @@
-//! What a long operation tells while it runs, in the shape of Docker's progress stream.
+//! Progress reports of long operations, in the shape of Docker's progress stream.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -7,33 +7,33 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 
-/// Messages that a receiver of [`Progress::channel`] may be behind. A slower reader misses messages, the operation never waits.
+/// How many messages a [`Progress::channel`] receiver may lag. A slower one misses messages; the operation never waits.
 const CHANNEL_MESSAGES: usize = 1024;
 
-/// The least time between two messages about the bytes of one thing, as in Docker.
+/// The minimum time between two byte counts for the same item, as in Docker.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
 
 /// One line of progress, as `{"status":…,"id":…,"progressDetail":{"current":…,"total":…}}` of the HTTP API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProgressMessage {
-    /// Docker's words: `Pulling fs layer`, `Downloading`, `Pull complete`, …
+    /// Docker's status text: `Pulling fs layer`, `Downloading`, `Pull complete`, …
     pub status: String,
-    /// The layer (12 hex digits) or the tag that it is about; none for a line about the whole operation.
+    /// The layer (12 hex digits) or tag that the message is about; `None` for the whole operation.
     pub id: Option<String>,
-    /// Bytes done, where it is known.
+    /// The bytes done, if known.
     pub current: Option<u64>,
-    /// Bytes in all, where it is known.
+    /// The total bytes, if known.
     pub total: Option<u64>,
 }
 
 type Listener = dyn Fn(ProgressMessage) + Send + Sync;
 
-/// Whoever listens to the progress of an operation. Cheap to clone.
+/// The listener for an operation's progress. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Progress(Option<Arc<Listener>>);
 
 impl Progress {
-    /// Nobody listens.
+    /// Discards all messages.
     pub fn none() -> Self {
         Self(None)
     }
@@ -43,12 +43,12 @@ impl Progress {
         Self(Some(Arc::new(listener)))
     }
 
-    /// Messages go to the returned receiver, which ends when the operation does.
+    /// Sends messages to the returned receiver, which closes when the operation ends.
     pub fn channel() -> (Self, mpsc::Receiver<ProgressMessage>) {
         let (sender, receiver) = mpsc::channel(CHANNEL_MESSAGES);
         // A full queue means a reader that is far behind; what it misses is cosmetic.
         let progress = Self::new(move |message| {
-            // Counts of bytes leave room for the last lines, by which clients tell success.
+            // Byte counts leave room for the final lines, from which clients detect success.
             if message.current.is_none() || sender.capacity() > CHANNEL_MESSAGES / 2 {
                 let _ = sender.try_send(message);
             }
@@ -62,7 +62,7 @@ impl Progress {
         }
     }
 
-    /// A line about the whole operation.
+    /// Sends a line about the whole operation.
     pub(crate) fn line(&self, status: impl Into<String>) {
         self.send(ProgressMessage {
             status: status.into(),
@@ -72,7 +72,7 @@ impl Progress {
         });
     }
 
-    /// A new state of the thing `id`.
+    /// Sends a new status for the item `id`.
     pub(crate) fn status(&self, id: &str, status: impl Into<String>) {
         self.send(ProgressMessage {
             status: status.into(),
@@ -82,7 +82,7 @@ impl Progress {
         });
     }
 
-    /// Takes each new count of bytes of the thing `id`, and tells of the first, the last, and one now and then.
+    /// Returns a callback for the byte counts of the item `id`. It reports the first, the last, and some at intervals.
     pub(crate) fn meter(
         &self,
         id: &str,
@@ -101,7 +101,7 @@ impl Progress {
         }
     }
 
-    /// `current` of `total` bytes of the thing `id` are done.
+    /// Reports that `current` of `total` bytes of the item `id` are done.
     pub(crate) fn bytes(&self, id: &str, status: &str, current: u64, total: u64) {
         self.send(ProgressMessage {
             status: status.to_owned(),
@@ -112,7 +112,7 @@ impl Progress {
     }
 }
 
-/// Tells of what is read through it, now and then.
+/// A reader that periodically reports how many bytes it has read.
 pub(crate) struct Counted<'a, R> {
     inner: R,
     progress: &'a Progress,
@@ -124,7 +124,7 @@ pub(crate) struct Counted<'a, R> {
 }
 
 impl<'a, R: Read> Counted<'a, R> {
-    /// The first message comes after `quiet`: what is done by then needs none.
+    /// The first message is sent after `quiet`, so work that finishes sooner sends none.
     pub(crate) fn new(
         inner: R,
         progress: &'a Progress,

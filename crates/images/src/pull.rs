@@ -26,17 +26,17 @@ use crate::types::{Auth, Config, Distribution, Platform, Pulled};
 use explain::explain;
 use platform::Wanted;
 
-/// Layers that are fetched and unpacked at the same time, by all pulls of this host together: twice dockerd's default
-/// `max-concurrent-downloads`, since some wait for the line and others for the disk.
+/// The number of layers fetched and unpacked concurrently, across all pulls on this host. This is twice dockerd's
+/// default `max-concurrent-downloads`, because some layers wait for the network and others for the disk.
 const MAX_CONCURRENT_DOWNLOADS: usize = 6;
 
-/// What pulls share.
+/// State shared by all pulls.
 pub(crate) struct Puller {
     pub(crate) registries: Registries,
     downloads: Semaphore,
-    /// Pulls under way.
+    /// Pulls in progress.
     flights: shared::Flights,
-    /// Blobs under way.
+    /// Blob downloads in progress.
     blobs: layer::BlobLocks,
 }
 
@@ -55,7 +55,7 @@ impl Puller {
     }
 }
 
-/// What pulls are the same: they share one download.
+/// Identifies a pull. Equal requests share one download.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Request {
     reference: Reference,
@@ -64,8 +64,8 @@ struct Request {
 }
 
 impl Images {
-    /// Fetches an image by tag or digest for `platform` (none: this host's). Everyone who asks for the same at the same time
-    /// shares one download; it is given up when the last of them is gone. A tag beside a digest is not given to the image.
+    /// Pulls an image by tag or digest for `platform` (`None` means the host's). Concurrent equal requests share one
+    /// download, which is aborted when the last caller is dropped. If the reference has a digest, its tag is not set.
     pub async fn pull(
         &self,
         reference: &str,
@@ -89,18 +89,17 @@ impl Images {
             .await
     }
 
-    /// The client that this store reaches registries with.
+    /// The store's registry client.
     pub fn registries(&self) -> &Registries {
         &self.inner.puller.registries
     }
 
-    /// Replaces the list of [`Config::insecure_registries`] for pulls that begin from now on; the old one stays when an entry is
-    /// wrong.
+    /// Replaces [`Config::insecure_registries`] for future pulls. If an entry is invalid, the old list is kept.
     pub fn set_insecure_registries(&self, registries: &[String]) -> Result<(), SettingsError> {
         self.inner.puller.registries.set_insecure(registries)
     }
 
-    /// What the registry has under this name. Fetches no layers.
+    /// Describes what the registry has under this name. Fetches no layers.
     pub async fn distribution(
         &self,
         reference: &str,
@@ -133,7 +132,7 @@ async fn describe(registry: Repository, reference: &Reference) -> Result<Distrib
     })
 }
 
-/// What an image's configuration says that it is for.
+/// Returns the platform from an image's configuration.
 pub(crate) async fn platform_of(
     registry: &Repository,
     reference: &Reference,
@@ -160,11 +159,11 @@ pub(crate) fn parse(reference: &str) -> Result<Reference, PullError> {
     }
 }
 
-/// What is verified, in Docker's words.
+/// Docker's names for the objects that are verified.
 pub(crate) const MANIFEST: &str = "manifest";
 const CONFIG: &str = "image config";
 
-/// Tells those who listen to `progress` when something is tried again: about its layer, or about `thing`.
+/// Returns a callback that reports retries to `progress`, under the layer's ID or else under `thing`.
 pub(crate) fn waits(progress: &Progress, thing: &str) -> OnWait {
     let (progress, thing) = (progress.clone(), thing.to_owned());
     Arc::new(move |wait| {
@@ -173,7 +172,7 @@ pub(crate) fn waits(progress: &Progress, thing: &str) -> OnWait {
     })
 }
 
-/// The manifest or list that the reference means, or that of `digest`.
+/// Fetches the manifest or list for `digest` if given, and otherwise for the reference.
 pub(crate) async fn manifest(
     registry: &Repository,
     reference: &Reference,
@@ -209,7 +208,7 @@ async fn config_of(
 struct Resolved {
     /// The manifest or list that the reference names.
     top: Digest,
-    /// All manifests on the way, as documents.
+    /// The raw documents of all manifests that were traversed.
     manifests: Vec<Vec<u8>>,
     config: Descriptor,
     layers: Vec<Descriptor>,
@@ -243,7 +242,7 @@ async fn pull_from(
     let document = ConfigDocument::parse(&config)?;
     document.check_layer_count(resolved.layers.len())?;
     check_platform(&document, &reference, platform.as_ref())?;
-    // The first message: what fails before it answers a client with the error's status.
+    // This is the first message. Failures before it reach the client as an HTTP error status.
     progress.status(
         version(&reference),
         format!("Pulling from {}", reference.path()),
@@ -334,7 +333,7 @@ async fn resolve(
     })
 }
 
-/// A single manifest is taken as it is, unless a platform was asked for.
+/// A single manifest is accepted as is, unless a platform was requested.
 fn check_platform(
     document: &ConfigDocument,
     reference: &Reference,

@@ -1,5 +1,5 @@
-//! `image push`: the layers that the registry lacks, then the configuration, and the manifest last, so that a push which
-//! breaks off leaves no name behind.
+//! `image push`: uploads the missing layers, then the configuration, and the manifest last, so that an interrupted push
+//! leaves no tag behind.
 
 mod error;
 mod pack;
@@ -24,12 +24,12 @@ use crate::reference::Reference;
 use crate::types::Auth;
 pub use error::PushError;
 use pack::Blob;
-use plan::{Form, Part, Plan};
+use plan::{Form, Part, PushPlan};
 
-/// Layers of one push that are compressed and sent at the same time: dockerd's default `max-concurrent-uploads`.
+/// The number of layers that one push compresses and sends concurrently: dockerd's default `max-concurrent-uploads`.
 const MAX_CONCURRENT_UPLOADS: usize = 5;
 
-/// A manifest that a registry has taken.
+/// A manifest that a registry has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pushed {
     /// Its name, with the tag.
@@ -38,12 +38,12 @@ pub struct Pushed {
     pub media_type: String,
     /// Its digest.
     pub digest: Digest,
-    /// Its bytes.
+    /// Its size in bytes.
     pub size: u64,
 }
 
 impl Images {
-    /// Pushes the image of a tag; without a tag, those of all tags of the repository. With a `platform`, they must be for it.
+    /// Pushes a tag, or all tags of the repository if there is none. The images must match `platform`, if given.
     pub async fn push(
         &self,
         reference: &Reference,
@@ -59,13 +59,16 @@ impl Images {
         let mut pushed = Vec::new();
         for (name, id) in tags {
             let (inner, target) = (self.inner.clone(), name.clone());
-            let plan = blocking(move || Plan::of(&inner, id, &target)).await?;
-            pushed.push(self.carry_out(plan, name, auth.clone(), &progress).await?);
+            let plan = blocking(move || PushPlan::of(&inner, id, &target)).await?;
+            pushed.push(
+                self.execute_push(plan, name, auth.clone(), &progress)
+                    .await?,
+            );
         }
         Ok(pushed)
     }
 
-    /// Pushes something that is no image of this store, under the tag `name`.
+    /// Pushes a bundle that is not an image in this store, under the tag `name`.
     pub async fn push_bundle(
         &self,
         bundle: &Bundle,
@@ -74,16 +77,16 @@ impl Images {
         progress: Progress,
     ) -> Result<Pushed, PushError> {
         let (inner, target, copy) = (self.inner.clone(), name.clone(), bundle.clone());
-        let plan = blocking(move || Plan::of_bundle(&inner, &copy, &target)).await?;
-        let pushed = self.carry_out(plan, name, auth, &progress).await;
+        let plan = blocking(move || PushPlan::of_bundle(&inner, &copy, &target)).await?;
+        let pushed = self.execute_push(plan, name, auth, &progress).await;
         let (inner, config) = (self.inner.clone(), bundle.id().0);
         blocking(move || Ok(inner.discard(vec![config])?)).await?;
         pushed
     }
 
-    async fn carry_out(
+    async fn execute_push(
         &self,
-        plan: Plan,
+        plan: PushPlan,
         name: Reference,
         auth: Option<Auth>,
         progress: &Progress,
@@ -159,7 +162,7 @@ struct Push<'a> {
 }
 
 impl Push<'_> {
-    async fn image(self, plan: Plan) -> Result<Pushed, PushError> {
+    async fn image(self, plan: PushPlan) -> Result<Pushed, PushError> {
         let mut seen = BTreeSet::new();
         let mut layers = Vec::new();
         for part in plan.parts.iter().rev() {
@@ -192,8 +195,8 @@ impl Push<'_> {
         };
         let inner = self.inner.clone();
         if let Err(error) = blocking(move || remember(&inner, naming, &manifest)).await {
-            // The registry has it, which is what was asked for.
-            tracing::warn!(%error, "the digest of a pushed image could not be noted");
+            // The push itself has succeeded.
+            tracing::warn!(%error, "the digest of a pushed image could not be recorded");
         }
         self.progress
             .line(format!("{tag}: digest: {digest} size: {size}"));
@@ -219,10 +222,10 @@ impl Push<'_> {
         self.destination.upload(&upload).await
     }
 
-    /// Sees to it that the registry has the layer; tells as which blob.
+    /// Ensures that the registry has the layer, and returns the blob that it is stored as.
     async fn layer(&self, part: &Part) -> Result<Blob, PushError> {
         if let Some(blob) = &part.known
-            && self.is_there(part, &blob.digest).await?
+            && self.exists_or_mount(part, &blob.digest).await?
         {
             return Ok(blob.clone());
         }
@@ -241,7 +244,7 @@ impl Push<'_> {
                 self.inner.store.blob_path(&part.layer.blob),
             )
         };
-        if part.known.as_ref() != Some(&blob) && self.is_there(part, &blob.digest).await? {
+        if part.known.as_ref() != Some(&blob) && self.exists_or_mount(part, &blob.digest).await? {
             return Ok(blob);
         }
         let on_sent = Arc::new(self.progress.meter(part.id(), "Pushing", blob.size));
@@ -259,8 +262,8 @@ impl Push<'_> {
         Ok(blob)
     }
 
-    /// Whether the repository has the blob, or has got it from another one now.
-    async fn is_there(&self, part: &Part, digest: &Digest) -> Result<bool, PushError> {
+    /// Returns whether the repository has the blob, after trying to mount it from another repository.
+    async fn exists_or_mount(&self, part: &Part, digest: &Digest) -> Result<bool, PushError> {
         if self
             .destination
             .has_blob(digest)
@@ -285,7 +288,7 @@ impl Push<'_> {
     }
 }
 
-/// Gives the image its name with the digest, by which later pushes know where its layers can be mounted from.
+/// Records the image's digest reference, from which later pushes learn where its layers can be mounted from.
 fn remember(inner: &Inner, naming: Naming, manifest: &[u8]) -> Result<(), PushError> {
     if inner.state().get(&naming.id).is_none() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What is known of an image.
+//! Image metadata.
 
 use std::fmt;
 use std::str::FromStr;
@@ -45,7 +45,7 @@ impl fmt::Display for ImageId {
     }
 }
 
-/// An image with everything that `image ls` and `image inspect` show. It does not change: a change makes a new record.
+/// An image with everything that `image ls` and `image inspect` show. Immutable: a change creates a new record.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImageRecord {
     /// The digest of the configuration.
@@ -58,21 +58,21 @@ pub struct ImageRecord {
     pub parent: Option<ImageId>,
     /// The configuration's comment.
     pub comment: String,
-    /// When it was made, RFC 3339 as it stands in the configuration; empty when it does not say.
+    /// The creation time from the configuration, in RFC 3339; empty if not set.
     pub created: String,
     /// The configuration's author.
     pub author: String,
-    /// The Docker version that made it; empty in OCI images.
+    /// The Docker version that created it; empty in OCI images.
     pub docker_version: String,
     /// `amd64`, …
     pub architecture: String,
-    /// `v7`, `v8`; empty mostly.
+    /// `v7`, `v8`; usually empty.
     pub variant: String,
     /// `linux`.
     pub os: String,
     /// The host version that Windows images need; empty in others.
     pub os_version: String,
-    /// Bytes of its unpacked files, layers that are shared included.
+    /// The size of its unpacked files in bytes, including shared layers.
     pub size: u64,
     /// Diff IDs of its layers, lowest first (`RootFS.Layers`).
     pub layers: Vec<Digest>,
@@ -80,12 +80,12 @@ pub struct ImageRecord {
     pub config: ImageConfig,
     /// Its steps, oldest first.
     pub history: Vec<HistoryEntry>,
-    /// When it got its latest tag, nanoseconds since 1970 UTC (`Metadata.LastTagTime`); none when it has never had one.
+    /// When it was last tagged, in nanoseconds since 1970 UTC (`Metadata.LastTagTime`); `None` if it never was.
     pub last_tagged: Option<i64>,
 }
 
 impl ImageRecord {
-    /// When it was made, nanoseconds since 1970 UTC; 0 when it does not say.
+    /// The creation time in nanoseconds since 1970 UTC; 0 if not set.
     pub fn created_unix_nanos(&self) -> i64 {
         timestamp::parse(&self.created).unwrap_or_default()
     }
@@ -105,10 +105,10 @@ impl ImageRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HistoryEntry {
-    /// RFC 3339, as it stands in the configuration.
+    /// The creation time from the configuration, in RFC 3339.
     #[serde(deserialize_with = "null_is_empty")]
     pub created: String,
-    /// What was run.
+    /// The command that was run.
     #[serde(deserialize_with = "null_is_empty")]
     pub created_by: String,
     /// The step's author.
@@ -117,12 +117,12 @@ pub struct HistoryEntry {
     /// A comment.
     #[serde(deserialize_with = "null_is_empty")]
     pub comment: String,
-    /// Whether the step made no layer.
+    /// Whether the step created no layer.
     pub empty_layer: bool,
-    /// Bytes of the step's unpacked layer.
+    /// The size of the step's unpacked layer in bytes.
     #[serde(skip)]
     pub size: u64,
-    /// The image that ends with this step, where there is one: only the last step in images that were not built here.
+    /// The image that ends with this step, if any. In images that were not built locally, only the last step has one.
     #[serde(skip)]
     pub id: Option<ImageId>,
     /// That image's tags.
@@ -131,7 +131,7 @@ pub struct HistoryEntry {
 }
 
 impl HistoryEntry {
-    /// When the step was made, nanoseconds since 1970 UTC; 0 when it does not say.
+    /// The step's creation time in nanoseconds since 1970 UTC; 0 if not set.
     pub fn created_unix_nanos(&self) -> i64 {
         timestamp::parse(&self.created).unwrap_or_default()
     }

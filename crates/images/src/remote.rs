@@ -1,4 +1,4 @@
-//! `manifest`: reading manifests in a registry, and making lists of them there. Nothing is stored on this host.
+//! `manifest`: reads manifests and creates manifest lists in a registry. Nothing is stored on this host.
 
 use std::sync::Arc;
 
@@ -20,34 +20,34 @@ use crate::types::{Auth, Platform};
 pub struct Access {
     /// Credentials.
     pub auth: Option<Auth>,
-    /// As if it were among the insecure registries.
+    /// Whether to treat the registry as insecure.
     pub insecure: bool,
 }
 
 /// A manifest or a list in a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteManifest {
-    /// What it is.
+    /// Its media type.
     pub media_type: String,
     /// Its digest.
     pub digest: Digest,
-    /// As it came.
+    /// Its raw bytes.
     pub bytes: Vec<u8>,
-    /// What its image is for; none for a list.
+    /// Its image's platform; `None` for a list.
     pub platform: Option<Platform>,
 }
 
-/// An image that is to be in a list.
+/// An image to include in a list.
 #[derive(Debug, Clone)]
 pub struct ListEntry {
     /// Its name in the list's registry.
     pub source: Reference,
-    /// OCI's object `platform`.
+    /// The OCI `platform` object.
     pub platform: Value,
 }
 
 impl Images {
-    /// What the registry itself, not a mirror, has under this name.
+    /// Fetches the manifest for this name from the registry itself, not from a mirror.
     pub async fn remote_manifest(
         &self,
         reference: &str,
@@ -69,7 +69,7 @@ impl Images {
         })
     }
 
-    /// Makes the tag `name` a list of these images. Those of other repositories are mounted into its own.
+    /// Pushes a list of these images as the tag `name`. Images from other repositories are mounted into its repository.
     pub async fn push_list(
         &self,
         name: &str,
@@ -163,7 +163,7 @@ fn check_list(name: &Reference, entries: &[ListEntry]) -> Result<(), String> {
     }
 }
 
-/// Sees to it that the repository of `name` has the image.
+/// Ensures that the repository of `name` has the image.
 async fn bring(
     destination: &Destination,
     name: &Reference,
@@ -178,7 +178,7 @@ async fn bring(
         return Ok(());
     }
     for blob in layers.iter().chain([config]) {
-        // The registry refuses the manifest, with its reason, if it lacks a blob after this.
+        // If a blob is still missing after this, the registry rejects the manifest with its own reason.
         destination.mount(&blob.digest, source.path()).await;
     }
     let put = destination.put_manifest(

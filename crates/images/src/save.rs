@@ -1,6 +1,6 @@
 //! `image save`: a docker-archive that is an OCI layout too, as Docker writes it since version 25.
 //!
-//! Layers are written uncompressed, so that each blob's digest is its diff ID: every reader of docker-archives takes that.
+//! Layers are written uncompressed, so that each blob's digest is its diff ID. All docker-archive readers accept that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -24,14 +24,15 @@ use crate::record::{ImageId, ImageRecord};
 use crate::reference::Reference;
 use crate::store::CHUNK;
 
-/// Chunks that wait for a slow reader: with [`CHUNK`], a megabyte.
+/// The number of chunks buffered for a slow reader: one megabyte at [`CHUNK`] bytes each.
 const CHANNEL_CHUNKS: usize = 16;
 
 /// An image, and the tag that it is saved under.
-type Meant = (Arc<ImageRecord>, Option<Reference>);
+type TaggedImage = (Arc<ImageRecord>, Option<Reference>);
 
 impl Images {
-    /// A docker-archive, which is an OCI layout too, of these images. A repository without a tag means all of its tags.
+    /// Saves these images as a docker-archive that is also an OCI layout. A repository without a tag means all its
+    /// tags.
     pub async fn save(&self, names: &[String]) -> Result<SaveStream, SaveError> {
         if names.is_empty() {
             return Err(SaveError::NoNames);
@@ -67,7 +68,7 @@ impl Images {
         })
     }
 
-    /// The same archive, of something that is no image of this store.
+    /// Like [`Images::save`], for a bundle that is not an image in this store.
     pub fn save_bundle(&self, bundle: Bundle, names: &[Reference]) -> SaveStream {
         let images = [Saved {
             id: bundle.id(),
@@ -84,8 +85,8 @@ impl Images {
         }
     }
 
-    /// The images that a name means, with the tag that each is saved under.
-    fn resolve(&self, name: &str) -> Result<Vec<Meant>, LookupError> {
+    /// Returns the images that a name refers to, each with the tag that it is saved under.
+    fn resolve(&self, name: &str) -> Result<Vec<TaggedImage>, LookupError> {
         let Ok(reference) = Reference::parse_normalized(name) else {
             return Ok(vec![(self.inspect(name)?, None)]);
         };
@@ -103,13 +104,13 @@ impl Images {
             }
         }
         let image = self.inspect(name)?;
-        // It may have been found by the beginning of its ID.
+        // The image may have been found by an ID prefix.
         let tag = Some(reference).filter(|reference| image.tags.contains(reference));
         Ok(vec![(image, tag)])
     }
 }
 
-/// The bytes of a saved archive, as they are made. An item that is an error ends it.
+/// The bytes of a saved archive, streamed as they are produced. An error item ends the stream.
 #[derive(Debug)]
 pub struct SaveStream {
     chunks: mpsc::Receiver<io::Result<Bytes>>,
@@ -117,7 +118,7 @@ pub struct SaveStream {
 }
 
 impl SaveStream {
-    /// What is in the archive.
+    /// The images in the archive.
     pub fn images(&self) -> &[Arc<ImageRecord>] {
         &self.images
     }
@@ -134,14 +135,14 @@ impl Stream for SaveStream {
 /// An image and the tags that it is saved under.
 struct Saved {
     id: ImageId,
-    /// Unless the store has it.
+    /// The configuration, unless it is in the store.
     config: Option<Vec<u8>>,
     /// Chain IDs of its layers.
     chain: Vec<Digest>,
     names: BTreeSet<Reference>,
 }
 
-/// Runs in a thread of its own. The blobs are held until the end.
+/// Runs in its own thread. The blobs are held until the end.
 fn write(
     inner: &Inner,
     images: &[Saved],
@@ -158,12 +159,12 @@ fn write(
         .write(images)
         .and_then(|()| archive.tar.into_inner()?.flush());
     if let Err(error) = result {
-        // A reader that has gone needs no message.
+        // If the reader has disconnected, there is no need to report the error.
         let _ = sender.blocking_send(Err(error));
     }
 }
 
-/// Hands what is written to the stream.
+/// Forwards written bytes to the stream.
 struct Chunks<'a>(&'a mpsc::Sender<io::Result<Bytes>>);
 
 impl Write for Chunks<'_> {
@@ -171,7 +172,7 @@ impl Write for Chunks<'_> {
         let gone = |_| {
             io::Error::new(
                 io::ErrorKind::BrokenPipe,
-                "nobody reads the archive any more",
+                "the archive's reader has disconnected",
             )
         };
         self.0
@@ -188,7 +189,7 @@ impl Write for Chunks<'_> {
 struct Archive<'a, W: Write> {
     inner: &'a Inner,
     tar: tar::Builder<W>,
-    /// Paths that are in the archive: images share layers.
+    /// The paths already in the archive, because images share layers.
     written: BTreeSet<String>,
 }
 
@@ -228,13 +229,16 @@ impl<W: Write> Archive<'_, W> {
         let read = |chain_id: &Digest| {
             let layer = self.inner.store.layer(chain_id).map_err(io::Error::other)?;
             layer.ok_or_else(|| {
-                io::Error::new(io::ErrorKind::NotFound, format!("layer {chain_id} is gone"))
+                io::Error::new(
+                    io::ErrorKind::NotFound,
+                    format!("layer {chain_id} no longer exists"),
+                )
             })
         };
         image.chain.iter().map(read).collect()
     }
 
-    /// Writes the blobs of an image; gives its item of `manifest.json` and its entries of `index.json`.
+    /// Writes the blobs of an image, and returns its `manifest.json` item and its `index.json` entries.
     fn image(&mut self, image: &Saved, layers: &[Layer]) -> io::Result<(Value, Vec<Value>)> {
         let stored = || self.inner.store.read_document(&image.id.0);
         let config = image
@@ -324,7 +328,7 @@ impl<W: Write> Archive<'_, W> {
         )
     }
 
-    /// Times are zero, so that the same images make the same archive.
+    /// Times are zero, so that the same images produce the same archive.
     fn entry(
         &mut self,
         path: &str,

@@ -1,4 +1,4 @@
-//! The directories on disk: blobs by digest, temporary files, and what makes them durable.
+//! The directories on disk: blobs by digest, temporary files, and durable writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -10,12 +10,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::digest::{Digest, Hasher};
 use crate::error::StoreError;
 
-/// Bytes read at once from a stream.
+/// The read buffer size for streams, in bytes.
 pub(crate) const CHUNK: usize = 64 * 1024;
-/// Configurations and manifests are read into memory; real ones are a few KiB (registries refuse manifests above 4 MiB).
+/// Configurations and manifests are read into memory; real ones are a few KiB (registries refuse manifests above 4
+/// MiB).
 pub(crate) const MAX_DOCUMENT: u64 = 8 << 20;
 
-/// Where everything is. Cheap to clone.
+/// The store's directory layout. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     root: Arc<Path>,
@@ -23,13 +24,13 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Makes the directories that are missing and removes what a crash left in `tmp`.
+    /// Creates missing directories and removes what a crash left in `tmp`.
     pub(crate) fn open(root: &Path) -> Result<Self, StoreError> {
         let store = Self {
             root: root.into(),
             next_temporary: Arc::default(),
         };
-        remove_dir_if_there(&store.root.join("tmp"))?;
+        remove_dir_if_exists(&store.root.join("tmp"))?;
         for directory in ["blobs/sha256", "layers", "records", "tmp"] {
             let path = root.join(directory);
             // Containers' files must not be reachable by users of the host, so the layers are behind 0700.
@@ -39,9 +40,9 @@ impl Store {
                 .create(&path);
             made.map_err(StoreError::at("create", &path))?;
         }
-        // Layers have setuid programs and devices; a copy or a restored backup may have opened the way to them.
+        // Layers contain setuid binaries and devices. A copy or a restored backup may have made them accessible.
         fs::set_permissions(root, fs::Permissions::from_mode(0o700))
-            .map_err(StoreError::at("close", root))?;
+            .map_err(StoreError::at("restrict access to", root))?;
         Ok(store)
     }
 
@@ -53,13 +54,13 @@ impl Store {
         self.root.join("blobs/sha256").join(digest.hex())
     }
 
-    /// Whether the blob is there. A full disk or a lost power supply may have left it empty.
+    /// Whether the blob exists and is not empty. A full disk or a power failure may have left it empty.
     pub(crate) fn has_blob(&self, digest: &Digest) -> bool {
         let is_filled = |file: fs::Metadata| file.is_file() && file.len() > 0;
         digest.is_sha256() && fs::metadata(self.blob_path(digest)).is_ok_and(is_filled)
     }
 
-    /// Removes the blob if its content does not have its digest any more.
+    /// Removes the blob if its content no longer matches its digest.
     pub(crate) fn drop_damaged_blob(&self, digest: &Digest) -> Result<(), StoreError> {
         let mut hasher = Hasher::default();
         let mut file = self.open_blob(digest)?;
@@ -83,7 +84,7 @@ impl Store {
         File::open(&path).map_err(StoreError::at("open", &path))
     }
 
-    /// A small blob, whole. Its content is checked again: it decides what runs.
+    /// Reads a small blob into memory. Its digest is verified again, because the content determines what runs.
     pub(crate) fn read_document(&self, digest: &Digest) -> Result<Vec<u8>, StoreError> {
         let path = self.blob_path(digest);
         let mut bytes = Vec::new();
@@ -95,14 +96,14 @@ impl Store {
         if Digest::of(&bytes) != *digest {
             let damaged = io::Error::new(
                 io::ErrorKind::InvalidData,
-                "its content does not have its digest",
+                "its content does not match its digest",
             );
             return Err(StoreError::at("use", &path)(damaged));
         }
         Ok(bytes)
     }
 
-    /// Stores a small blob, unless it is there and whole.
+    /// Stores a small blob, unless an intact copy exists.
     pub(crate) fn write_document(&self, bytes: &[u8]) -> Result<Digest, StoreError> {
         let digest = Digest::of(bytes);
         if self.read_document(&digest).is_err() {
@@ -113,7 +114,7 @@ impl Store {
         Ok(digest)
     }
 
-    /// A blob to be written.
+    /// Creates a writer for a new blob.
     pub(crate) fn new_blob(&self) -> Result<BlobWriter, StoreError> {
         let temporary = Temporary {
             path: self.temporary_path("blob"),
@@ -137,7 +138,7 @@ impl Store {
         Ok(Temporary { path })
     }
 
-    /// Moves `path` out of the way at once; it is removed when what this gives is dropped. None if it is not there.
+    /// Moves `path` aside immediately; it is deleted when the result is dropped. Returns `None` if it does not exist.
     pub(crate) fn set_aside(&self, path: &Path) -> Result<Option<Temporary>, StoreError> {
         let doomed = Temporary {
             path: self.temporary_path("removed"),
@@ -150,7 +151,7 @@ impl Store {
         }
     }
 
-    /// Returns when all that was written below the root is on disk. One call for a whole image instead of one for each file.
+    /// Flushes all writes below the root to disk. This takes one call per image instead of one per file.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
         let synced = File::open(&self.root).and_then(|root| Ok(rustix::fs::syncfs(&root)?));
         synced.map_err(StoreError::at("sync", &self.root))
@@ -184,7 +185,7 @@ impl Store {
     }
 }
 
-/// A file or directory that is removed when this is dropped, unless it was moved to its place.
+/// A file or directory that is removed on drop, unless it was moved into place.
 #[derive(Debug)]
 pub(crate) struct Temporary {
     path: PathBuf,
@@ -195,7 +196,7 @@ impl Temporary {
         &self.path
     }
 
-    /// It was moved away.
+    /// Cancels the removal, after the path was moved away.
     pub(crate) fn forget(mut self) {
         self.path = PathBuf::new();
     }
@@ -209,7 +210,7 @@ impl Drop for Temporary {
         if let Err(error) = rooted::remove_tree(&self.path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            // It lies in `tmp`, which the next open empties.
+            // The path is in `tmp`, which the next open empties.
             tracing::warn!(path = %self.path.display(), %error, "a temporary file could not be removed");
         }
     }
@@ -232,7 +233,7 @@ impl BlobWriter {
             .map_err(StoreError::at("write", &self.temporary.path))
     }
 
-    /// All is written.
+    /// Finishes the blob and syncs it.
     pub(crate) fn finish(self) -> Result<ReceivedBlob, StoreError> {
         self.file
             .sync_data()
@@ -240,7 +241,7 @@ impl BlobWriter {
         Ok(self.finish_unsynced())
     }
 
-    /// All is written, of a blob that will not be adopted.
+    /// Finishes a blob that will not be adopted, without a sync.
     pub(crate) fn finish_unsynced(self) -> ReceivedBlob {
         ReceivedBlob {
             digest: self.hasher.finish(),
@@ -250,7 +251,7 @@ impl BlobWriter {
     }
 }
 
-/// A blob that is on disk, but not yet in its place.
+/// A blob that is on disk, but not yet moved into place.
 pub(crate) struct ReceivedBlob {
     pub(crate) digest: Digest,
     pub(crate) size: u64,
@@ -262,7 +263,7 @@ impl ReceivedBlob {
         self.temporary.path()
     }
 
-    /// Makes it a blob of the store. The caller has checked the digest.
+    /// Moves the blob into the store. The caller has checked the digest.
     pub(crate) fn adopt(self, store: &Store) -> Result<Digest, StoreError> {
         let path = store.blob_path(&self.digest);
         fs::rename(self.temporary.path(), &path).map_err(StoreError::at("write", &path))?;
@@ -286,7 +287,7 @@ fn sync_parent(path: &Path) -> Result<(), StoreError> {
     synced.map_err(StoreError::at("sync", parent))
 }
 
-fn remove_dir_if_there(path: &Path) -> Result<(), StoreError> {
+fn remove_dir_if_exists(path: &Path) -> Result<(), StoreError> {
     match rooted::remove_tree(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StoreError::at("empty", path)),

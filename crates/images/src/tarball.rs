@@ -1,7 +1,7 @@
-//! Reading tars as a stream: ustar, PAX and GNU, with long names, binary PAX values and all sparse formats.
+//! A streaming tar reader: ustar, PAX and GNU, with long names, binary PAX values and all sparse formats.
 //!
-//! Our own, because extended attributes are arbitrary bytes: `security.capability` often has a newline in it, and the
-//! `tar` crate splits PAX records at newlines. (It writes our archives.)
+//! We need our own reader because extended attributes are arbitrary bytes: `security.capability` often contains a
+//! newline, and the `tar` crate splits PAX records at newlines. (That crate still writes our archives.)
 
 mod header;
 mod pax;
@@ -15,17 +15,18 @@ pub use header::EntryKind;
 use header::Header;
 use pax::Records;
 
-/// Tars are made of blocks of this many bytes.
+/// The tar block size in bytes.
 const BLOCK: usize = 512;
-/// The largest long name or PAX header, in bytes (as Go's archive/tar): names are short, attributes are at most 64 KiB each.
+/// The largest long name or PAX header, in bytes (as Go's archive/tar): names are short, attributes are at most 64 KiB
+/// each.
 const MAX_EXTENSION: u64 = 1 << 20;
 
 /// One member of a tar. Its data is read from the [`TarReader`].
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// As it stands in the tar.
+    /// The name as stored in the tar.
     pub name: Vec<u8>,
-    /// What it is.
+    /// The entry's type.
     pub kind: EntryKind,
     /// Target of a symbolic or hard link.
     pub link: Vec<u8>,
@@ -37,7 +38,7 @@ pub struct Entry {
     pub gid: u64,
     /// Seconds and nanoseconds since 1970 UTC.
     pub mtime: (i64, u32),
-    /// Bytes of the file when it is unpacked.
+    /// The unpacked size of the file in bytes.
     pub size: u64,
     /// Major and minor number of a device.
     pub device: (u32, u32),
@@ -50,9 +51,9 @@ pub struct Entry {
 /// A run of data in a sparse file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Chunk {
-    /// Where it begins in the file.
+    /// The offset in the file.
     pub offset: u64,
-    /// Bytes.
+    /// The length in bytes.
     pub length: u64,
 }
 
@@ -63,26 +64,26 @@ impl Entry {
     }
 }
 
-/// Reads the members of a tar one after another. As a [`Read`] it gives the data of the last one.
+/// Reads the members of a tar in sequence. As a [`Read`], it returns the data of the current member.
 pub struct TarReader<R> {
     inner: R,
-    /// Bytes of data of the current member that were not read yet.
+    /// The unread data bytes of the current member.
     remaining: u64,
-    /// Bytes that fill its last block.
+    /// The padding bytes in its last block.
     padding: u64,
     globals: Records,
 }
 
-/// Begins to read a tar that may be compressed.
+/// Opens a tar that may be compressed.
 ///
 /// # Errors
-/// When it cannot be read, or is some other kind of archive.
+/// Fails if the stream cannot be read, or is another kind of archive.
 pub fn open(stream: impl Read) -> io::Result<TarReader<impl Read>> {
     let plain = crate::compression::decompress(stream)?;
     plain.map(TarReader::new).map_err(|other| corrupt(other.0))
 }
 
-/// What precedes a member and describes it.
+/// The extended headers that precede a member.
 #[derive(Default)]
 struct Extensions {
     records: Records,
@@ -101,12 +102,12 @@ impl<R: Read> TarReader<R> {
         }
     }
 
-    /// What is behind the members.
+    /// Returns the underlying reader, with any data after the members.
     pub(crate) fn into_inner(self) -> R {
         self.inner
     }
 
-    /// The next member; none at the end. What was not read of the data of the one before is skipped.
+    /// Returns the next member, or `None` at the end. Unread data of the previous member is skipped.
     pub fn next_entry(&mut self) -> io::Result<Option<Entry>> {
         let mut extensions = Extensions {
             records: self.globals.clone(),
@@ -140,7 +141,7 @@ impl<R: Read> TarReader<R> {
                     extensions.long_link = Some(until_nul(self.read_extension(&header)?));
                     extensions.any = true;
                 }
-                // A volume's label is no member.
+                // A volume label is not a member.
                 b'V' => self.begin_data(header.size()?)?,
                 _ => return self.entry(&header, extensions).map(Some),
             }
@@ -186,18 +187,18 @@ impl<R: Read> TarReader<R> {
         Ok(entry)
     }
 
-    /// Data of `length` bytes begins here.
+    /// Starts a data section of `length` bytes.
     fn begin_data(&mut self, length: u64) -> io::Result<()> {
         let block = BLOCK as u64;
         length
             .checked_add(block)
-            .ok_or_else(|| corrupt("a member's size is not possible"))?;
+            .ok_or_else(|| corrupt("a member's size is invalid"))?;
         self.remaining = length;
         self.padding = (block - length % block) % block;
         Ok(())
     }
 
-    /// The next header; none at the end of the archive.
+    /// Returns the next header, or `None` at the end of the archive.
     fn read_header(&mut self) -> io::Result<Option<Header>> {
         let mut block = [0; BLOCK];
         if !self.read_block(&mut block)? {
@@ -213,7 +214,7 @@ impl<R: Read> TarReader<R> {
         Ok(None)
     }
 
-    /// Reads a whole block. False at the end of the stream.
+    /// Reads a whole block. Returns false at the end of the stream.
     fn read_block(&mut self, block: &mut [u8; BLOCK]) -> io::Result<bool> {
         let mut filled = 0;
         while filled < BLOCK {
@@ -242,7 +243,7 @@ impl<R: Read> TarReader<R> {
     fn skip_data(&mut self) -> io::Result<()> {
         let amount = self.remaining + self.padding;
         let skipped = io::copy(&mut (&mut self.inner).take(amount), &mut io::sink())?;
-        // Some programs (umoci) do not fill the last block of an archive; Go's reader takes that, too.
+        // Some programs (umoci) do not pad the last block of an archive. Go's reader accepts that too.
         if skipped < self.remaining {
             return Err(cut_short());
         }

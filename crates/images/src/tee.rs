@@ -1,4 +1,4 @@
-//! Keeping a stream as a blob while it is unpacked.
+//! Stores a stream as a blob while it is unpacked.
 
 use std::io::{self, Read};
 
@@ -12,7 +12,7 @@ pub(crate) struct Tee<R> {
     failure: Option<TeeError>,
 }
 
-/// Which side failed. Whoever reads would take either for a damaged tar.
+/// Which side failed. The reader would mistake either failure for a damaged tar.
 pub(crate) enum TeeError {
     Source(io::Error),
     Store(StoreError),
@@ -27,12 +27,12 @@ impl<R: Read> Tee<R> {
         }
     }
 
-    /// Why a read has failed, if one has.
+    /// Returns the error of a failed read, if any.
     pub(crate) fn check(&mut self) -> Result<(), TeeError> {
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    /// The whole blob, with what was not read yet.
+    /// Reads the rest of the source and returns the complete blob.
     pub(crate) fn drain(mut self) -> Result<BlobWriter, TeeError> {
         self.check()?;
         let mut buffer = vec![0; CHUNK];

@@ -1,10 +1,10 @@
-//! RFC 3339 times, as they stand in configurations of images.
+//! RFC 3339 times, as used in image configurations.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) use notation::time::{format_nanos as format, parse_nanos as parse};
 
-/// Nanoseconds since 1970 UTC, now.
+/// The current time in nanoseconds since 1970 UTC.
 pub(crate) fn now() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)

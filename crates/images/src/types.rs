@@ -1,4 +1,4 @@
-//! What [`crate::Images`] takes and gives.
+//! The parameter and result types of [`crate::Images`].
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub struct Config {
     pub insecure_registries: Vec<String>,
 }
 
-/// An image that [`crate::Images::load`] brought.
+/// An image loaded by [`crate::Images::load`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loaded {
     /// The image.
@@ -37,14 +37,14 @@ impl Loaded {
     }
 }
 
-/// What [`crate::Images::pull`] brought.
+/// The result of [`crate::Images::pull`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pulled {
     /// The image.
     pub id: ImageId,
     /// The digest of the manifest (of the manifest list, if the reference names one).
     pub digest: Digest,
-    /// Whether the reference meant another image or none before.
+    /// Whether the reference previously pointed to a different image or to none.
     pub newer: bool,
 }
 
@@ -61,32 +61,32 @@ pub struct Distribution {
     pub platforms: Vec<Platform>,
 }
 
-/// A platform in Go's words.
+/// A platform, using Go's names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Platform {
     /// `amd64`, `arm64`, …
     pub architecture: String,
     /// `linux`.
     pub os: String,
-    /// `v7`; empty mostly.
+    /// `v7`; usually empty.
     pub variant: String,
-    /// Of Windows; empty in others.
+    /// The Windows version; empty for other systems.
     pub os_version: String,
 }
 
 /// A container that uses an image, for [`crate::Images::remove`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerUse {
-    /// The container's ID in full.
+    /// The container's full ID.
     pub id: String,
-    /// Whether it runs now.
+    /// Whether the container is running.
     pub running: bool,
 }
 
 /// What [`crate::Images::remove`] did, step by step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Removed {
-    /// A name was taken away: `busybox:1`, `busybox@sha256:…`.
+    /// A name was removed: `busybox:1`, `busybox@sha256:…`.
     Untagged(String),
     /// An image or a layer (its chain ID) was deleted: `sha256:…`.
     Deleted(String),
@@ -95,15 +95,15 @@ pub enum Removed {
 /// The unpacked layers of an image, held against removal until this is dropped.
 #[derive(Debug)]
 pub struct LayerHold {
-    /// The chain ID of the whole; [`crate::Images::hold_layers`] takes it again after a restart.
+    /// The chain ID of the top layer. [`crate::Images::hold_layers`] uses it to hold the layers again after a restart.
     pub chain_id: Option<Digest>,
     /// Overlay lower directories, topmost first.
     pub lower: Vec<PathBuf>,
-    /// Gives the layers up when it is dropped.
+    /// Releases the layers on drop.
     pub(crate) _hold: Hold,
 }
 
-/// What the engine makes a container's root of.
+/// What the engine needs to create a container's root file system.
 #[derive(Debug)]
 pub struct RootfsLayers {
     /// The image.
@@ -112,7 +112,7 @@ pub struct RootfsLayers {
     pub lower: Vec<PathBuf>,
     /// How containers of the image run.
     pub config: ImageConfig,
-    /// Keeps the layers while it lives.
+    /// Holds the layers until dropped.
     pub hold: LayerHold,
 }
 
@@ -123,6 +123,6 @@ pub struct Collected {
     pub layers: usize,
     /// Blobs removed.
     pub blobs: usize,
-    /// Bytes freed, about.
+    /// The approximate number of bytes freed.
     pub bytes: u64,
 }

@@ -1,11 +1,11 @@
-//! Unpacking a layer's tar into a directory that overlayfs can take as a lower directory.
+//! Unpacks a layer's tar into a directory that overlayfs can use as a lower directory.
 //!
-//! - A path is resolved as if the directory were `/` ([`rooted::enter`]): whatever links the tar made, nothing outside of it
-//!   is touched, and `/var/run -> /run` leads where it will lead in the container.
-//! - Whiteouts become what overlayfs understands: `.wh.x` a character device 0/0 named `x`, `.wh..wh..opq` the attribute
-//!   `trusted.overlay.opaque` of its directory (the format is in the OCI image specification, "Layer").
-//! - Attributes of a directory are set when all of its entries are there, since these change its time.
-//! - What a layer takes from those below it is left open: see [`Open`].
+//! - A path is resolved as if the directory were `/` ([`rooted::enter`]). No link in the tar can lead outside of it,
+//!   and `/var/run -> /run` resolves as it will in the container.
+//! - Whiteouts become what overlayfs understands: `.wh.x` a character device 0/0 named `x`, `.wh..wh..opq` the
+//!   attribute `trusted.overlay.opaque` of its directory (the format is in the OCI image specification, "Layer").
+//! - A directory's attributes are set after all of its entries exist, because creating them changes its time.
+//! - What a layer inherits from lower layers is left unresolved: see [`Unresolved`].
 
 mod apply;
 pub(crate) mod whiteout;
@@ -21,36 +21,36 @@ use crate::digest::{Digest, Hasher};
 use crate::error::{LayerError, StoreError};
 use crate::tarball::{Entry, EntryKind, TarReader};
 
-/// What came out of a tar.
+/// The result of unpacking a tar.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unpacked {
     /// The digest of the tar, uncompressed.
     pub(crate) diff_id: Digest,
-    /// Bytes of the tar, uncompressed.
+    /// The size of the uncompressed tar in bytes.
     pub(crate) tar_size: u64,
-    /// Bytes of the files, as `image ls` counts them.
+    /// The size of the files in bytes, as `image ls` counts it.
     pub(crate) size: u64,
     /// Whether the layer hides everything below it.
     pub(crate) opaque_root: bool,
-    pub(crate) open: Open,
+    pub(crate) open: Unresolved,
 }
 
-/// What the layers below decide. They may still be on their way while this one is unpacked.
+/// The parts of a layer that depend on lower layers, which may still be downloading while this one is unpacked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Open {
-    /// Directories that have no entry of their own and look as they do below; those above others come first.
+pub(crate) struct Unresolved {
+    /// Directories without their own entry, which inherit their metadata from below. Parents come first.
     pub(crate) implied: BTreeSet<Vec<u8>>,
     /// Hard links to files that this layer does not have.
-    pub(crate) links: Vec<OpenLink>,
+    pub(crate) links: Vec<UnresolvedLink>,
 }
 
-/// A hard link whose target must be below.
+/// A hard link whose target must be in a lower layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OpenLink {
+pub(crate) struct UnresolvedLink {
     /// The name in the tar.
     pub(crate) entry: String,
-    /// Where the link is to be.
-    pub(crate) place: Vec<u8>,
+    /// The path at which to create the link.
+    pub(crate) destination: Vec<u8>,
     /// A path without `..`, which may lead through links.
     pub(crate) target: Vec<u8>,
 }
@@ -66,8 +66,8 @@ pub(crate) fn unpack(tar: impl Read, target: &Path) -> Result<Unpacked, LayerErr
         directories: Vec::new(),
         size: 0,
         opaque_root: false,
-        open: Open {
-            // Until the tar says how it looks.
+        open: Unresolved {
+            // The root is implied until the tar has an entry for it.
             implied: BTreeSet::from([Vec::new()]),
             links: Vec::new(),
         },
@@ -84,7 +84,7 @@ pub(crate) fn unpack(tar: impl Read, target: &Path) -> Result<Unpacked, LayerErr
     })
 }
 
-/// What [`unpack`] would tell of the tar of an overlay's writable layer, which leaves nothing open.
+/// Computes the result of [`unpack`] for the tar of an overlay's writable layer, which leaves nothing unresolved.
 pub(crate) fn measure(tar: impl Read) -> Result<Unpacked, LayerError> {
     let (mut tar, mut size) = (Measured::tar(tar), 0);
     while let Some(entry) = tar.next_entry().map_err(corrupt)? {
@@ -101,7 +101,7 @@ pub(crate) fn corrupt(error: io::Error) -> LayerError {
     LayerError::Corrupt(error.to_string())
 }
 
-/// Counts and digests what passes.
+/// Counts and hashes the bytes that are read through it.
 struct Measured<R> {
     inner: R,
     hasher: Hasher,
@@ -117,16 +117,16 @@ impl<R: Read> Measured<R> {
         })
     }
 
-    /// `size` is that of its files.
+    /// `size` is the total size of the tar's files.
     fn finish(mut self, size: u64) -> Result<Unpacked, LayerError> {
-        // The digest is of the whole stream, with what fills the last record.
+        // The digest covers the whole stream, including the padding of the last record.
         io::copy(&mut self, &mut io::sink()).map_err(corrupt)?;
         Ok(Unpacked {
             diff_id: self.hasher.finish(),
             tar_size: self.size,
             size,
             opaque_root: false,
-            open: Open::default(),
+            open: Unresolved::default(),
         })
     }
 }
@@ -142,13 +142,13 @@ impl<R: Read> Read for Measured<R> {
 
 struct Unpacker {
     root: OwnedFd,
-    /// The directory of the entry before, and how the tar names it: tars are grouped by directory.
+    /// The previous entry's directory and its name in the tar, cached because tars are grouped by directory.
     parent: Option<(Vec<u8>, rooted::Directory)>,
     /// Directories and the times that they get at the end.
     directories: Vec<(Vec<u8>, Timestamps)>,
     size: u64,
     opaque_root: bool,
-    open: Open,
+    open: Unresolved,
 }
 
 impl Unpacker {
@@ -166,17 +166,17 @@ impl Unpacker {
         if let Some(hidden) = name.strip_prefix(whiteout::PREFIX) {
             return self.whiteout(&parent, hidden, entry, &fail);
         }
-        let replaced = self.clear_place(&parent.fd, name, entry.kind, &fail)?;
-        let place = parent.join(name);
-        apply::create(self, &parent.fd, &place, name, entry, data, &fail)?;
+        let replaced = self.remove_existing(&parent.fd, name, entry.kind, &fail)?;
+        let destination = parent.join(name);
+        apply::create(self, &parent.fd, &destination, name, entry, data, &fail)?;
         if replaced == whiteout::Replaced::Whiteout && entry.kind == EntryKind::Directory {
             whiteout::make_opaque(&rooted::proc_path(&parent.fd, name))
                 .map_err(|e| fail.errno(e))?;
         }
-        apply::set_attributes(self, &parent.fd, place, name, entry, &fail)
+        apply::set_attributes(self, &parent.fd, destination, name, entry, &fail)
     }
 
-    /// The entry `./`.
+    /// Applies the entry `./`.
     fn apply_root(&mut self, entry: &Entry, fail: &apply::Failure<'_>) -> Result<(), LayerError> {
         let root = self
             .root
@@ -185,7 +185,7 @@ impl Unpacker {
         apply::set_attributes(self, &root, Vec::new(), b".", entry, fail)
     }
 
-    /// Sets the times of directories, the deepest last or first: it does not matter, since nothing changes any more.
+    /// Sets the times of directories. The order does not matter, because nothing changes any more.
     fn finish(&mut self) -> Result<(), LayerError> {
         apply::link_to_later_entries(self)?;
         for (path, times) in std::mem::take(&mut self.directories) {
@@ -195,7 +195,7 @@ impl Unpacker {
                         StoreError::new("set the time of a directory", error.into())
                     })?;
                 }
-                // A later entry replaced it by something else.
+                // A later entry replaced the directory.
                 Err(
                     rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR | rustix::io::Errno::LOOP,
                 ) => {}
@@ -205,7 +205,7 @@ impl Unpacker {
         Ok(())
     }
 
-    /// The directory that an entry is in, made if it is not there.
+    /// Opens an entry's parent directory, creating it if necessary.
     fn open_parent(
         &mut self,
         parent: &[u8],
@@ -237,8 +237,8 @@ impl Unpacker {
         })
     }
 
-    /// Some builders hide a directory and go on with what is new in it, without an entry for the new one. Makes a directory
-    /// of the first whiteout on the way to `path`; false when there is none.
+    /// Some builders white out a directory and then add files to it, without an entry for the new directory. Turns the
+    /// first whiteout in `path` into a directory, and returns false if there is none.
     fn unhide(&mut self, path: &[u8], fail: &apply::Failure<'_>) -> Result<bool, LayerError> {
         let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         let ends: Vec<usize> = ends.map(|(at, _)| at).chain([path.len()]).collect();
@@ -261,8 +261,8 @@ impl Unpacker {
         Ok(false)
     }
 
-    /// Removes what an earlier entry of the same layer put at the place of this one; directories are merged.
-    fn clear_place(
+    /// Removes an earlier entry of the same layer at this path. Directories are merged.
+    fn remove_existing(
         &mut self,
         parent: &OwnedFd,
         name: &[u8],

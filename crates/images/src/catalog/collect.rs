@@ -1,4 +1,4 @@
-//! Garbage collection: unused images that a registry can give again go when they take more than a limit.
+//! Garbage collection: removes unused images that can be pulled again, when they exceed a size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use super::{Images, Inner, Pruned};
 use crate::error::StoreError;
 use crate::record::{ImageId, ImageRecord};
 
-/// An image stays so long after its pull and after a container was made of it: its next container may be on the way.
+/// How long an image is kept after its pull or its last container's creation. Another container may be about to use it.
 const GRACE: Duration = Duration::from_secs(10 * 60);
 
 impl Inner {
@@ -26,7 +26,7 @@ impl Inner {
         known.stored.pulled.is_some() && used.is_none_or(|at| at.elapsed() >= GRACE)
     }
 
-    /// Bytes, packed and unpacked, of the layers that no others than these images have.
+    /// The compressed plus unpacked size in bytes of the layers that only these images use.
     fn bytes_only_of(&self, images: &[Arc<ImageRecord>]) -> u64 {
         let ids: BTreeSet<&ImageId> = images.iter().map(|image| &image.id).collect();
         let state = self.state();
@@ -43,10 +43,10 @@ impl Inner {
 }
 
 impl Images {
-    /// All images that may be collected, the longest unused first; none while they take no more than `limit` bytes. Never
-    /// one that `stays`, has a child, or was brought or named by anything but a pull that this store has recorded.
+    /// Returns the collectable images, least recently used first, or none if they use at most `limit` bytes. Excludes
+    /// images that `stays` selects, that have a child, or that were added or named by anything but a recorded pull.
     pub fn garbage(&self, limit: u64, stays: &dyn Fn(&ImageId) -> bool) -> Vec<Arc<ImageRecord>> {
-        // Their layers would not go with them.
+        // Their layers would not be removed with them.
         if self.keeps_everything() {
             return Vec::new();
         }
@@ -68,7 +68,7 @@ impl Images {
         images
     }
 
-    /// Deletes of [`Images::garbage`] until the rest is within the limit. Blocks.
+    /// Deletes images from [`Images::garbage`] until the rest is within the limit. Blocks.
     pub fn collect(
         &self,
         limit: u64,
@@ -80,7 +80,7 @@ impl Images {
             if self.inner.bytes_only_of(&garbage[at..]) <= limit {
                 break;
             }
-            // One at a time, so that pulls get their turns; each may have been used meanwhile.
+            // Delete one at a time, so that pulls are not starved. Each image may have been used in the meantime.
             let write = self.inner.lock_writes();
             self.delete_leaf(
                 &write,

@@ -1,4 +1,4 @@
-//! Finding an image by what a user calls it.
+//! Finds an image by the name or ID that a user gives.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::error::LookupError;
 use crate::record::{ImageId, ImageRecord};
 use crate::reference::{AnyReference, Reference};
 
-/// The image of a name, an ID or the beginning of an ID; a name wins over the beginning of an ID.
+/// Finds an image by name, ID or ID prefix. A name wins over an ID prefix.
 pub(super) fn find(state: &State, text: &str) -> Result<Arc<ImageRecord>, LookupError> {
     let known = match AnyReference::parse(text)? {
         AnyReference::Id(digest) => state
@@ -22,12 +22,12 @@ pub(super) fn find(state: &State, text: &str) -> Result<Arc<ImageRecord>, Lookup
     Ok(known.record.clone())
 }
 
-/// Whether an image that can be used has this name. It is meant by its name then, even if its ID begins with the same letters.
+/// Whether a usable image has this name. If so, the text counts as a name even if it is also a prefix of the ID.
 pub(super) fn is_name(state: &State, text: &str) -> bool {
     matches!(AnyReference::parse(text), Ok(AnyReference::Name(name)) if by_name(state, &name).is_some())
 }
 
-/// The damaged image of a name.
+/// Finds a damaged image by name.
 pub(super) fn damaged_by_name(state: &State, text: &str) -> Option<Stored> {
     let AnyReference::Name(name) = AnyReference::parse(text).ok()? else {
         return None;
@@ -43,7 +43,7 @@ pub(super) fn damaged_by_name(state: &State, text: &str) -> Option<Stored> {
     )
 }
 
-/// The damaged image of an ID, or of the beginning of an ID that no other damaged one has.
+/// Finds a damaged image by ID, or by an ID prefix that is unique among damaged images.
 pub(super) fn damaged_by_id(state: &State, text: &str) -> Option<Stored> {
     AnyReference::parse(text).ok()?;
     let prefix = text.strip_prefix("sha256:").unwrap_or(text);
@@ -59,7 +59,7 @@ fn only<'a>(mut matches: impl Iterator<Item = &'a Stored>) -> Option<Stored> {
     matches.next().is_none().then(|| found.clone())
 }
 
-/// With a digest, the image that was pulled by it, or the tag's if that has it; a tag alone is taken as it is.
+/// With a digest, finds the image pulled by that digest, or the tag's image if it has the digest. Otherwise by tag.
 fn by_name<'a>(state: &'a State, name: &Reference) -> Option<&'a Known> {
     let Some(digest) = name.digest() else {
         return state.named(&name.clone().or_latest());

@@ -1,4 +1,4 @@
-//! Giving names to images, and recording new ones.
+//! Names images and records new ones.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::record::ImageId;
 use crate::reference::Reference;
 use crate::timestamp;
 
-/// What is recorded of an image: a new one, or more of one that is there.
+/// What to record about an image: a new image, or additions to an existing one.
 #[derive(Debug, Clone)]
 pub(crate) struct Naming {
     pub(crate) id: ImageId,
@@ -21,7 +21,7 @@ pub(crate) struct Naming {
 }
 
 impl Images {
-    /// Gives the image `source` the further name `target`; another image loses it. Blocks for a disk sync.
+    /// Adds the name `target` to the image `source`, and removes it from any other image. Blocks for a disk sync.
     pub fn tag(&self, source: &str, target: &str) -> Result<ImageId, TagError> {
         let id = self.inspect(source)?.id.clone();
         let target = Reference::parse_normalized(target)?.or_latest();
@@ -41,20 +41,20 @@ impl Images {
     }
 }
 
-/// What has brought an image or its names. Blobs and layers of a new image are in place and on disk.
+/// Where an image or its names came from. The blobs and layers of a new image are already in place and synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin<'a> {
     /// A pull.
     Registry,
     /// A load, an import, or a commit on top of this parent.
-    Here(Option<&'a ImageId>),
-    /// A tag or a push: the image was removed meanwhile if it is not there.
+    Local(Option<&'a ImageId>),
+    /// A tag or a push. If the image is missing, it was removed in the meantime.
     Known,
 }
 
 impl Inner {
-    /// Records images and their names, all or nothing. Names that meant other images mean these from now on; tells which
-    /// image each such name meant before. An image listed twice gets the names of both.
+    /// Records images and their names atomically. Names of other images move to these; each moved name is returned with
+    /// its previous image. An image that is listed twice gets the names of both entries.
     pub(crate) fn record(
         &self,
         namings: &[Naming],
@@ -73,7 +73,7 @@ impl Inner {
                     if stored.is_none() && origin == Origin::Known {
                         let gone = std::io::Error::new(
                             std::io::ErrorKind::NotFound,
-                            "it was removed meanwhile",
+                            "it was removed in the meantime",
                         );
                         return Err(StoreError::new(
                             format!("name the image {}", naming.id),
@@ -127,9 +127,9 @@ impl Inner {
 
 impl Stored {
     fn add(&mut self, naming: &Naming, origin: Origin<'_>, now: i64) {
-        // Whatever else than a pull has touched an image, no registry may be able to give it back.
+        // Once anything other than a pull has touched an image, a registry may be unable to restore it.
         self.pulled = (self.pulled.is_some() && origin == Origin::Registry).then_some(now);
-        if let Origin::Here(Some(parent)) = origin {
+        if let Origin::Local(Some(parent)) = origin {
             self.parent = Some(parent.clone());
         }
         self.manifests.extend(naming.manifests.iter().cloned());

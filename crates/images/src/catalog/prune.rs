@@ -1,4 +1,4 @@
-//! Removing many images at once: `image prune`, and parents that were only there for their children.
+//! Removes images in bulk: `image prune`, and parents that existed only for their children.
 
 use std::sync::MutexGuard;
 
@@ -8,12 +8,12 @@ use crate::error::StoreError;
 use crate::record::{ImageId, ImageRecord};
 use crate::types::Removed;
 
-/// What became of one image.
+/// The removal of one image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removal {
     /// The image.
     pub id: ImageId,
-    /// Its names, itself and its layers, as they went.
+    /// The names, the image and the layers that were removed, in order.
     pub steps: Vec<Removed>,
 }
 
@@ -22,22 +22,25 @@ pub struct Removal {
 pub struct Pruned {
     /// Children come before their parents.
     pub images: Vec<Removal>,
-    /// Bytes freed, packed and unpacked.
+    /// Bytes freed, compressed plus unpacked.
     pub bytes: u64,
 }
 
 impl Images {
-    /// Deletes the images for which `goes` is true, unless a child of theirs stays, and whatever failed pulls and removed
-    /// containers have left. `goes` must not change images. Blocks.
-    pub fn prune(&self, goes: &dyn Fn(&ImageRecord) -> bool) -> Result<Pruned, StoreError> {
+    /// Deletes the images that `should_remove` selects, unless one of their children remains, and the leftovers of
+    /// failed pulls and removed containers. `should_remove` must not change images. Blocks.
+    pub fn prune(
+        &self,
+        should_remove: &dyn Fn(&ImageRecord) -> bool,
+    ) -> Result<Pruned, StoreError> {
         let write = self.inner.lock_writes();
         let mut pruned = Pruned::default();
         let mut doomed = self.list();
-        doomed.retain(|image| goes(image));
+        doomed.retain(|image| should_remove(image));
         loop {
             let before = pruned.images.len();
-            // Asked again: deleting takes its time, and containers are made meanwhile.
-            for image in doomed.iter().filter(|image| goes(image)) {
+            // Check again: deleting takes time, and containers are created in the meantime.
+            for image in doomed.iter().filter(|image| should_remove(image)) {
                 self.delete_leaf(&write, &image.id, |_| true, &mut pruned)?;
             }
             if pruned.images.len() == before {
@@ -48,7 +51,7 @@ impl Images {
         Ok(pruned)
     }
 
-    /// After the removal of `child`: deletes its ancestors as far as they have no name, no other child and no container. Blocks.
+    /// Deletes the ancestors of the removed `child` as long as they have no name, other child or container. Blocks.
     pub fn prune_parents(
         &self,
         child: &ImageRecord,
@@ -58,28 +61,28 @@ impl Images {
         let mut pruned = Pruned::default();
         let mut next = child.parent.clone();
         while let Some(id) = next.take().filter(|id| !is_used(id)) {
-            let goes = |known: &Known| {
+            let should_remove = |known: &Known| {
                 let is_nameless = known.stored.names().next().is_none();
                 next = known.record.parent.clone().filter(|_| is_nameless);
                 is_nameless
             };
-            self.delete_leaf(&write, &id, goes, &mut pruned)?;
+            self.delete_leaf(&write, &id, should_remove, &mut pruned)?;
         }
         Ok(pruned)
     }
 
-    /// Deletes the image if it is there, has no children, and `goes` agrees.
+    /// Deletes the image if it exists, has no children, and `should_remove` returns true.
     pub(super) fn delete_leaf(
         &self,
         write: &MutexGuard<'_, ()>,
         id: &ImageId,
-        goes: impl FnOnce(&Known) -> bool,
+        should_remove: impl FnOnce(&Known) -> bool,
         pruned: &mut Pruned,
     ) -> Result<(), StoreError> {
         let state = self.inner.state();
         let known = state
             .get(id)
-            .filter(|known| !state.parents().contains(id) && goes(known));
+            .filter(|known| !state.parents().contains(id) && should_remove(known));
         let Some(stored) = known.map(|known| known.stored.clone()) else {
             return Ok(());
         };

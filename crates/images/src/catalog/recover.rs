@@ -1,4 +1,4 @@
-//! Reading the images at open. A file in `records/` is an image: there is no second list that could lose it.
+//! Loads the images when the store opens. Each file in `records/` is an image; there is no index that could lose it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(super) fn recover(store: &Store) -> Result<State, OpenError> {
             Err(why) => {
                 tracing::warn!(
                     image = %id, why,
-                    "an image is damaged and left out: pull or load it again, or remove it; no layers are deleted until then"
+                    "an image is damaged and was skipped: pull or load it again, or remove it; no layers are deleted until then"
                 );
                 state.insert_damaged(stored);
             }
@@ -47,7 +47,7 @@ fn read_records(store: &Store) -> Result<BTreeMap<ImageId, Stored>, OpenError> {
         let stored = serde_json::from_slice(&json).ok();
         let stored = stored.filter(|stored: &Stored| stored.id == id);
         let stored = stored.unwrap_or_else(|| {
-            // Its ID is the file's name, and the rest of it is elsewhere.
+            // The ID is the file name, and the image's other data is stored elsewhere.
             tracing::warn!(path = %path.display(), "the record of an image is damaged: the image has lost its names");
             Stored::new(id.clone())
         });
@@ -56,13 +56,13 @@ fn read_records(store: &Store) -> Result<BTreeMap<ImageId, Stored>, OpenError> {
     Ok(images)
 }
 
-/// After a crash between two files a name may be at two images: the one that was tagged last has it.
+/// After a crash between two writes, two images may have the same name. The one that was tagged last keeps it.
 fn give_each_name_once(images: &mut BTreeMap<ImageId, Stored>) {
     let mut order: Vec<ImageId> = images.keys().cloned().collect();
     order.sort_by_key(|id| std::cmp::Reverse(images[id].last_tagged));
     let mut taken = std::collections::BTreeSet::new();
     for id in order {
-        let stored = images.get_mut(&id).expect("the keys are the map's own");
+        let stored = images.get_mut(&id).expect("the keys come from the map");
         let names: Vec<_> = stored.names().cloned().collect();
         for name in names {
             if !taken.insert(name.clone()) {

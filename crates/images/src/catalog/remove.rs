@@ -1,4 +1,4 @@
-//! Removing names and images, with the rules and texts of `docker image rm`.
+//! Removes names and images, with the rules and messages of `docker image rm`.
 
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
@@ -10,20 +10,20 @@ use crate::record::ImageId;
 use crate::reference::Reference;
 use crate::types::{ContainerUse, Removed};
 
-/// Hex digits of a container's ID in messages.
+/// The length of a container ID in messages.
 const SHORT_ID: usize = 12;
 
-/// What stands against deleting an image.
+/// A reason why an image cannot be deleted.
 struct Conflict {
-    /// Force does not help.
+    /// Whether the conflict applies even with force.
     hard: bool,
     why: String,
 }
 
 impl Images {
-    /// Takes a name away, or deletes the image, as `docker image rm` does: a name is taken away while there are others, the
-    /// last one goes with the image. `in_use` tells which containers use an image. Layers that containers hold stay until
-    /// they are given up and [`Images::gc`] runs. Blocks for a disk sync; `in_use` must not change images.
+    /// Untags or deletes an image, like `docker image rm`: removing the last name deletes the image. `in_use` returns
+    /// the containers that use an image, and must not change images. Layers that containers hold stay until they are
+    /// released and [`Images::gc`] runs. Blocks for a disk sync.
     pub fn remove(
         &self,
         name_or_id: &str,
@@ -75,7 +75,7 @@ impl Images {
             force,
             &[Check::Referenced, Check::Stopped],
         ) {
-            // The name was asked for and is gone; that the image stays is no error then. The image is dangling now.
+            // The requested name is removed, so it is not an error that the image remains. It is now dangling.
             if by_id {
                 return Err(conflict);
             }
@@ -86,7 +86,7 @@ impl Images {
         Ok(removed)
     }
 
-    /// Deletes an image with its names and what only it needed. Tells the steps and the bytes that were freed.
+    /// Deletes an image with its names and the data that only it needed. Returns the steps and the bytes freed.
     pub(super) fn delete(
         &self,
         write: &MutexGuard<'_, ()>,
@@ -114,7 +114,7 @@ impl Images {
         Ok((removed, freed.bytes))
     }
 
-    /// Deletes an image that cannot be used, with all its names and what only it needed.
+    /// Deletes an unusable image, with all its names and the data that only it needed.
     fn remove_damaged(
         &self,
         write: &MutexGuard<'_, ()>,
@@ -226,12 +226,12 @@ fn is_single(stored: &Stored) -> bool {
         && first.is_some_and(|name| repositories.contains(&name))
 }
 
-/// Takes the name away, and the digests of its repository when no tag of that is left.
+/// Removes the name, and the digests of its repository if no tag of that repository remains.
 fn untag(stored: &mut Stored, text: &str, removed: &mut Vec<Removed>) -> Result<(), RemoveError> {
     let name = Reference::parse_normalized(text)
         .map_err(LookupError::from)?
         .or_latest();
-    // A digest wins over a tag beside it.
+    // If a name has both a digest and a tag, the digest wins.
     let exact = name
         .digest()
         .map_or_else(|| name.clone(), |digest| name.with_digest(digest.clone()));

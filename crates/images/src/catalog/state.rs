@@ -1,4 +1,4 @@
-//! The images in memory, and how a change of them becomes durable.
+//! The in-memory image state, and how changes to it become durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::types::Collected;
 /// The version of record files.
 pub(super) const VERSION: u32 = 1;
 
-/// What is kept of an image beside its blobs: a record file, as JSON.
+/// An image's metadata besides its blobs, stored as a JSON record file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Stored {
@@ -33,7 +33,7 @@ pub(crate) struct Stored {
     pub(crate) digests: BTreeSet<Reference>,
     /// Nanoseconds since 1970 UTC.
     pub(crate) last_tagged: Option<i64>,
-    /// When it was last pulled, if nothing but pulls has brought and named it: only then it may be collected.
+    /// When the image was last pulled, if only pulls have added and named it. Only such images may be collected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pulled: Option<i64>,
     /// The image that it was committed on.
@@ -71,7 +71,7 @@ impl Stored {
         self.tags.iter().chain(&self.digests)
     }
 
-    /// Takes a name away; whether it had it.
+    /// Removes a name, and returns whether the image had it.
     pub(super) fn forget(&mut self, name: &Reference) -> bool {
         self.tags.remove(name) | self.digests.remove(name)
     }
@@ -90,7 +90,7 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// Reads what belongs to a record. The error says in words what is missing or damaged.
+    /// Loads the data that a record refers to. The error describes what is missing or damaged.
     pub(super) fn read(store: &Store, stored: Stored) -> Result<Self, String> {
         let bytes = store
             .read_document(&stored.id.0)
@@ -164,12 +164,12 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
     }
 }
 
-/// All images and whom each name means.
+/// All images, and the image that each name refers to.
 #[derive(Default)]
 pub(crate) struct State {
     images: BTreeMap<ImageId, Known>,
     names: BTreeMap<Reference, ImageId>,
-    /// Images that cannot be used, because something of them is missing or cannot be read.
+    /// Images that cannot be used, because some of their data is missing or unreadable.
     damaged: BTreeMap<ImageId, Stored>,
 }
 
@@ -190,7 +190,7 @@ impl State {
         self.images.values().map(|known| &known.record)
     }
 
-    /// The images that others were made from.
+    /// The images that are parents of other images.
     pub(super) fn parents(&self) -> BTreeSet<&ImageId> {
         self.records()
             .filter_map(|image| image.parent.as_ref())
@@ -214,7 +214,7 @@ impl State {
         self.damaged.values()
     }
 
-    /// What is recorded of an image. One that was damaged has its names again, but for those that others have got since.
+    /// Returns an image's record. A damaged image gets its names back, except those that other images have taken since.
     pub(super) fn stored(&self, id: &ImageId) -> Option<Stored> {
         if let Some(known) = self.images.get(id) {
             return Some(known.stored.clone());
@@ -241,8 +241,8 @@ impl Inner {
         self.write.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes a change durable and visible. An image that gets a name is written before the one that loses it, so a crash in
-    /// between leaves the name at both and the later tag time wins.
+    /// Makes a change durable and visible. An image that gains a name is written before the one that loses it, so a
+    /// crash in between leaves the name on both, and the later tag time wins.
     pub(super) fn commit(
         &self,
         _write: &MutexGuard<'_, ()>,
@@ -270,7 +270,7 @@ impl Inner {
             state.remove(id);
             self.uses().remove(id);
         }
-        // The one that gets a name is first in the list, so it must be inserted last to own it.
+        // The image that gains a name is first in the list, and must be inserted last to own the name.
         known
             .into_iter()
             .rev()
@@ -278,15 +278,15 @@ impl Inner {
         Ok(())
     }
 
-    /// Removes those of `candidates` that no image needs and nobody holds, unless there is something whose needs are not
-    /// known. The caller holds the write lock.
+    /// Removes the `candidates` that no image needs and that are not held, unless some user's layers are unknown.
+    /// The caller holds the write lock.
     pub(super) fn remove_unreferenced(
         &self,
         candidates: impl Iterator<Item = Held>,
     ) -> Result<Collected, StoreError> {
         if self.keeps_everything() {
             tracing::warn!(
-                "no layers are deleted: a damaged image or container may need them (see the warnings of the daemon's start)"
+                "no layers are deleted: a damaged image or container may need them (see the warnings from the daemon's startup)"
             );
             return Ok(Collected::default());
         }
@@ -314,26 +314,25 @@ impl Inner {
                 Ok(())
             },
         )?;
-        // A layer may have very many files: nobody waits for them. They lie in `tmp`, which the next open empties, should
-        // there be no thread to be had.
+        // A layer may have very many files, so delete them in the background. They are in `tmp`, which the next open
+        // empties if no thread can be spawned.
         let spawned = std::thread::Builder::new()
             .name("images-remove".to_owned())
             .spawn(move || drop(doomed));
         if let Err(error) = spawned {
-            tracing::warn!(%error, "what was removed is emptied later");
+            tracing::warn!(%error, "removed layers and blobs will be deleted from disk later");
         }
         Ok(collected)
     }
 
-    /// Whether there is something whose layers are not known: a damaged image, or what [`Images::keep_everything`] was
-    /// told of.
+    /// Whether some user's layers are unknown: an image is damaged, or [`Images::keep_everything`] was called.
     ///
     /// [`Images::keep_everything`]: super::Images::keep_everything
     pub(super) fn keeps_everything(&self) -> bool {
         self.has_unknown_users.load(Ordering::Relaxed) || self.state().damaged().next().is_some()
     }
 
-    /// Everything on disk that the image needs, whether others need it too or not.
+    /// Everything on disk that the image needs, including data shared with other images.
     pub(crate) fn needs_of(&self, id: &ImageId) -> Vec<Held> {
         self.state()
             .get(id)

@@ -1,4 +1,4 @@
-//! What images take of the disk.
+//! The disk usage of images.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use crate::record::{ImageId, ImageRecord};
 /// Bytes of unpacked layers, as [`ImageRecord::size`] counts them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Of all images, each layer once.
+    /// The total for all images, counting each layer once.
     pub layers: u64,
-    /// Of each image, in layers that another one has, too. Intermediate images do not count as others.
+    /// For each image, the bytes in layers shared with another image. Intermediate images do not count as sharing.
     pub shared: BTreeMap<ImageId, u64>,
 }
 
@@ -28,7 +28,7 @@ impl Images {
         images
     }
 
-    /// For `system df`. Reads nothing from the disk.
+    /// Returns the usage for `system df`. Does not read from disk.
     pub fn usage(&self) -> Usage {
         let top = self.list_top();
         let state = self.inner.state();

@@ -1,11 +1,11 @@
-//! One more layer on a chain. The caller's thread makes the tar and writes it to the disk while another one hashes it.
+//! Adds a layer to a chain. The caller's thread produces the tar and writes it to disk while another thread hashes it.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::num::NonZeroU64;
 use std::path::Path;
 
-use super::{Chain, ChainError, DRAFT_BLOB, Place};
+use super::{Chain, ChainError, DRAFT_BLOB, LayerLocation};
 use crate::catalog::Images;
 use crate::compression::{self, Unsupported};
 use crate::error::{FormatError, LayerError, StoreError};
@@ -14,11 +14,11 @@ use crate::layers::{self, MAX_LAYERS, StagedLayer};
 use crate::store::Temporary;
 use crate::unpack::{self, Unpacked};
 
-/// Bytes of a tar after which the disk is asked to begin with them, so that the build's one sync has less to wait for.
+/// Writeback starts after this many bytes of a tar, so that the build's single sync has less to wait for.
 const WRITE_BEHIND: u64 = 32 << 20;
 
 impl Images {
-    /// A draft on `parent` of the uncompressed tar that `write` makes, with OCI's whiteouts. Blocks.
+    /// Adds a draft on `parent` from the uncompressed tar that `write` produces, with OCI whiteouts. Blocks.
     pub fn add_layer<E: From<ChainError>>(
         &self,
         parent: &Chain,
@@ -31,14 +31,14 @@ impl Images {
         Ok(self.end_draft(parent, unpacked, directory)?)
     }
 
-    /// [`Images::add_layer`] of a tar that may be compressed. Blocks.
+    /// Like [`Images::add_layer`], for a tar that may be compressed. Blocks.
     pub fn add_packed(&self, parent: &Chain, blob: impl Read) -> Result<Chain, ChainError> {
         let tar = compression::decompress(blob).map_err(unpack::corrupt)?;
         let tar = tar.map_err(|Unsupported(name)| LayerError::Compression(name))?;
         self.add_layer(parent, |to| Ok(pour(tar, to).map_err(unpack::corrupt)?))
     }
 
-    /// The top layer of `top` on another parent. Blocks.
+    /// Stacks the top layer of `top` on another parent. Blocks.
     pub fn restack(&self, top: &Chain, onto: &Chain) -> Result<Chain, ChainError> {
         match top.blob()? {
             None => Ok(onto.clone()),
@@ -47,8 +47,9 @@ impl Images {
         }
     }
 
-    /// A draft of `upper`, the writable layer of an overlay on `parent` that is mounted no more. `tar` says the same as the
-    /// directory, and reads it by a descriptor: it is moved here first, unless it is on another file system. Blocks.
+    /// Adds a draft from `upper`, the writable layer of an unmounted overlay on `parent`. `tar` has the same content
+    /// and must read the directory through a descriptor, because the directory is first moved into the store, unless it
+    /// is on another file system. Blocks.
     pub fn add_directory(
         &self,
         parent: &Chain,
@@ -56,7 +57,8 @@ impl Images {
         tar: impl Read,
     ) -> Result<Chain, ChainError> {
         let write = |to: &mut dyn Write| {
-            pour(tar, to).map_err(|error| ChainError::from(StoreError::new("make a layer", error)))
+            pour(tar, to)
+                .map_err(|error| ChainError::from(StoreError::new("create a layer", error)))
         };
         let directory = self.begin_draft(parent)?;
         match fs::rename(upper, directory.path().join("diff")) {
@@ -88,7 +90,7 @@ impl Images {
         let StagedLayer {
             layer, directory, ..
         } = staged;
-        let place = Place {
+        let location = LayerLocation {
             files: directory.path().join("diff"),
             blob: directory.path().join(DRAFT_BLOB),
             pins: 0,
@@ -99,11 +101,11 @@ impl Images {
             .inner
             .stored(&layer.chain_id)
             .filter(|_| parent.is_kept());
-        Ok(parent.clone().with(equal.unwrap_or((layer, place))))
+        Ok(parent.clone().with(equal.unwrap_or((layer, location))))
     }
 }
 
-/// Copies in pieces that are worth a system call.
+/// Copies in chunks that are large enough to justify a system call.
 fn pour(mut from: impl Read, to: &mut dyn Write) -> io::Result<()> {
     let mut block = vec![0; relay::BLOCK];
     while block.len() == relay::BLOCK {
@@ -113,7 +115,7 @@ fn pour(mut from: impl Read, to: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the draft's blob of what `write` gives, and lets `consume` read the same.
+/// Writes the output of `write` to the draft's blob, and passes the same bytes to `consume`.
 fn record<E: From<ChainError>>(
     directory: &Temporary,
     write: impl FnOnce(&mut dyn Write) -> Result<(), E>,
@@ -130,13 +132,13 @@ fn record<E: From<ChainError>>(
             failure: None,
         };
         let mut both = BufWriter::with_capacity(relay::BLOCK, both);
-        // What goes wrong with the flush is in `failure`.
+        // A flush error is recorded in `failure`.
         let written = write(&mut both).map(|()| drop(both.flush()));
         (written, both.into_parts().0.failure)
     };
     let ((written, failure), consumed) = relay::between(produce, consume)
         .map_err(|error| ChainError::from(StoreError::new("start a thread", error)))?;
-    // One failure makes the others fail: the first is told.
+    // One failure causes the others, so report the first.
     match failure {
         Some(Failure::Disk(error)) => {
             return Err(ChainError::from(StoreError::new("write a layer", error)).into());
@@ -152,7 +154,7 @@ struct Both<'a> {
     file: File,
     feeder: &'a mut Feeder,
     written: u64,
-    /// Bytes that the disk was asked to begin with.
+    /// The number of bytes for which writeback has been requested.
     begun: u64,
     failure: Option<Failure>,
 }
@@ -176,7 +178,7 @@ impl Write for Both<'_> {
         self.written += bytes.len() as u64;
         if self.written - self.begun >= WRITE_BEHIND {
             let length = NonZeroU64::new(self.written - self.begun);
-            // Only a hint, at which Linux begins to write and does not wait.
+            // Only a hint: Linux starts writeback and does not wait for it.
             let _ =
                 rustix::fs::fadvise(&self.file, self.begun, length, rustix::fs::Advice::DontNeed);
             self.begun = self.written;

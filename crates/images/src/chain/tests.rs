@@ -8,7 +8,7 @@ fn open(directory: &Path) -> Images {
     Images::open(directory, crate::Config::default()).unwrap()
 }
 
-/// Of one entry, which is a directory if its name ends so.
+/// Returns a tar with one entry, which is a directory if its name ends in a slash.
 fn tar(name: &str, data: &[u8]) -> Vec<u8> {
     let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_ustar());
     if name.ends_with('/') {
@@ -80,7 +80,7 @@ fn a_layer_on_another_parent_takes_its_directories_from_there() {
 }
 
 #[test]
-fn the_first_failure_is_told_and_nothing_is_left() {
+fn the_first_failure_is_reported_and_nothing_is_left() {
     let directory = tempfile::tempdir().unwrap();
     let images = open(directory.path());
     let failure = |bytes: &[u8]| {

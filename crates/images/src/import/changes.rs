@@ -8,7 +8,7 @@ use super::variables::{Then, expand};
 use crate::ImageConfig;
 use crate::error::ImportError;
 
-/// The configuration that the instructions make of `config`, one after another.
+/// Applies the instructions to `config`, in order.
 pub(crate) fn apply(
     mut config: ImageConfig,
     changes: &[String],
@@ -27,7 +27,7 @@ pub(crate) fn apply(
             why,
         })?;
     }
-    // The old command is the arguments of the old entrypoint.
+    // The old command holds the arguments of the old entrypoint.
     if config.entrypoint.is_none() {
         (config.cmd, config.entrypoint) = (config.cmd.or(cmd), entrypoint);
     }
@@ -84,7 +84,7 @@ fn apply_one(config: &mut ImageConfig, change: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// JSON words as they are, anything else through a shell.
+/// Uses a JSON array as is, and runs anything else through a shell.
 fn command(text: &str) -> Vec<String> {
     json_words(text).unwrap_or_else(|| vec!["/bin/sh".to_owned(), "-c".to_owned(), text.to_owned()])
 }
@@ -96,7 +96,7 @@ fn one_word(text: &str, env: &[String]) -> Result<String, String> {
     }
 }
 
-/// `NONE`, or options and `CMD` with a command. Durations are kept in nanoseconds, as Docker does.
+/// Parses `NONE`, or options and `CMD` with a command. Durations are stored in nanoseconds, as in Docker.
 fn health_check(text: &str) -> Result<serde_json::Value, String> {
     let mut check = serde_json::Map::new();
     let mut rest = text;
@@ -144,7 +144,7 @@ fn health_check(text: &str) -> Result<serde_json::Value, String> {
 mod tests {
     use super::*;
 
-    /// The configuration after some changes, as JSON without what is empty.
+    /// Checks the configuration after some changes, as JSON without empty fields.
     fn check(changes: &[&str], want: &str) {
         let changes: Vec<String> = changes.iter().map(|change| (*change).to_owned()).collect();
         let mut config =

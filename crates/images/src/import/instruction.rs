@@ -2,12 +2,12 @@
 
 use super::variables::{Then, expand};
 
-/// Words with their variables.
+/// Expands variables and splits the text into words.
 pub(super) fn words(text: &str, env: &[String]) -> Result<Vec<String>, String> {
     notation::words::split_arguments(&expand(text, env, Then::Words)?)
 }
 
-/// The words of a JSON array of strings; none if it is no such array.
+/// Parses a JSON array of strings. Returns `None` for anything else.
 pub(super) fn json_words(text: &str) -> Option<Vec<String>> {
     serde_json::from_str(text).ok()
 }

@@ -1,14 +1,14 @@
 //! Variables in Dockerfile instructions: `$A`, `${A}`, `${A:-otherwise}`, `${A:+instead}`.
 
-/// What becomes of the text afterwards.
+/// How the text is processed after expansion.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Then {
-    /// It is cut into words, of which a value must stay within one.
+    /// It is split into words, and each value must stay within one word.
     Words,
     Whole,
 }
 
-/// Puts the values of `env` (`NAME=value`) in; single quotes and a backslash keep a `$`.
+/// Substitutes the values of `env` (`NAME=value`). Single quotes and a backslash keep a `$` literal.
 pub(super) fn expand(text: &str, env: &[String], then: Then) -> Result<String, String> {
     let mut out = String::new();
     let (mut chars, mut quote) = (text.chars(), None);
@@ -36,7 +36,7 @@ pub(super) fn expand(text: &str, env: &[String], then: Then) -> Result<String, S
     Ok(out)
 }
 
-/// The value of what follows a `$`, and the text behind it.
+/// Returns the value of the expression after a `$`, and the remaining text.
 fn variable<'a>(text: &'a str, env: &[String]) -> Result<(String, &'a str), String> {
     let named = |text: &'a str| {
         let end = text.find(|c: char| !c.is_alphanumeric() && c != '_');
@@ -55,7 +55,7 @@ fn variable<'a>(text: &'a str, env: &[String]) -> Result<(String, &'a str), Stri
             rest,
         ));
     };
-    let (inside, rest) = braced.split_once('}').ok_or("missing '}' of a variable")?;
+    let (inside, rest) = braced.split_once('}').ok_or("missing '}' in a variable")?;
     let (name, modifier) = named(inside);
     let value = match (
         modifier.split_at_checked(2).unwrap_or((modifier, "")),
@@ -65,7 +65,7 @@ fn variable<'a>(text: &'a str, env: &[String]) -> Result<(String, &'a str), Stri
         (("" | ":-" | ":+", word), _) if !word.contains("${") => value(name).to_owned(),
         _ => {
             return Err(format!(
-                "unsupported substitution ${{{inside}}}: there are :- and :+, not nested"
+                "unsupported substitution ${{{inside}}}: only :- and :+ are supported, without nesting"
             ));
         }
     };

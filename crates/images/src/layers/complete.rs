@@ -1,8 +1,8 @@
-//! What a layer takes from those below it.
+//! Completes a layer with what it inherits from the layers below it.
 //!
-//! A tar need not say how a directory looks in which it only changes something: the directory stays as it is below. Overlayfs
-//! shows the topmost one, so that must have the same owner, mode and attributes. A layer is stored by its chain ID, which
-//! names all that are below it: images share it only where these are the same.
+//! A tar need not have an entry for a directory in which it only changes something; the directory then keeps its lower
+//! metadata. Overlayfs shows the topmost directory, so that one needs the same owner, mode and attributes. A layer is
+//! stored by its chain ID, which covers all lower layers, so images share it only if those are the same.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,33 +19,36 @@ use super::StagedLayer;
 use crate::digest::Digest;
 use crate::error::{LayerError, StoreError};
 use crate::store::Store;
-use crate::unpack::OpenLink;
+use crate::unpack::UnresolvedLink;
 use crate::unpack::whiteout::is_opaque;
 use rooted::{DIRECTORY, open_real, proc_path, split};
 
-/// The largest value of an attribute and the longest list of their names, in bytes (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
+/// The largest value of an attribute and the longest list of their names, in bytes (`XATTR_SIZE_MAX`,
+/// `XATTR_LIST_MAX`).
 const MAX_XATTR: usize = 64 << 10;
-/// Attributes of overlayfs say something of the one layer that they are in.
+/// Overlayfs attributes apply only to the layer that they are in.
 const OVERLAY_XATTRS: &[u8] = b"trusted.overlay.";
 
-/// A layer that does not go with those below it.
+/// A layer that is inconsistent with the layers below it.
 #[derive(Debug)]
-pub(crate) struct Misfit {
+pub(crate) struct CompletionError {
     /// Its blob.
     pub(crate) blob: Digest,
     pub(crate) source: LayerError,
 }
 
-/// Completes the layers of images, before they are moved to their places: what is below each of them is in the store, or
-/// staged, too.
-pub(crate) fn complete(store: &Store, staged: &[StagedLayer]) -> std::result::Result<(), Misfit> {
+/// Completes staged layers before they are moved into place. The layers below each one must be stored or staged.
+pub(crate) fn complete(
+    store: &Store,
+    staged: &[StagedLayer],
+) -> std::result::Result<(), CompletionError> {
     let by_id: BTreeMap<&Digest, &StagedLayer> = staged
         .iter()
         .map(|staged| (&staged.layer.chain_id, staged))
         .collect();
-    // Each finds those below it complete already.
+    // Each layer finds the layers below it already complete.
     for layer in staged {
-        complete_one(store, &by_id, layer).map_err(|source| Misfit {
+        complete_one(store, &by_id, layer).map_err(|source| CompletionError {
             blob: layer.layer.blob.clone(),
             source,
         })?;
@@ -76,26 +79,26 @@ fn take_from(below: &[OwnedFd], layer: &StagedLayer) -> std::result::Result<(), 
     let mut copied: BTreeMap<&[u8], &[u8]> = BTreeMap::new();
     for link in &layer.open.links {
         let failed = |error: Errno| -> LayerError {
-            StoreError::new(format!("make the entry {:?}", link.entry), error.into()).into()
+            StoreError::new(format!("create the entry {:?}", link.entry), error.into()).into()
         };
         if let Some(first) = copied.get(link.target.as_slice()) {
-            second_name(&root, first, &link.place).map_err(failed)?;
+            hard_link(&root, first, &link.destination).map_err(failed)?;
             continue;
         }
-        let found = below.iter().find_map(|root| look(root, &link.target));
-        let Some(Look::There(file, stat)) = found else {
+        let found = below.iter().find_map(|root| lookup(root, &link.target));
+        let Some(Lookup::Found(file, stat)) = found else {
             return Err(missing(link));
         };
-        copy(&file, &stat, &root, &link.place).map_err(failed)?;
-        copied.insert(&link.target, &link.place);
+        copy(&file, &stat, &root, &link.destination).map_err(failed)?;
+        copied.insert(&link.target, &link.destination);
     }
     for path in &layer.open.implied {
         // It may have been replaced by something else since.
         let Ok(directory) = open_real(&root, path, DIRECTORY) else {
             continue;
         };
-        let found = below.iter().find_map(|root| look(root, path));
-        if let Some(Look::There(same, stat)) = found
+        let found = below.iter().find_map(|root| lookup(root, path));
+        if let Some(Lookup::Found(same, stat)) = found
             && FileType::from_raw_mode(stat.st_mode).is_dir()
         {
             copy_attributes(&same, &stat, &directory)
@@ -105,17 +108,17 @@ fn take_from(below: &[OwnedFd], layer: &StagedLayer) -> std::result::Result<(), 
     Ok(())
 }
 
-fn missing(link: &OpenLink) -> LayerError {
+fn missing(link: &UnresolvedLink) -> LayerError {
     let target = String::from_utf8_lossy(&link.target);
     LayerError::Entry {
         entry: link.entry.clone(),
         why: format!(
-            "it is a hard link to {target:?}, which neither this layer has nor one below it"
+            "it is a hard link to {target:?}, which exists neither in this layer nor in a lower one"
         ),
     }
 }
 
-/// The roots of the layers below that can be seen, topmost first.
+/// Opens the roots of the visible lower layers, topmost first.
 fn open_below(
     store: &Store,
     staged: &BTreeMap<&Digest, &StagedLayer>,
@@ -129,7 +132,7 @@ fn open_below(
             None => match store.layer(&chain_id)? {
                 Some(layer) => (store.diff_dir(&chain_id), layer),
                 None => {
-                    let gone = io::Error::new(io::ErrorKind::NotFound, "it is gone");
+                    let gone = io::Error::new(io::ErrorKind::NotFound, "it no longer exists");
                     return Err(StoreError::new(format!("use the layer {chain_id}"), gone));
                 }
             },
@@ -145,15 +148,15 @@ fn open_root(path: &Path) -> std::result::Result<OwnedFd, StoreError> {
     opened.map_err(|error| StoreError::at("open", path)(error.into()))
 }
 
-/// What a layer says of a path.
-enum Look {
-    There(OwnedFd, Stat),
-    /// Something else is there, or it is hidden: the layers below do not matter.
+/// The result of looking up a path in one layer.
+enum Lookup {
+    Found(OwnedFd, Stat),
+    /// The path is replaced or hidden, so the layers below do not matter.
     Hidden,
 }
 
-/// None when the layer says nothing: the next one below decides.
-fn look(root: &OwnedFd, path: &[u8]) -> Option<Look> {
+/// Returns `None` if the layer does not affect the path, so that the next lower layer decides.
+fn lookup(root: &OwnedFd, path: &[u8]) -> Option<Lookup> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut here = root.try_clone().ok()?;
     let mut hidden = false;
@@ -162,21 +165,21 @@ fn look(root: &OwnedFd, path: &[u8]) -> Option<Look> {
         match openat(&here, part, flags, Mode::empty()) {
             Ok(next) => here = next,
             Err(Errno::NOENT) if !hidden => return None,
-            Err(_) => return Some(Look::Hidden),
+            Err(_) => return Some(Lookup::Hidden),
         }
     }
     let stat = rustix::fs::fstat(&here).ok()?;
     let is_whiteout = FileType::from_raw_mode(stat.st_mode).is_char_device() && stat.st_rdev == 0;
     Some(if is_whiteout {
-        Look::Hidden
+        Lookup::Hidden
     } else {
-        Look::There(here, stat)
+        Lookup::Found(here, stat)
     })
 }
 
-/// Copies a file of a layer below to `place`, unless something is there.
-fn copy(file: &OwnedFd, stat: &Stat, root: &OwnedFd, place: &[u8]) -> Result<()> {
-    let (parent, name) = split(place).ok_or(Errno::ISDIR)?;
+/// Copies a file from a lower layer to `destination`, unless that already exists.
+fn copy(file: &OwnedFd, stat: &Stat, root: &OwnedFd, destination: &[u8]) -> Result<()> {
+    let (parent, name) = split(destination).ok_or(Errno::ISDIR)?;
     let parent = open_real(root, parent, DIRECTORY)?;
     let times = rustix::fs::fstat(&parent)?;
     let made = match FileType::from_raw_mode(stat.st_mode) {
@@ -195,7 +198,7 @@ fn copy(file: &OwnedFd, stat: &Stat, root: &OwnedFd, place: &[u8]) -> Result<()>
         ),
     };
     match made {
-        // A later entry of the tar.
+        // A later entry of the tar has this name.
         Err(Errno::EXIST) => return Ok(()),
         made => made?,
     }
@@ -216,8 +219,8 @@ fn errno(error: io::Error) -> Errno {
     Errno::from_io_error(&error).unwrap_or(Errno::IO)
 }
 
-fn second_name(root: &OwnedFd, first: &[u8], place: &[u8]) -> Result<()> {
-    let both = [first, place].map(|path| split(path).ok_or(Errno::ISDIR));
+fn hard_link(root: &OwnedFd, first: &[u8], destination: &[u8]) -> Result<()> {
+    let both = [first, destination].map(|path| split(path).ok_or(Errno::ISDIR));
     let [(from, first), (to, name)] = [both[0]?, both[1]?];
     let (from, to) = (
         open_real(root, from, DIRECTORY)?,
@@ -230,7 +233,7 @@ fn second_name(root: &OwnedFd, first: &[u8], place: &[u8]) -> Result<()> {
     }
 }
 
-/// Owner, mode, extended attributes and times, in the order that keeps them.
+/// Copies owner, mode, extended attributes and times, in an order in which no step undoes another.
 fn copy_attributes(from: &OwnedFd, stat: &Stat, to: &OwnedFd) -> Result<()> {
     let (uid, gid) = (Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid));
     rustix::fs::chownat(to, c"", Some(uid), Some(gid), AtFlags::EMPTY_PATH)?;

@@ -1,11 +1,11 @@
-//! Two threads for one layer: one inflates while the other makes files.
+//! Uses two threads per layer: one decompresses while the other creates files.
 
 use std::io::{self, Read};
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 
-/// Bytes handed over at once: few wake-ups, and still within a core's cache.
+/// The bytes per handover: large enough for few wake-ups, and small enough for a core's cache.
 pub(crate) const BLOCK: usize = 256 << 10;
-/// Blocks that the first thread may be ahead, to even out runs of small files.
+/// How many blocks the producer may be ahead, to even out runs of small files.
 const AHEAD: usize = 8;
 
 /// Reads `source` in this thread and lets `consume` read the same bytes, and the same error, in another.
@@ -52,18 +52,18 @@ pub(crate) fn between<P, T: Send>(
     })
 }
 
-/// The first thread's end.
+/// The producer's end of the channel.
 pub(crate) struct Feeder {
     send: SyncSender<io::Result<Vec<u8>>>,
     reuse: Receiver<Vec<u8>>,
 }
 
 impl Feeder {
-    /// False when the second thread has given up.
+    /// Returns false if the consumer has stopped.
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> bool {
         let mut block = self.reuse.try_recv().unwrap_or_default();
         bytes.clone_into(&mut block);
-        // An empty block would be taken for the end.
+        // An empty block would be mistaken for the end of the stream.
         bytes.is_empty() || self.send.send(Ok(block)).is_ok()
     }
 }
@@ -82,7 +82,7 @@ pub(crate) fn fill(source: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()
     Ok(())
 }
 
-/// The second thread's end.
+/// The consumer's end of the channel.
 pub(crate) struct Relayed {
     full: Receiver<io::Result<Vec<u8>>>,
     empty: Sender<Vec<u8>>,
@@ -95,7 +95,7 @@ impl Read for Relayed {
             && let Ok(next) = self.full.recv()
         {
             let used = std::mem::replace(&mut self.block, io::Cursor::new(next?));
-            // At the end nobody wants it back.
+            // This fails at the end, when the producer no longer needs the block.
             let _ = self.empty.send(used.into_inner());
         }
         self.block.read(buffer)
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_gives_up_ends_an_endless_source() {
+    fn a_consumer_that_exits_stops_an_endless_source() {
         assert_eq!(relay(io::repeat(0), |_| 7).unwrap(), 7);
     }
 }

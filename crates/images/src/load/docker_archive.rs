@@ -1,5 +1,5 @@
 //! The format of `docker save`: `manifest.json` names a configuration, layers and tags for each image.
-//! (Its older sibling `repositories` alone, without `manifest.json`, is of Docker before 1.10 and refused.)
+//! (An archive with only `repositories` and no `manifest.json` comes from Docker before 1.10 and is rejected.)
 
 use serde::Deserialize;
 
@@ -19,7 +19,7 @@ struct Item {
     layers: Option<Vec<String>>,
 }
 
-/// None if it is no docker-archive.
+/// Returns `None` if the archive is not a docker-archive.
 pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError> {
     if !spool.has("manifest.json") {
         return Ok(None);
@@ -27,7 +27,7 @@ pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError
     let bytes = spool.document("manifest.json")?;
     if spool.has("version") && Manifest::parse(&bytes).is_ok() {
         return Err(LoadError::OtherFormat(
-            "it is a directory as skopeo's dir: writes it: copy the image to docker-archive: or oci-archive: instead",
+            "it is in skopeo's dir: format; copy the image to docker-archive: or oci-archive: instead",
         ));
     }
     let items: Vec<Item> = document::parse("manifest.json", &bytes)?;
@@ -40,8 +40,8 @@ pub(super) fn read(spool: &Spool) -> Result<Option<Vec<ArchiveImage>>, LoadError
 
 fn image(spool: &Spool, item: Item) -> Result<ArchiveImage, LoadError> {
     for path in item.layers.iter().flatten().chain([&item.config]) {
-        // Current Docker names blobs by their digests; a configuration of older ones is `<hex>.json`, and a layer is
-        // checked by its diff ID.
+        // Current Docker names blobs by their digests. Older versions name a configuration `<hex>.json`, and their
+        // layers are checked by diff ID.
         let hex = path
             .strip_prefix("blobs/sha256/")
             .or(path.strip_suffix(".json"));
@@ -59,7 +59,7 @@ fn image(spool: &Spool, item: Item) -> Result<ArchiveImage, LoadError> {
         let name = Reference::parse_normalized(&name)
             .map_err(invalid)?
             .or_latest();
-        // A digest would be the registry's word, which an archive cannot give.
+        // Only a registry can vouch for a digest; an archive cannot.
         names.extend(name.digest().is_none().then_some(name));
     }
     Ok(ArchiveImage {

@@ -6,21 +6,21 @@ use crate::error::{FormatError, LoadError};
 use crate::pull::platform::Wanted;
 use crate::reference::Reference;
 
-/// The name in full, as containerd, nerdctl and Docker write it.
+/// The annotation with the full name, as containerd, nerdctl and Docker write it.
 const CONTAINERD_NAME: &str = "io.containerd.image.name";
-/// A tag or a name, as everybody writes it.
+/// The annotation with a tag or a name, which all tools write.
 const REF_NAME: &str = "org.opencontainers.image.ref.name";
-/// Indexes within indexes: one level is what tools write.
+/// The maximum nesting of indexes. Tools write one level.
 const MAX_DEPTH: usize = 3;
 
-/// None if it is no OCI layout.
+/// Returns `None` if the archive is not an OCI layout.
 pub(super) fn read(spool: &Spool, wanted: &Wanted) -> Result<Option<Vec<ArchiveImage>>, LoadError> {
     if !spool.has("index.json") {
         return Ok(None);
     }
     let bytes = spool.document("index.json")?;
     let (Manifest::List(entries), _) = Manifest::parse(&bytes)? else {
-        let why = "it is no list of manifests".to_owned();
+        let why = "it is not a manifest list".to_owned();
         return Err(FormatError::Json {
             what: "index.json".to_owned(),
             why,
@@ -30,7 +30,7 @@ pub(super) fn read(spool: &Spool, wanted: &Wanted) -> Result<Option<Vec<ArchiveI
     let mut images: Vec<ArchiveImage> = Vec::new();
     for entry in &entries {
         let found = image(spool, entry, wanted, Vec::new())?;
-        // Each further name of an image has an entry of its own.
+        // Each additional name of an image has its own entry.
         match images.iter_mut().find(|image| image.config == found.config) {
             Some(image) => image.names.extend(found.names),
             None => images.push(found),
@@ -76,7 +76,7 @@ fn image(
     })
 }
 
-/// The path of a blob whose digest was checked.
+/// Verifies a blob's digest and returns its path.
 fn checked(spool: &Spool, descriptor: &Descriptor) -> Result<String, LoadError> {
     let digest = &descriptor.digest;
     let path = format!("blobs/sha256/{}", digest.hex());
@@ -84,7 +84,7 @@ fn checked(spool: &Spool, descriptor: &Descriptor) -> Result<String, LoadError> 
     Ok(path)
 }
 
-/// A bare tag (`latest`) is no name: many tools write nothing else, and the repository is not known then.
+/// A bare tag (`latest`) is not a name: many tools write nothing else, and the repository is then unknown.
 fn names(entry: &Descriptor) -> Vec<Reference> {
     let full = entry.annotations.get(CONTAINERD_NAME);
     let name = full.or_else(|| {

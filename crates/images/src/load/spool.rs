@@ -10,9 +10,9 @@ use crate::error::LoadError;
 use crate::store::{CHUNK, MAX_DOCUMENT, ReceivedBlob, Store};
 use crate::tarball::{Entry, EntryKind, TarReader};
 
-/// The most files of an archive: some hundreds of images with the most layers each.
+/// The maximum number of files in an archive: a few hundred images with the maximum number of layers.
 const MAX_FILES: usize = 65_536;
-/// The most links that are followed from one name to a file. Old archives have one from layer to layer.
+/// The maximum number of links followed from a name to a file. Old archives have one, from layer to layer.
 const MAX_LINKS: usize = 8;
 
 /// The files of an archive by their paths.
@@ -48,7 +48,7 @@ impl Spool {
     fn add(&mut self, store: &Store, entry: &Entry, data: &mut impl Read) -> Result<(), LoadError> {
         let Some(path) = clean(&entry.display_name()) else {
             return Err(LoadError::Corrupt(format!(
-                "the name {:?} leads out of it",
+                "the name {:?} points outside of the archive",
                 entry.display_name()
             )));
         };
@@ -79,7 +79,7 @@ impl Spool {
         Ok(())
     }
 
-    /// The file of this path.
+    /// Returns the file at this path.
     pub(super) fn get(&self, path: &str) -> Result<&ReceivedBlob, LoadError> {
         let found = self.resolve(path).and_then(|path| self.files.get(&path));
         found.ok_or_else(|| LoadError::Missing(path.to_owned()))
@@ -89,7 +89,7 @@ impl Spool {
         self.get(path).is_ok()
     }
 
-    /// A small file, whole.
+    /// Reads a small file into memory.
     pub(super) fn document(&self, path: &str) -> Result<Vec<u8>, LoadError> {
         let file = self.get(path)?;
         if file.size > MAX_DOCUMENT {
@@ -101,7 +101,7 @@ impl Spool {
         )
     }
 
-    /// Makes the file a blob of the store. Other paths of the same content may have done so already.
+    /// Moves the file into the store as a blob. Another path with the same content may have done so already.
     pub(super) fn adopt(&mut self, path: &str, store: &Store) -> Result<(), LoadError> {
         let file = self.resolve(path).and_then(|path| self.files.remove(&path));
         if let Some(file) = file {
@@ -110,7 +110,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Digests of all files in `blobs/` must be what they are named by; this checks one.
+    /// Checks one file's digest. Every file in `blobs/` must match the digest in its name.
     pub(super) fn check_digest(&self, path: &str, want: &Digest) -> Result<(), LoadError> {
         let got = &self.get(path)?.digest;
         if got == want {

@@ -1,11 +1,11 @@
-//! What a registry says, in the words that Docker's users and tools know.
+//! Translates registry errors into the messages that Docker's users and tools know.
 
 use registry::{Missing, RegistryError, Wait};
 
 use crate::error::PullError;
 use crate::reference::{DEFAULT_DOMAIN, Reference};
 
-/// The error of a request about `reference`. `what` is verified when a digest is wrong, in Docker's words.
+/// Maps the error of a request for `reference`. `what` is Docker's name for the object, used on a digest mismatch.
 pub(crate) fn explain(
     reference: &Reference,
     what: &'static str,
@@ -49,7 +49,7 @@ pub(crate) fn explain(
     }
 }
 
-/// The end of a refusal.
+/// The advice appended to an authorization error.
 pub(crate) fn login(reference: &Reference) -> String {
     match reference.domain() {
         DEFAULT_DOMAIN => "; log in first: starling login".to_owned(),
@@ -57,9 +57,9 @@ pub(crate) fn login(reference: &Reference) -> String {
     }
 }
 
-/// What those who wait are told.
+/// The status shown while waiting for a retry.
 pub(super) fn waiting(wait: &Wait) -> String {
-    // A wait of less than a second is not worth a fraction.
+    // Round waits of less than a second up to one.
     let seconds = wait.time.as_secs().max(1);
     let unit = if seconds == 1 { "second" } else { "seconds" };
     format!("Retrying in {seconds} {unit}: {}", wait.reason)

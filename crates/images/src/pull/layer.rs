@@ -1,7 +1,7 @@
-//! One layer of a pull in one pass: its bytes are stored, digested, inflated and unpacked as they arrive.
+//! Pulls one layer in a single pass: its bytes are stored, hashed, decompressed and unpacked as they arrive.
 //!
-//! So they are unpacked before their digest is known to be right. That happens in a temporary directory that no tar can
-//! leave, and nothing is used unless both the blob's digest and the diff ID fit.
+//! They are therefore unpacked before their digest is verified. That happens in a temporary directory that no tar can
+//! escape, and nothing is used unless both the blob's digest and the diff ID match.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -21,14 +21,14 @@ use crate::progress::{Counted, INTERVAL, Progress};
 use crate::reference::Reference;
 use crate::tee::{Tee, TeeError};
 
-/// Pieces, of at most some 400 KiB, that the line may be ahead of the disk.
+/// How many chunks, of up to about 400 KiB each, the network may be ahead of the disk.
 const PIECES_AHEAD: usize = 16;
-/// A layer with so many bytes of files goes to the disk while others are still unpacked, not with them all at the end.
+/// A layer whose files total this many bytes is synced while others are still unpacking, instead of at the end.
 const EARLY_SYNC_BYTES: u64 = 16 << 20;
-/// What is verified, in Docker's words.
+/// Docker's name for the object that is verified.
 const LAYER: &str = "filesystem layer";
 
-/// Sees to it that one blob is fetched only once at a time.
+/// Ensures that each blob is fetched by only one pull at a time.
 #[derive(Default)]
 pub(super) struct BlobLocks(Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>);
 
@@ -45,7 +45,7 @@ impl BlobLocks {
     }
 }
 
-/// Where the layers of a pull come from, and who hears of it.
+/// The source of a pull's layers, and its progress listener.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) registry: &'a Repository,
@@ -57,7 +57,7 @@ pub(super) struct Source<'a> {
 #[derive(Clone)]
 pub(super) struct Job {
     pub(super) inner: Arc<Inner>,
-    /// Of its blob.
+    /// The digest of its blob.
     pub(super) digest: Digest,
     pub(super) size: u64,
     pub(super) plan: LayerPlan,
@@ -66,8 +66,8 @@ pub(super) struct Job {
 /// Why a download ended early.
 enum Ended {
     Registry(RegistryError),
-    /// Whoever took the bytes has failed, and knows why.
-    Taker,
+    /// The consumer of the bytes has failed and returns its own error.
+    Consumer,
 }
 
 impl From<RegistryError> for Ended {
@@ -89,7 +89,7 @@ impl Job {
         }
         let lock = puller.blobs.of(&self.digest);
         let turn = async { (lock.lock().await, puller.downloads.acquire().await) };
-        let turn = stop.run_until_cancelled(turn).await.ok_or_else(given_up)?;
+        let turn = stop.run_until_cancelled(turn).await.ok_or_else(aborted)?;
         let (job, listener) = (self.clone(), progress.clone());
         let staged = match blocking(move || job.unpack_stored(&listener)).await?? {
             Some(staged) => staged,
@@ -115,7 +115,7 @@ impl Job {
         staged.map_err(|error| failure(&self.digest, error))
     }
 
-    /// Uses the blob that another pull has brought; none if it is not there, or was damaged since.
+    /// Unpacks a blob that another pull has stored. Returns `None` if it is missing or has been damaged since.
     fn unpack_stored(&self, progress: &Progress) -> Result<Option<StagedLayer>, PullError> {
         let (id, store) = (self.digest.short(), &self.inner.store);
         let stored = std::fs::metadata(store.blob_path(&self.digest));
@@ -150,7 +150,7 @@ impl Job {
             missing: self.size,
         };
         let job = self.clone();
-        let taker = blocking(move || job.receive(arriving));
+        let consumer = blocking(move || job.receive(arriving));
         let meter = progress.meter(id, "Downloading", self.size);
         let mut received = 0;
         meter(received);
@@ -158,10 +158,10 @@ impl Job {
             received += piece.len() as u64;
             meter(received);
             let sender = sender.clone();
-            async move { sender.send(piece).await.map_err(|_| Ended::Taker) }
+            async move { sender.send(piece).await.map_err(|_| Ended::Consumer) }
         };
         let line = stop.run_until_cancelled(source.registry.blob(&self.digest, self.size, take));
-        let (ended, staged) = tokio::join!(line, taker);
+        let (ended, staged) = tokio::join!(line, consumer);
         if let Some(Err(Ended::Registry(error))) = ended {
             return Err(explain(source.reference, LAYER)(error));
         }
@@ -177,11 +177,11 @@ impl Job {
         if matches!(staged, Err(PullError::Store(_))) {
             return staged;
         }
-        // Also of a tar that is damaged: the digest tells whether the image is at fault or the registry.
+        // Drain even a damaged tar: the digest shows whether the image or the registry is at fault.
         let blob = match tee.drain() {
             Ok(blob) => blob.finish()?,
             Err(TeeError::Store(error)) => return Err(error.into()),
-            Err(TeeError::Source(_)) => return Err(given_up()),
+            Err(TeeError::Source(_)) => return Err(aborted()),
         };
         if blob.digest != self.digest {
             return Err(PullError::Verification {
@@ -194,11 +194,11 @@ impl Job {
     }
 }
 
-/// A download, for a thread that may block.
+/// A blocking reader over a download.
 struct Arriving {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,
-    /// Bytes that have not come yet.
+    /// The number of bytes not yet received.
     missing: u64,
 }
 
@@ -215,8 +215,8 @@ impl Read for Arriving {
     }
 }
 
-fn given_up() -> PullError {
-    PullError::Interrupted("the download was given up".to_owned())
+fn aborted() -> PullError {
+    PullError::Interrupted("the download was aborted".to_owned())
 }
 
 pub(super) fn failure(blob: &Digest, error: LayerError) -> PullError {

@@ -1,4 +1,4 @@
-//! An image in a registry of which only the configuration is fetched, and single layers when they are wanted.
+//! Fetches only the configuration of a remote image, and individual layers on demand.
 
 use std::io;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use super::{config_of, manifest, parse, resolve, sources};
 use crate::document::Descriptor;
 use crate::{Auth, Chain, Images, Progress, PullError};
 
-/// Pieces that the line may be ahead of the disk.
+/// How many chunks the network may be ahead of the disk.
 const PIECES_AHEAD: usize = 16;
 
-/// What [`Images::peek`] has found.
+/// The result of [`Images::peek`].
 pub struct Peeked {
-    /// The configuration, as it came.
+    /// The raw configuration.
     pub config: Vec<u8>,
     registry: Repository,
     layers: Vec<Descriptor>,
@@ -47,30 +47,30 @@ impl Images {
         sources::first(self.registries(), reference, auth, Arc::new(|_| {}), peek).await
     }
 
-    /// Fetches the layer at this place of the manifest, and puts it on `parent`. The caller checks its diff ID.
+    /// Fetches the layer at this index of the manifest and stacks it on `parent`. The caller checks its diff ID.
     pub async fn add_peeked(
         &self,
         parent: &Chain,
         peeked: &Peeked,
-        place: usize,
+        index: usize,
         progress: &Progress,
     ) -> io::Result<Chain> {
         let layer = peeked
             .layers
-            .get(place)
+            .get(index)
             .ok_or_else(|| io::Error::other("the manifest lacks a layer"))?;
         let (sender, mut pieces) = mpsc::channel::<io::Result<Bytes>>(PIECES_AHEAD);
         let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
         let mut bytes = SyncIoBridge::new(StreamReader::new(pieces));
         let (images, parent) = (self.clone(), parent.clone());
-        let taker = tokio::task::spawn_blocking(move || images.add_packed(&parent, &mut bytes));
+        let consumer = tokio::task::spawn_blocking(move || images.add_packed(&parent, &mut bytes));
         let meter = progress.meter(layer.digest.short(), "Downloading", layer.size);
         let mut received = 0;
         let take = move |piece: Bytes| {
             received += piece.len() as u64;
             meter(received);
             let sender = sender.clone();
-            // No error of the registry: the taker has ended, and knows why.
+            // Not a registry error: the consumer has exited and returns its own error.
             async move {
                 sender
                     .send(Ok(piece))
@@ -81,7 +81,7 @@ impl Images {
         if let Err(Some(error)) = peeked.registry.blob(&layer.digest, layer.size, take).await {
             return Err(io::Error::other(error));
         }
-        let chain = taker.await?.map_err(io::Error::other)?;
+        let chain = consumer.await?.map_err(io::Error::other)?;
         progress.status(layer.digest.short(), "Pull complete");
         Ok(chain)
     }

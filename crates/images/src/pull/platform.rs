@@ -1,4 +1,4 @@
-//! Choosing the manifest for a platform out of a list.
+//! Selects the manifest for a platform from a list.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use crate::error::PullError;
 use crate::record::ImageRecord;
 use crate::types::Platform;
 
-/// The platform that an image is wanted for, in Go's words.
+/// The requested platform of an image, using Go's names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Wanted {
     os: String,
@@ -16,7 +16,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// This host.
+    /// The host's platform.
     pub fn host() -> Self {
         let (architecture, variant) = normalize(std::env::consts::ARCH, "");
         Self {
@@ -26,7 +26,7 @@ impl Wanted {
         }
     }
 
-    /// What a client asks for; nothing and an empty text mean this host.
+    /// Parses a client's request. `None` and an empty string mean the host's platform.
     pub(crate) fn parse_optional(text: Option<&str>) -> Result<Option<Self>, PullError> {
         text.filter(|text| !text.is_empty())
             .map(Self::parse)
@@ -69,7 +69,7 @@ impl Wanted {
         &self.os
     }
 
-    /// As an image's configuration has it.
+    /// The platform as fields of an image's configuration.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = [
             ("os", self.os()),
@@ -84,7 +84,7 @@ impl Wanted {
         self.accepts(&image.os, &image.architecture, &image.variant)
     }
 
-    /// Refuses the image, which the user calls `name`, unless it [fits](Self::fits).
+    /// Rejects the image, which the user calls `name`, unless it [fits](Self::fits).
     pub fn require(&self, name: &str, image: &ImageRecord) -> Result<(), PullError> {
         if self.fits(image) {
             return Ok(());
@@ -98,7 +98,7 @@ impl Wanted {
         ))
     }
 
-    /// The best entry of a list. One that does not say what it is for is taken when nothing fits better, as in Docker.
+    /// Returns the best entry of a list. An entry without a platform is used if nothing fits better, as in Docker.
     pub(crate) fn choose<'a>(&self, list: &'a [Descriptor]) -> Option<&'a Descriptor> {
         let unknown = PlatformDocument::default();
         let rank = |descriptor: &Descriptor| {
@@ -111,18 +111,18 @@ impl Wanted {
         let ranked = list
             .iter()
             .filter_map(|descriptor| Some((rank(descriptor)?, descriptor)));
-        // Of equals the first in the list is taken.
+        // Ties go to the first entry in the list.
         ranked
             .min_by_key(|(rank, _)| *rank)
             .map(|(_, descriptor)| descriptor)
     }
 
-    /// Whether an image of this platform can run on the wanted one.
+    /// Whether an image for the given platform can run on the requested one.
     pub(crate) fn accepts(&self, os: &str, architecture: &str, variant: &str) -> bool {
         self.rank(os, architecture, variant).is_some()
     }
 
-    /// How well a platform fits; 0 is best. None if it does not.
+    /// Ranks how well a platform fits: 0 is best, and `None` means that it does not fit.
     fn rank(&self, os: &str, architecture: &str, variant: &str) -> Option<usize> {
         let offered = normalize(architecture, variant);
         if os != self.os {
@@ -133,7 +133,7 @@ impl Wanted {
             .position(|known| (known.0, known.1.as_str()) == (offered.0.as_str(), &offered.1))
     }
 
-    /// What such a machine runs, the best first: older variants of itself, and its 32-bit sibling.
+    /// The platforms that such a machine can run, best first, including older variants and its 32-bit counterpart.
     fn runs(&self) -> Vec<(&str, String)> {
         let numbered = |architecture: &'static str, variants: std::ops::RangeInclusive<u32>| {
             variants.rev().map(move |number| {
@@ -145,7 +145,7 @@ impl Wanted {
             .variant
             .strip_prefix('v')
             .and_then(|number| number.parse::<u32>().ok())
-            // Nobody has so many, and a list of them is made.
+            // No real variant is this high, and the number determines the length of a list.
             .filter(|number| (1..100).contains(number));
         let mut runs = vec![(self.architecture.as_str(), self.variant.clone())];
         match (self.architecture.as_str(), number) {
@@ -186,7 +186,7 @@ impl Platform {
     }
 }
 
-/// Other names of architectures, as uname and images have them. arm64 is v8 whether it says so or not, arm is v7.
+/// Normalizes the architecture names that uname and images use. arm64 defaults to v8, and arm to v7.
 fn normalize(architecture: &str, variant: &str) -> (String, String) {
     let (architecture, variant) = match (architecture, variant) {
         ("x86_64" | "x86-64" | "amd64", "v1") => ("amd64", ""),
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
     use crate::digest::Digest;
 
-    /// Which of the platforms is chosen.
+    /// Checks which of the platforms is chosen.
     fn check(wanted: &str, offered: &[&str], want: Option<&str>) {
         let list: Vec<Descriptor> = offered
             .iter()
@@ -269,7 +269,7 @@ mod tests {
             Some("linux/amd64/v2"),
         );
         check("linux/amd64", &["linux/amd64/v2"], None);
-        // What Docker takes, too.
+        // Docker accepts these too.
         check(
             "linux/amd64",
             &["linux/arm64", "linux/386"],

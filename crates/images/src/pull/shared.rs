@@ -1,7 +1,7 @@
-//! Several who ask for the same pull share one.
+//! Lets concurrent equal requests share one pull.
 //!
-//! The pull runs in a task of its own, so that it goes on when the first who asked has gone, and ends when the last has.
-//! Who comes later first hears the last state of each layer.
+//! The pull runs in its own task, so it continues when the first caller is dropped and stops when the last one is.
+//! A caller that joins later first receives the latest status of each layer.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -17,12 +17,12 @@ use crate::types::Pulled;
 
 type Outcome = Result<Pulled, PullError>;
 
-/// The pulls under way.
+/// The pulls in progress.
 #[derive(Clone, Default)]
 pub(super) struct Flights(Arc<Mutex<HashMap<Request, Flight>>>);
 
 struct Flight {
-    /// Tells this one from a later one of the same request.
+    /// Distinguishes this pull from a later one for the same request.
     number: u64,
     outcome: watch::Receiver<Option<Outcome>>,
     audience: Audience,
@@ -31,7 +31,7 @@ struct Flight {
 }
 
 impl Flights {
-    /// Waits for the pull of `request`, which `start` begins if there is none.
+    /// Waits for the pull of `request`, and calls `start` if none is running.
     pub(super) async fn join<F>(
         &self,
         request: Request,
@@ -41,7 +41,7 @@ impl Flights {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        let (mut outcome, _seat) = self.board(request, progress, start);
+        let (mut outcome, _waiter) = self.register(request, progress, start);
         let interrupted = || PullError::Interrupted("it ended without a result".to_owned());
         let done = outcome
             .wait_for(Option::is_some)
@@ -50,12 +50,12 @@ impl Flights {
         done.clone().ok_or_else(interrupted)?
     }
 
-    fn board<F>(
+    fn register<F>(
         &self,
         request: Request,
         progress: Progress,
         start: impl FnOnce(Progress) -> F,
-    ) -> (watch::Receiver<Option<Outcome>>, Seat)
+    ) -> (watch::Receiver<Option<Outcome>>, Waiter)
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
@@ -78,12 +78,12 @@ impl Flights {
         });
         flight.waiting += 1;
         flight.audience.add(progress);
-        let seat = Seat {
+        let waiter = Waiter {
             flights: self.clone(),
             request,
             number: flight.number,
         };
-        (flight.outcome.clone(), seat)
+        (flight.outcome.clone(), waiter)
     }
 
     fn flights(&self) -> MutexGuard<'_, HashMap<Request, Flight>> {
@@ -97,15 +97,15 @@ fn next_number() -> u64 {
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// One who waits. The last one to go ends the pull; when it has landed, the first one to go takes it off the list, so that
-/// who comes then starts anew.
-struct Seat {
+/// A waiting caller. Dropping the last one aborts the pull. Once the pull has finished, the first drop removes it from
+/// the list, so that later callers start a new pull.
+struct Waiter {
     flights: Flights,
     request: Request,
     number: u64,
 }
 
-impl Drop for Seat {
+impl Drop for Waiter {
     fn drop(&mut self) {
         let mut flights = self.flights.flights();
         let Some(flight) = flights
@@ -115,56 +115,56 @@ impl Drop for Seat {
             return;
         };
         flight.waiting -= 1;
-        let landed = flight.outcome.borrow().is_some();
-        if landed || flight.waiting == 0 {
+        let finished = flight.outcome.borrow().is_some();
+        if finished || flight.waiting == 0 {
             flight.task.abort();
             flights.remove(&self.request);
         }
     }
 }
 
-/// Those who hear a pull's progress.
+/// The listeners for a pull's progress.
 #[derive(Clone, Default)]
-struct Audience(Arc<Mutex<Heard>>);
+struct Audience(Arc<Mutex<AudienceState>>);
 
 #[derive(Default)]
-struct Heard {
+struct AudienceState {
     listeners: Vec<Progress>,
-    /// The last message about each thing, in the order in which the things came up.
+    /// The latest message for each item, in order of first appearance.
     last: Vec<ProgressMessage>,
 }
 
 impl Audience {
     fn progress(&self) -> Progress {
         let audience = self.clone();
-        Progress::new(move |message| audience.tell(message))
+        Progress::new(move |message| audience.broadcast(message))
     }
 
-    fn tell(&self, message: ProgressMessage) {
-        let mut heard = self.heard();
-        match heard
+    fn broadcast(&self, message: ProgressMessage) {
+        let mut state = self.state();
+        match state
             .last
             .iter_mut()
             .find(|last| last.id.is_some() && last.id == message.id)
         {
             Some(last) => *last = message.clone(),
-            None => heard.last.push(message.clone()),
+            None => state.last.push(message.clone()),
         }
-        for listener in &heard.listeners {
+        for listener in &state.listeners {
             listener.send(message.clone());
         }
     }
 
     fn add(&self, listener: Progress) {
-        let mut heard = self.heard();
-        heard
+        let mut state = self.state();
+        state
             .last
             .iter()
             .for_each(|message| listener.send(message.clone()));
-        heard.listeners.push(listener);
+        state.listeners.push(listener);
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+    fn state(&self) -> MutexGuard<'_, AudienceState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Where a name is looked for: at each mirror, then at its own registry.
+//! The sources of a pull: each mirror, then the image's own registry.
 
 use registry::{OnWait, Registries, Repository};
 
@@ -8,7 +8,7 @@ use crate::error::PullError;
 use crate::reference::Reference;
 use crate::types::Auth;
 
-/// Does `work` with one source after another until it succeeds.
+/// Tries `work` on each source until it succeeds.
 pub(super) async fn first<T, F: Future<Output = Result<T, PullError>>>(
     registries: &Registries,
     reference: &Reference,
@@ -29,8 +29,8 @@ pub(super) async fn first<T, F: Future<Output = Result<T, PullError>>>(
             },
             Err(error) => explain(error),
         };
-        tracing::warn!(%mirror, %reference, %error, "a mirror failed; the next source is asked");
-        failures.push(format!("; the mirror {mirror} was asked first: {error}"));
+        tracing::warn!(%mirror, %reference, %error, "a mirror failed; trying the next source");
+        failures.push(format!("; the mirror {mirror} was tried first: {error}"));
     }
     match registries
         .repository(reference, auth, on_wait)
@@ -38,7 +38,7 @@ pub(super) async fn first<T, F: Future<Output = Result<T, PullError>>>(
         .map_err(explain)
     {
         Ok(repository) => work(repository).await,
-        // On a host that reaches only its mirrors, theirs are the reasons that matter.
+        // On a host that can reach only its mirrors, their errors are the relevant ones.
         Err(PullError::Registry(why)) => Err(PullError::Registry(why + &failures.concat())),
         Err(error) => Err(error),
     }

@@ -10,8 +10,8 @@ use super::explain::explain;
 use super::platform::Wanted;
 
 impl Images {
-    /// Fetches each tag of a repository, one after another. Those that have no image for the platform are passed over, and
-    /// are told of in `progress`.
+    /// Pulls each tag of a repository in sequence. Tags without an image for the platform are skipped and reported in
+    /// `progress`.
     pub async fn pull_all_tags(
         &self,
         repository: &str,

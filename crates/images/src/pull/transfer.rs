@@ -1,4 +1,4 @@
-//! Fetching and unpacking the layers of one pull.
+//! Fetches and unpacks the layers of one pull.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,21 +16,21 @@ use crate::error::PullError;
 use crate::holds::{Held, Hold};
 use crate::layers::{self, LayerPlan, StagedLayer};
 
-/// Layers that are unpacked, and whatever else the image needs is held.
+/// The unpacked layers, with holds on everything else that the image needs.
 pub(super) struct Fetched {
     staged: Vec<StagedLayer>,
     holds: Vec<Hold>,
 }
 
 impl Fetched {
-    /// Puts everything in its place, on disk. The holds are to be kept until the image is recorded. Blocks.
+    /// Syncs everything and moves it into place. Keep the returned holds until the image is recorded. Blocks.
     pub(super) fn publish(
         mut self,
         inner: &Inner,
         documents: &[Vec<u8>],
     ) -> Result<Vec<Hold>, PullError> {
-        let misfit = |misfit: layers::Misfit| failure(&misfit.blob, misfit.source);
-        layers::complete(&inner.store, &self.staged).map_err(misfit)?;
+        let invalid = |invalid: layers::CompletionError| failure(&invalid.blob, invalid.source);
+        layers::complete(&inner.store, &self.staged).map_err(invalid)?;
         let mut is_new = !self.staged.is_empty();
         for document in documents {
             self.holds
@@ -38,7 +38,7 @@ impl Fetched {
             is_new |= !inner.store.has_blob(&Digest::of(document));
             inner.store.write_document(document)?;
         }
-        // Most pulls find all as it was, and need not wait for what containers have written.
+        // Most pulls change nothing, and should not wait for a sync of what containers have written.
         if is_new {
             inner.store.sync()?;
         }
@@ -66,7 +66,7 @@ pub(super) async fn layers(
         let id = descriptor.digest.short();
         match inner.store.whole_layer(&plan.chain_id) {
             Ok(layer) => {
-                // It may have been unpacked from another blob, of another compression.
+                // It may have been unpacked from another blob with a different compression.
                 holds.push(inner.holds.take([Held::Blob(layer.blob)]));
                 progress.status(id, "Already exists");
             }
@@ -82,7 +82,7 @@ pub(super) async fn layers(
         }
     }
     let blobs = missing.iter().map(|job| job.digest.clone()).collect();
-    let (staged, error) = side_by_side(missing, source).await;
+    let (staged, error) = run_concurrently(missing, source).await;
     let fetched = Fetched { staged, holds };
     let Some(error) = error else {
         return Ok(fetched);
@@ -90,7 +90,7 @@ pub(super) async fn layers(
     let (inner, disk_failed) = (inner.clone(), matches!(error, PullError::Store(_)));
     blocking(move || {
         drop(fetched);
-        // Whole blobs stay for the next attempt, but not on a disk that they may have filled.
+        // Keep complete blobs for the next attempt, unless they may have filled the disk.
         if disk_failed && let Err(error) = inner.discard(blobs) {
             tracing::warn!(%error, "the blobs of a failed pull stay until the next prune");
         }
@@ -99,11 +99,14 @@ pub(super) async fn layers(
     Err(error)
 }
 
-/// The layers in the order of their jobs, and the first error. All jobs have ended when this returns.
-async fn side_by_side(jobs: Vec<Job>, source: Source<'_>) -> (Vec<StagedLayer>, Option<PullError>) {
+/// Returns the layers in job order, and the first error. All jobs have finished when this returns.
+async fn run_concurrently(
+    jobs: Vec<Job>,
+    source: Source<'_>,
+) -> (Vec<StagedLayer>, Option<PullError>) {
     let stop = &CancellationToken::new();
     let mut jobs: Vec<_> = jobs.into_iter().enumerate().collect();
-    // The largest layer decides when the pull ends.
+    // The largest layer determines when the pull finishes.
     jobs.sort_by_key(|(_, job)| Reverse(job.size));
     let mut running = FuturesUnordered::new();
     for (at, job) in jobs {

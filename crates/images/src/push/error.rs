@@ -10,22 +10,22 @@ use crate::reference::Reference;
 /// [`crate::Images::push`] or [`crate::Images::push_list`] failed.
 #[derive(Debug, Clone, Error)]
 pub enum PushError {
-    /// It cannot be done as it was asked for.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// This host has no such image.
     #[error("{0}")]
     NotFound(String),
-    /// The registry wants other credentials.
+    /// The registry requires different credentials.
     #[error("{0}")]
     Denied(String),
-    /// The registry cannot be reached, or does not take it.
+    /// The registry is unreachable, or rejects the push.
     #[error(transparent)]
     Registry(RegistryError),
-    /// What is to be pushed cannot be had, or not for this platform.
+    /// The source image is unavailable, or is not for this platform.
     #[error(transparent)]
     Source(#[from] PullError),
-    /// This host failed.
+    /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

@@ -1,4 +1,4 @@
-//! Compressing a layer for a registry. Only digest and size of the result are kept: they are enough to find it there again.
+//! Compresses a layer for a registry. Only the result's digest and size are kept, which suffice to find it there again.
 
 use std::io::{self, Read};
 
@@ -14,12 +14,12 @@ use crate::progress::{Counted, INTERVAL, Progress};
 use crate::store::{ReceivedBlob, Store};
 use crate::tee::{Tee, TeeError};
 
-/// The file in a layer's directory that says what it was compressed to.
+/// The file in a layer's directory that records its compressed digest and size.
 const NOTE: &str = "packed.json";
-/// Of gzip: higher levels take much more time for little.
+/// The gzip level. Higher levels take much more time for little gain.
 const LEVEL: u32 = 3;
 
-/// A blob as a manifest names it.
+/// A blob as referenced by a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Blob {
     pub(super) digest: Digest,
@@ -34,7 +34,7 @@ impl Blob {
         }
     }
 
-    /// The one that the layer was unpacked from.
+    /// The blob that the layer was unpacked from.
     pub(super) fn stored(layer: &Layer) -> Self {
         Self {
             digest: layer.blob.clone(),
@@ -42,14 +42,14 @@ impl Blob {
         }
     }
 
-    /// What an earlier push has made of the layer.
+    /// The blob that an earlier push compressed the layer to.
     pub(super) fn noted(store: &Store, layer: &Layer) -> Option<Self> {
         let note = std::fs::read(store.layer_dir(&layer.chain_id).join(NOTE)).ok()?;
         serde_json::from_slice(&note).ok()
     }
 }
 
-/// The layer's tar in gzip, as a temporary file. Blocks.
+/// Compresses the layer's tar with gzip into a temporary file. Blocks.
 pub(super) fn pack(
     store: &Store,
     layer: &Layer,
@@ -69,14 +69,14 @@ pub(super) fn pack(
         Err(TeeError::Source(error)) => return Err(unreadable(error)),
         Err(TeeError::Store(error)) => return Err(error),
     };
-    // The registry could not tell: it would take an image that nobody can pull.
+    // The registry cannot detect this, and would accept an image that cannot be pulled.
     if tar.1.finish() != layer.diff_id {
         return Err(unreadable(io::Error::other(
-            "it is damaged: remove the image, and load or make it again",
+            "it is damaged: remove the image, and load or build it again",
         )));
     }
     let note = serde_json::to_vec(&Blob::of(&packed)).expect("a digest and a size are plain data");
-    // Without it, or with half of it, the next push compresses again.
+    // If the note is missing or partial, the next push compresses again.
     let _ = std::fs::write(store.layer_dir(&layer.chain_id).join(NOTE), note);
     Ok(packed)
 }

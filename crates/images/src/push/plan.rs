@@ -22,7 +22,7 @@ use crate::record::ImageId;
 use crate::reference::Reference;
 use crate::store::Store;
 
-/// Repositories that a layer is tried to be mounted from, as in Docker: each costs a request.
+/// The maximum number of repositories to try mounting a layer from, as in Docker. Each costs a request.
 const MAX_SOURCES: usize = 3;
 
 /// How a layer's blob is stored.
@@ -30,7 +30,7 @@ const MAX_SOURCES: usize = 3;
 pub(super) enum Form {
     Gzip,
     Zstd,
-    /// Plain, or in a compression that registries' clients do not know.
+    /// Uncompressed, or in a compression that registry clients do not support.
     ToPack,
 }
 
@@ -38,7 +38,7 @@ pub(super) enum Form {
 pub(super) struct Part {
     pub(super) layer: Layer,
     pub(super) form: Form,
-    /// Its blob in registries, where that is known without compressing it.
+    /// Its blob in registries, if that is known without compressing it.
     pub(super) known: Option<Blob>,
     /// Other repositories of the registry that it was pulled from or pushed to.
     pub(super) sources: BTreeSet<String>,
@@ -60,7 +60,7 @@ impl Part {
         })
     }
 
-    /// Its name in progress, as in Docker.
+    /// Its name in progress output, as in Docker.
     pub(super) fn id(&self) -> &str {
         self.layer.diff_id.short()
     }
@@ -106,8 +106,8 @@ impl Original {
     }
 }
 
-/// An image to be pushed. It stays on disk as long as this lives.
-pub(super) struct Plan {
+/// An image to be pushed. The plan holds it on disk until dropped.
+pub(super) struct PushPlan {
     pub(super) config: Blob,
     /// Lowest first.
     pub(super) parts: Vec<Part>,
@@ -115,7 +115,7 @@ pub(super) struct Plan {
     _hold: Hold,
 }
 
-impl Plan {
+impl PushPlan {
     /// Blocks.
     pub(super) fn of(inner: &Inner, id: ImageId, target: &Reference) -> Result<Self, PushError> {
         let hold = inner.holds.take(inner.needs_of(&id));
@@ -171,8 +171,9 @@ impl Plan {
         })
     }
 
-    /// Media type and bytes of the manifest; `sent` has the registry's blob for each stored one. An image keeps its digest
-    /// where it can. A new manifest is Docker's, which all registries take, unless a layer needs OCI's.
+    /// Returns the manifest's media type and bytes. `sent` maps each stored blob to the registry's. An image keeps its
+    /// digest where possible. A new manifest is in Docker's format, which all registries accept, unless a layer needs
+    /// OCI's.
     pub(super) fn manifest(&self, sent: &BTreeMap<Digest, Blob>) -> (String, Vec<u8>) {
         let blobs = || self.parts.iter().map(|part| &sent[&part.layer.blob]);
         if let Some(original) = self
@@ -207,7 +208,7 @@ impl Plan {
     }
 }
 
-/// By three spaces: older `docker manifest push` writes a manifest anew in this way, and needs the same digest.
+/// Indents by three spaces: older `docker manifest push` reserializes a manifest this way, and needs the same digest.
 fn indented(manifest: &Value) -> Vec<u8> {
     let mut writer = Serializer::with_formatter(Vec::new(), PrettyFormatter::with_indent(b"   "));
     manifest

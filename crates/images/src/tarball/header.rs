@@ -4,12 +4,12 @@ use std::io;
 
 use super::{BLOCK, corrupt};
 
-/// What a member is.
+/// The type of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A plain file.
+    /// A regular file.
     File,
-    /// A further name of another member.
+    /// A hard link to another member.
     HardLink,
     /// A symbolic link.
     Symlink,
@@ -23,7 +23,7 @@ pub enum EntryKind {
     Fifo,
 }
 
-/// A header block with a right checksum.
+/// A header block with a valid checksum.
 pub(super) struct Header {
     block: [u8; BLOCK],
 }
@@ -31,7 +31,7 @@ pub(super) struct Header {
 impl Header {
     pub(super) fn parse(block: [u8; BLOCK]) -> io::Result<Self> {
         let header = Self { block };
-        // The sum is taken with the checksum's own field full of spaces. Some old programs took the bytes as signed.
+        // The checksum field itself counts as spaces. Some old programs summed the bytes as signed.
         let bytes = block.iter().enumerate().map(|(at, byte)| {
             if (148..156).contains(&at) {
                 b' '
@@ -63,7 +63,7 @@ impl Header {
     /// The kind of the member, whose final name is `name`.
     pub(super) fn kind(&self, name: &[u8]) -> io::Result<EntryKind> {
         Ok(match self.type_flag() {
-            // Before ustar a slash at the end was all that marked a directory.
+            // Before ustar, only a trailing slash marked a directory.
             b'\0' | b'0' if name.ends_with(b"/") => EntryKind::Directory,
             b'\0' | b'0' | b'7' | b'S' => EntryKind::File,
             b'1' => EntryKind::HardLink,
@@ -72,7 +72,7 @@ impl Header {
             b'4' => EntryKind::BlockDevice,
             b'5' => EntryKind::Directory,
             b'6' => EntryKind::Fifo,
-            b'M' => return Err(corrupt("it is a part of a tar of several volumes")),
+            b'M' => return Err(corrupt("it is part of a multi-volume tar")),
             _ => return Err(corrupt("a member has an unknown type")),
         })
     }
@@ -125,7 +125,8 @@ impl Header {
         ))
     }
 
-    /// The first sparse map of an old GNU header: 4 pairs of offset and length, whether more follow, and the file's size.
+    /// The first sparse map of an old GNU header: 4 pairs of offset and length, whether more follow, and the file's
+    /// size.
     pub(super) fn gnu_sparse(&self) -> io::Result<(&[u8], bool, u64)> {
         Ok((
             &self.block[386..482],

@@ -42,7 +42,7 @@ impl Records {
         self.0.extend(other.0);
     }
 
-    /// The last value of `key`. An empty value takes an earlier one back (POSIX), so it counts as none.
+    /// The last value of `key`. An empty value cancels an earlier one (POSIX), so it counts as absent.
     pub(super) fn get(&self, key: &[u8]) -> Option<&[u8]> {
         let (_, value) = self.0.iter().rev().find(|(k, _)| k == key)?;
         (!value.is_empty()).then_some(value.as_slice())

@@ -6,12 +6,12 @@ use super::header::{self, Header};
 use super::pax::{self, Records};
 use super::{BLOCK, Chunk, Entry, EntryKind, TarReader, corrupt};
 
-/// A pair of offset and length in an old GNU map, in bytes.
+/// The size in bytes of an offset and length pair in an old GNU map.
 const GNU_PAIR: usize = 24;
-/// The most runs of data of one file. A map of this many is 24 MiB of header; real ones have dozens.
+/// The maximum number of data runs in a file. A map of this many is 24 MiB of header; real ones have dozens.
 const MAX_CHUNKS: usize = 1 << 20;
 
-/// Gives `entry` its name, size and map if the file is sparse; `reader` is at the beginning of its data.
+/// Sets the name, size and map of `entry` if the file is sparse. `reader` is at the start of its data.
 pub(super) fn apply<R: Read>(
     reader: &mut TarReader<R>,
     header: &Header,
@@ -58,7 +58,7 @@ fn old_gnu<R: Read>(
     let (map, mut more, real_size) = header.gnu_sparse()?;
     let mut chunks = Vec::new();
     gnu_pairs(map, &mut chunks)?;
-    // Further maps are blocks between the header and the data that its size does not count.
+    // Further maps are blocks between the header and the data, which the header's size does not include.
     while more {
         let mut block = [0; BLOCK];
         if !reader.read_block(&mut block)? {
@@ -139,7 +139,7 @@ fn real_name_and_size(records: &Records, entry: &mut Entry) -> io::Result<()> {
     let size = records
         .number("GNU.sparse.realsize")?
         .or(records.number("GNU.sparse.size")?);
-    entry.size = size.ok_or_else(|| corrupt("a sparse member does not tell its size"))?;
+    entry.size = size.ok_or_else(|| corrupt("a sparse member does not specify its size"))?;
     Ok(())
 }
 
@@ -153,7 +153,7 @@ fn push(chunks: &mut Vec<Chunk>, offset: u64, length: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Decimal numbers, one a line, in whole blocks.
+/// Reads decimal numbers, one per line, from whole blocks.
 struct MapLines<'a, R> {
     reader: &'a mut TarReader<R>,
     block: [u8; BLOCK],
@@ -181,5 +181,5 @@ impl<R: Read> MapLines<'_, R> {
 }
 
 fn bad_map() -> io::Error {
-    corrupt("the map of a sparse member does not fit its data")
+    corrupt("the map of a sparse member does not match its data")
 }

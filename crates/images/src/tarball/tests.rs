@@ -1,4 +1,4 @@
-//! Tars of GNU tar (the `tar` command), of the `tar` crate, and made by hand.
+//! Tests with tars from GNU tar (the `tar` command), from the `tar` crate, and built by hand.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -18,7 +18,7 @@ fn read_all(tar: &[u8]) -> io::Result<Vec<(Entry, Vec<u8>)>> {
     Ok(members)
 }
 
-/// What the `tar` command makes of `names` in `directory`.
+/// Archives `names` in `directory` with the `tar` command.
 fn gnu_tar(directory: &Path, options: &[&str], names: &[&str]) -> Vec<u8> {
     let output = Command::new("tar")
         .arg("-C")
@@ -52,7 +52,7 @@ fn long_names_of_all_formats() {
         assert_eq!(members[1].0.kind, EntryKind::Symlink, "{format}");
         assert_eq!(members[1].0.link, deep.as_bytes(), "{format}");
     }
-    // The prefix field of ustar has place for a directory of up to 155 bytes.
+    // The ustar prefix field has room for a directory of up to 155 bytes.
     let short = format!("{}/short", "d".repeat(120));
     std::fs::write(directory.path().join(&short), b"x").unwrap();
     let tar = gnu_tar(directory.path(), &["--format=ustar"], &[&short]);
@@ -174,7 +174,7 @@ fn damaged_tars_are_refused() {
         "the end may be the end of the stream"
     );
     for length in 1..tar.len() {
-        // Cut between two members, or in what fills the last block, it is whole as far as a tar can tell.
+        // A tar that is cut between two members, or in the last block's padding, looks complete.
         let whole = matches!(length, 1512..=1536 | 2058..);
         assert_eq!(read_all(&tar[..length]).is_ok(), whole, "{length}");
     }
@@ -201,7 +201,7 @@ fn damaged_tars_are_refused() {
 }
 
 #[test]
-fn global_headers_hold_until_they_are_taken_back() {
+fn global_headers_apply_until_they_are_cancelled() {
     let mut tar = Vec::new();
     member(&mut tar, "g", b'g', b"9 uid=12\n");
     member(&mut tar, "a", b'0', b"");

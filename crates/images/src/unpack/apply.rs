@@ -1,4 +1,4 @@
-//! Making one entry with its attributes.
+//! Creates one entry with its attributes.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -7,19 +7,19 @@ use rustix::fd::OwnedFd;
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid, XattrFlags, makedev};
 use rustix::io::Errno;
 
-use super::{OpenLink, Unpacker, times};
+use super::{Unpacker, UnresolvedLink, times};
 use crate::error::{LayerError, StoreError};
 use crate::store::CHUNK;
 use crate::tarball::{Chunk, Entry, EntryKind};
 use rooted::proc_path;
 
-/// Attributes that tell overlayfs what to do with a layer. A tar may not set them: whiteouts are its way to say the same.
+/// Attributes that control how overlayfs treats a layer. A tar may not set them, and must use whiteouts instead.
 const OVERLAY_XATTRS: &[u8] = b"trusted.overlay.";
 
 /// Mode of directories that have no entry of their own and are in no layer below.
 const IMPLIED_DIRECTORY_MODE: u32 = 0o755;
 
-/// Makes errors about one entry.
+/// Creates errors about one entry.
 pub(super) struct Failure<'a>(&'a Entry);
 
 impl<'a> Failure<'a> {
@@ -41,17 +41,17 @@ impl<'a> Failure<'a> {
         }
     }
 
-    /// What the kernel says is the entry's fault or the host's.
+    /// Attributes a kernel error to either the entry or the host.
     pub(super) fn errno(&self, error: Errno) -> LayerError {
         match error {
-            Errno::LOOP => self.entry("there are too many symbolic links on its way"),
-            Errno::NOTDIR => self.entry("something on its way is not a directory"),
+            Errno::LOOP => self.entry("there are too many symbolic links in its path"),
+            Errno::NOTDIR => self.entry("a component of its path is not a directory"),
             Errno::NAMETOOLONG => self.entry("its name is too long"),
             Errno::INVAL | Errno::ILSEQ => {
-                self.entry("its name or an attribute is not possible on this file system")
+                self.entry("its name or an attribute is not valid on this file system")
             }
             error => StoreError::new(
-                format!("make the entry {:?}", self.0.display_name()),
+                format!("create the entry {:?}", self.0.display_name()),
                 error.into(),
             )
             .into(),
@@ -67,14 +67,14 @@ impl<'a> Failure<'a> {
     }
 }
 
-/// Makes a directory that has no entry of its own; the umask has no say in its mode.
+/// Creates a directory that has no entry of its own. The umask does not affect its mode.
 pub(super) fn make_implied(parent: &OwnedFd, name: &[u8]) -> rustix::io::Result<()> {
     let mode = Mode::from_raw_mode(IMPLIED_DIRECTORY_MODE);
     rustix::fs::mkdirat(parent, name, mode)?;
     rustix::fs::chmodat(parent, name, mode, AtFlags::empty())
 }
 
-/// Makes the entry `name` in `parent`; its place is empty, or a directory if it is one.
+/// Creates the entry `name` in `parent`. The path must be free, except that a directory may already exist.
 pub(super) fn create(
     unpacker: &mut Unpacker,
     parent: &OwnedFd,
@@ -140,7 +140,7 @@ fn create_file(
     Ok(())
 }
 
-/// Copies exactly `length` bytes. A failure to read is the tar's, a failure to write the host's.
+/// Copies exactly `length` bytes. Read errors are attributed to the tar, and write errors to the host.
 fn copy(
     data: &mut impl Read,
     file: &mut File,
@@ -169,25 +169,25 @@ fn copy(
 fn create_hard_link(
     unpacker: &mut Unpacker,
     parent: &OwnedFd,
-    place: &[u8],
+    destination: &[u8],
     name: &[u8],
     entry: &Entry,
     fail: &Failure<'_>,
 ) -> Result<(), LayerError> {
     let target = rooted::clean(&entry.link)
         .ok_or_else(|| fail.escapes("it is a hard link to a file outside"))?;
-    if target == place {
+    if target == destination {
         return Err(fail.entry("it is a hard link to itself"));
     }
     if target.is_empty() {
         return Err(fail.entry("it is a hard link to the root"));
     }
     match link(&unpacker.root, &target, parent, name) {
-        // It may be a later entry, or in a layer below.
+        // The target may be a later entry, or in a lower layer.
         Err(Errno::NOENT) => {
-            unpacker.open.links.push(OpenLink {
+            unpacker.open.links.push(UnresolvedLink {
                 entry: entry.display_name(),
-                place: place.to_vec(),
+                destination: destination.to_vec(),
                 target,
             });
             Ok(())
@@ -197,7 +197,7 @@ fn create_hard_link(
     }
 }
 
-/// Gives the file `target` of this layer a further name.
+/// Creates a hard link to the file `target` of this layer.
 fn link(root: &OwnedFd, target: &[u8], parent: &OwnedFd, name: &[u8]) -> rustix::io::Result<()> {
     let (directory, target) = rooted::split(target).ok_or(Errno::PERM)?;
     let directory = rooted::enter(root, directory, |_, _, _| Err(Errno::NOENT))?;
@@ -205,10 +205,10 @@ fn link(root: &OwnedFd, target: &[u8], parent: &OwnedFd, name: &[u8]) -> rustix:
     rustix::fs::linkat(&directory.fd, target, parent, name, AtFlags::empty())
 }
 
-/// Makes the hard links whose targets came after them. What is missing still must be in a layer below.
+/// Creates the hard links whose targets came after them. Targets that are still missing must be in a lower layer.
 pub(super) fn link_to_later_entries(unpacker: &mut Unpacker) -> Result<(), LayerError> {
     for open in std::mem::take(&mut unpacker.open.links) {
-        let Some((parent, name)) = rooted::split(&open.place) else {
+        let Some((parent, name)) = rooted::split(&open.destination) else {
             continue;
         };
         let linked = rooted::open_real(&unpacker.root, parent, rooted::DIRECTORY)
@@ -216,10 +216,10 @@ pub(super) fn link_to_later_entries(unpacker: &mut Unpacker) -> Result<(), Layer
         match linked {
             Ok(()) => {}
             Err(Errno::NOENT) => unpacker.open.links.push(open),
-            // A later entry is in its place, or in that of its directory.
+            // A later entry has replaced the link or its directory.
             Err(Errno::EXIST | Errno::NOTDIR | Errno::LOOP) => {}
             Err(error) => {
-                let doing = format!("make the entry {:?}", open.entry);
+                let doing = format!("create the entry {:?}", open.entry);
                 return Err(StoreError::new(doing, error.into()).into());
             }
         }
@@ -231,7 +231,7 @@ fn shown(path: &[u8]) -> String {
     String::from_utf8_lossy(path).into_owned()
 }
 
-/// Owner, mode, extended attributes and time. A hard link has those of its target already.
+/// Sets owner, mode, extended attributes and time. A hard link already has those of its target.
 pub(super) fn set_attributes(
     unpacker: &mut Unpacker,
     parent: &OwnedFd,
@@ -247,7 +247,7 @@ pub(super) fn set_attributes(
         u32::try_from(id)
             .ok()
             .filter(|id| *id != u32::MAX)
-            .ok_or_else(|| fail.entry("its owner's number is not possible"))
+            .ok_or_else(|| fail.entry("its user or group ID is invalid"))
     };
     let (uid, gid) = (Uid::from_raw(id(entry.uid)?), Gid::from_raw(id(entry.gid)?));
     // The order matters: a change of owner clears setuid and capabilities.
@@ -290,15 +290,15 @@ fn set_xattrs(
             value,
             XattrFlags::empty(),
         ) {
-            // As in Docker: an image with, say, SELinux labels is of use on a file system without them.
+            // As in Docker: an image with SELinux labels, for example, is usable on a file system without them.
             Err(Errno::OPNOTSUPP) => {
                 tracing::debug!(
                     entry = entry.display_name(),
                     xattr = shown(key),
-                    "the file system has no such attribute"
+                    "the file system does not support this attribute"
                 );
             }
-            // Links and devices cannot have these, whatever the tar says; containerd leaves them out, too.
+            // Links and devices cannot have these, even if the tar has them. containerd skips them too.
             Err(Errno::PERM)
                 if key.starts_with(b"user.")
                     && !matches!(entry.kind, EntryKind::File | EntryKind::Directory) => {}

@@ -1,4 +1,4 @@
-//! Whiteouts: how a layer says that something of the layers below is gone.
+//! Whiteouts: how a layer marks files of lower layers as deleted.
 
 use std::path::Path;
 
@@ -11,17 +11,17 @@ use crate::error::LayerError;
 use crate::tarball::Entry;
 use rooted::Directory;
 
-/// The beginning of a whiteout's name.
+/// The prefix of a whiteout's name.
 pub(super) const PREFIX: &[u8] = b".wh.";
-/// What follows it in the name of the one that hides all of its directory.
+/// What follows the prefix in an opaque whiteout, which hides the whole directory's lower contents.
 const OPAQUE: &[u8] = b".wh..opq";
-/// What follows it in other names that aufs had for itself.
+/// What follows the prefix in the names of other aufs metadata files.
 const META: &[u8] = b".wh.";
 
-/// How overlayfs knows an opaque directory.
+/// The attribute that marks a directory as opaque for overlayfs.
 const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 
-/// What was at the place of an entry.
+/// What an entry replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replaced {
     Nothing,
@@ -30,7 +30,7 @@ pub(super) enum Replaced {
 }
 
 impl Unpacker {
-    /// The entry `.wh.<hidden>` in `parent`.
+    /// Applies the entry `.wh.<hidden>` in `parent`.
     pub(super) fn whiteout(
         &mut self,
         parent: &Directory,
@@ -53,7 +53,7 @@ impl Unpacker {
     }
 }
 
-/// Whiteouts are about the layers below only: what this layer itself has of that name stays (OCI image specification).
+/// Whiteouts apply only to lower layers, so this layer's own entry of that name stays (OCI image specification).
 fn hide(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<()> {
     match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(stat) if FileType::from_raw_mode(stat.st_mode).is_dir() => {
@@ -85,21 +85,21 @@ fn hide(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<()> {
     }
 }
 
-/// Whether something of the layers below is hidden here.
+/// Whether the entry is a whiteout, which hides a file of the lower layers.
 pub(crate) fn is_whiteout(parent: &OwnedFd, name: &[u8]) -> bool {
     rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| {
         FileType::from_raw_mode(stat.st_mode).is_char_device() && stat.st_rdev == 0
     })
 }
 
-/// Whether what the layers below have in this directory is hidden.
+/// Whether the directory hides its contents in lower layers.
 pub(crate) fn is_opaque(directory: &OwnedFd) -> bool {
     let mut value = [0; 1];
     let read = rustix::fs::getxattr(rooted::proc_path(directory, b""), OPAQUE_XATTR, &mut value);
     read == Ok(1) && value == *b"y"
 }
 
-/// Hides what the layers below have in this directory.
+/// Hides the directory's contents in lower layers.
 pub(super) fn make_opaque(directory: &Path) -> Result<()> {
     rustix::fs::setxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())
 }

@@ -1,4 +1,4 @@
-//! `image load` and `image save`, with archives of our own and of skopeo and umoci.
+//! `image load` and `image save`, with our own archives and those of skopeo and umoci.
 
 use std::io::Cursor;
 use std::process::Command;
@@ -89,7 +89,7 @@ async fn a_docker_archive_is_loaded() {
 }
 
 #[tokio::test]
-async fn an_image_without_names_is_told_by_its_id() {
+async fn an_image_without_names_is_reported_by_its_id() {
     let store = TestStore::new();
     let loaded = store.load(simple_archive("x", &[])).await.unwrap();
     assert_eq!(
@@ -121,7 +121,7 @@ async fn compressed_layers_and_archives_are_loaded() {
         store.images.inspect("plain:1").unwrap().id
     );
     assert_eq!(store.entries("layers").len(), 1);
-    // Two gzip streams one after another, as pigz makes.
+    // Two consecutive gzip streams, as pigz writes them.
     let other = simple_layer("several streams");
     let two = [gzip(&other[..700]), gzip(&other[700..])].concat();
     store
@@ -197,7 +197,7 @@ async fn what_is_saved_can_be_loaded_again_with_the_same_ids() {
 }
 
 #[tokio::test]
-async fn a_name_or_an_id_saves_what_it_says() {
+async fn a_name_or_an_id_selects_what_is_saved() {
     let store = TestStore::new();
     let loaded = store
         .load(simple_archive("x", &["a:1", "a:2", "b:1"]))
@@ -259,7 +259,7 @@ async fn skopeo_reads_what_we_save_and_we_read_what_skopeo_and_umoci_write() {
     let inspected: Value =
         serde_json::from_str(&skopeo(&["inspect", "--config", "--raw", &ours])).unwrap();
     assert_eq!(inspected["config"]["Cmd"], serde_json::json!(["x"]));
-    // As an OCI layout it is read by the same file.
+    // The same file can be read as an OCI layout.
     let layout = path("unpacked");
     std::fs::create_dir(&layout).unwrap();
     run(Command::new("tar").args(["-x", "-f", &path("saved.tar"), "-C", &layout]));
@@ -267,7 +267,7 @@ async fn skopeo_reads_what_we_save_and_we_read_what_skopeo_and_umoci_write() {
         serde_json::from_str(&skopeo(&["inspect", "--raw", &format!("oci:{layout}")])).unwrap();
     assert_eq!(raw["config"]["digest"], id.as_str());
 
-    // Docker-archives of skopeo.
+    // Docker-archives from skopeo.
     skopeo(&[
         "copy",
         "-q",
@@ -284,7 +284,7 @@ async fn skopeo_reads_what_we_save_and_we_read_what_skopeo_and_umoci_write() {
         (&id, "Loaded image: again:2")
     );
 
-    // OCI layouts of skopeo, gzip and zstd.
+    // OCI layouts from skopeo, with gzip and zstd.
     for format in ["gzip", "zstd"] {
         let layout = path(format);
         let target = format!("oci:{layout}:reg.example/app:{format}");
@@ -324,7 +324,7 @@ async fn skopeo_reads_what_we_save_and_we_read_what_skopeo_and_umoci_write() {
     run(Command::new("umoci").args(["gc", "--layout", &built]));
     let tar = run(Command::new("tar").args(["-c", "-f", "-", "-C", &built, "."])).stdout;
     let loaded = store.load(tar).await.unwrap();
-    assert_eq!(loaded[0].name, None, "a bare tag is no name");
+    assert_eq!(loaded[0].name, None, "a bare tag is not a name");
     let rootfs = store.images.rootfs(&loaded[0].id).unwrap();
     assert_eq!(read_through(&rootfs.lower, "etc/file"), "from umoci");
 }
@@ -343,12 +343,14 @@ async fn a_newer_image_takes_the_name() {
     let dangling = store.images.inspect(old[0].id.as_str()).unwrap();
     assert!(dangling.tags.is_empty());
     let messages = messages.lock().unwrap();
-    let told = format!(
+    let expected_status = format!(
         "The image app:1 already exists, renaming the old one with ID {} to empty string",
         old[0].id
     );
     assert!(
-        messages.iter().any(|message| message.status == told),
+        messages
+            .iter()
+            .any(|message| message.status == expected_status),
         "{messages:?}"
     );
 }
@@ -379,14 +381,14 @@ async fn wrong_archives_change_nothing() {
         (tar(&[manifest("c.json", "")]), r#"the image archive names "c.json" but does not contain it"#.into()),
         (tar(&[manifest("c.json", r#""l.tar""#), Member::file("c.json", &good_config)]), r#"the image archive names "l.tar" but does not contain it"#.into()),
         (tar(&[manifest("c.json", ""), Member::file("c.json", &good_config)]), "the manifest has 0 layers, but the configuration has 1".into()),
-        (archive(&good_config, &[&other], &[]), format!("layer layer0/layer.tar: the content has the digest {}, but {} was promised", digest(&other), digest(&layer))),
+        (archive(&good_config, &[&other], &[]), format!("layer layer0/layer.tar: the content has the digest {}, but {} was expected", digest(&other), digest(&layer))),
         (archive(&good_config, &[&gzip(&layer)[..50]], &[]), "layer layer0/layer.tar: the tar is damaged or cut short".into()),
         (archive(&good_config, &[&layer], &["UP:1"]), "the image archive has the name \"UP:1\": invalid reference format: repository name (library/UP) must be lowercase".into()),
         (archive(b"{", &[], &[]), "the image configuration cannot be read: ".into()),
         (archive(br#"{"os":"windows","rootfs":{"diff_ids":[]}}"#, &[], &[]), "image operating system \"windows\" cannot be used on this platform".into()),
         (tar(&[Member::file("manifest.json", b"[1]")]), "manifest.json cannot be read: ".into()),
-        (tar(&[Member::file("../manifest.json", b"[]")]), "cannot read the image archive: the name \"../manifest.json\" leads out of it".into()),
-        (tar(&[Member::file(&format!("{hex}.json"), &good_config), manifest(&format!("{hex}.json"), "")]), format!("layer {hex}.json: the content has the digest {}, but sha256:{hex} was promised", digest(&good_config))),
+        (tar(&[Member::file("../manifest.json", b"[]")]), "cannot read the image archive: the name \"../manifest.json\" points outside of the archive".into()),
+        (tar(&[Member::file(&format!("{hex}.json"), &good_config), manifest(&format!("{hex}.json"), "")]), format!("layer {hex}.json: the content has the digest {}, but sha256:{hex} was expected", digest(&good_config))),
         (tar(&[Member::file("index.json", br#"{"schemaVersion":2}"#)]), "the manifest cannot be read: it is neither".into()),
         (tar(&[Member::file("index.json", format!(r#"{{"schemaVersion":2,"manifests":[{{"digest":"sha256:{hex}","size":1}}]}}"#).as_bytes())]), format!("the image archive names \"blobs/sha256/{hex}\" but")),
         (tar(&[Member::file("index.json", format!(r#"{{"schemaVersion":2,"manifests":[{{"digest":"sha256:{hex}","size":1}}]}}"#).as_bytes()), Member::file(&format!("blobs/sha256/{hex}"), b"x")]), format!("layer blobs/sha256/{hex}: the content has the digest {}", digest(b"x"))),
@@ -403,9 +405,9 @@ async fn wrong_archives_change_nothing() {
     }
 }
 
-/// A second image of an archive is wrong: the first does not come either.
+/// If the second image of an archive is invalid, the first is not loaded either.
 #[tokio::test]
-async fn an_archive_is_loaded_whole_or_not_at_all() {
+async fn an_archive_is_loaded_atomically() {
     let store = TestStore::new();
     let before = store.contents();
     let layer = simple_layer("x");
@@ -422,11 +424,11 @@ async fn an_archive_is_loaded_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_cut_at_any_place_changes_nothing() {
+async fn a_stream_truncated_at_any_offset_changes_nothing() {
     let store = TestStore::new();
     let before = store.contents();
     let bytes = simple_archive("x", &["x:1"]);
-    // Up to the last file, which is less than a block: without what fills the tar's end it is whole.
+    // Cut up to the last file, which is smaller than a block: the tar is complete without its final padding.
     let end = bytes.len() - 1024 - 512;
     for cut in (0..end).step_by(256) {
         let error = store
@@ -440,7 +442,7 @@ async fn a_stream_that_is_cut_at_any_place_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_reader_that_fails_or_goes_changes_nothing() {
+async fn a_reader_that_fails_or_disconnects_changes_nothing() {
     let store = TestStore::new();
     let before = store.contents();
     let bytes = simple_archive("x", &["x:1"]);
@@ -458,7 +460,7 @@ async fn a_reader_that_fails_or_goes_changes_nothing() {
         "cannot read the image archive: connection reset"
     );
     assert_eq!(store.contents(), before);
-    // A reader of a saved archive that goes away leaves nothing behind, either.
+    // A reader that drops a saved archive early leaves nothing behind either.
     store.load(bytes).await.unwrap();
     drop(store.images.save(&["x:1".to_owned()]).await.unwrap());
     store.images.remove("x:1", false, &|_| Vec::new()).unwrap();

@@ -1,4 +1,4 @@
-//! Tars that are compressed, damaged, or no tars at all.
+//! Input that is compressed, damaged, or not a tar at all.
 
 use crate::support::{Member, TestStore, gzip, listing, tar};
 
@@ -33,7 +33,7 @@ async fn all_of_dockers_compressions_are_read() {
         let id = store.import(packed).await.unwrap();
         assert_eq!(listing(&store.layer(&id)), want);
     }
-    // The header of the first block asks for the largest dictionary, with its checksum set right.
+    // The first block's header requests the largest dictionary, and has a valid checksum.
     assert_eq!(xz[13..16], [0, 0x21, 1], "no sizes, one filter");
     xz[16] = 40;
     let end = 12 + usize::from(xz[12]) * 4;
@@ -45,13 +45,13 @@ async fn all_of_dockers_compressions_are_read() {
 }
 
 #[tokio::test]
-async fn damaged_tars_are_refused_in_words() {
+async fn damaged_tars_are_refused_with_a_reason() {
     let store = TestStore::new();
     let good = tar(&[Member::file("a", &[7; 5000]), Member::file("b", b"x")]);
     let before = store.contents();
     for cut in [100, 512, 600, 5000, 6000] {
         let error = store.import(good[..cut].to_vec()).await.err();
-        // At 512 the header of `a` is whole, but not its data.
+        // At 512 the header of `a` is complete, but its data is not.
         let text = error.unwrap_or_else(|| panic!("cut at {cut}")).to_string();
         assert!(
             text.starts_with("the tar is damaged or cut short: "),
@@ -100,11 +100,11 @@ async fn damaged_tars_are_refused_in_words() {
         ),
         (
             b"PK\x03\x04".to_vec(),
-            "it is a zip archive, not a tar: unpack it and make a tar of its files",
+            "it is a zip archive, not a tar: unpack it and create a tar of its files",
         ),
         (
             b"070701".to_vec(),
-            "it is a cpio archive, not a tar: unpack it and make a tar of its files",
+            "it is a cpio archive, not a tar: unpack it and create a tar of its files",
         ),
         (Vec::new(), "cannot read the tar: nothing was sent"),
     ] {

@@ -7,7 +7,7 @@ use images::{Config, Images};
 
 use crate::support::{TestStore, simple_archive};
 
-/// What the images are, as a comparable text.
+/// Describes the images as comparable text.
 fn summary(images: &Images) -> Vec<String> {
     let line = |image: &Arc<images::ImageRecord>| {
         format!(
@@ -33,7 +33,7 @@ async fn filled() -> TestStore {
 }
 
 #[tokio::test]
-async fn images_are_there_after_a_restart() {
+async fn images_survive_a_restart() {
     let store = filled().await;
     let before = summary(&store.images);
     assert_eq!(before.len(), 3);
@@ -42,7 +42,7 @@ async fn images_are_there_after_a_restart() {
     assert_eq!(store.images.inspect("a:2").unwrap().repo_tags(), ["a:2"]);
 }
 
-/// A full disk leaves empty files, a bad one wrong bits: the image stays, and only its names are gone.
+/// A full disk leaves empty files, and a bad disk flips bits. The image survives and loses only its names.
 #[tokio::test]
 async fn a_damaged_record_loses_no_image() {
     for damage in [&b""[..], b"half a rec", b"[]", b"{}"] {
@@ -69,13 +69,16 @@ async fn records_of_a_later_version_are_not_touched() {
     let later = br#"{"version":7,"what":"is to come"}"#;
     std::fs::write(&record, later).unwrap();
     let error = Images::open(store.directory.path(), Config::default()).unwrap_err();
-    let want = format!("{} has the format 7, which is of a later", record.display());
+    let want = format!(
+        "{} has format 7, which was written by a newer",
+        record.display()
+    );
     assert!(error.to_string().starts_with(&want), "{error}");
     assert_eq!(std::fs::read(&record).unwrap(), later);
 }
 
 #[tokio::test]
-async fn a_name_at_two_images_belongs_to_the_later_one() {
+async fn a_name_on_two_images_belongs_to_the_later_one() {
     let store = filled().await;
     let (old, new) = (
         store.images.inspect("a:1").unwrap(),
@@ -166,7 +169,7 @@ fn files_of(store: &TestStore) -> [PathBuf; 4] {
     ]
 }
 
-/// One file that cannot be read must not cost the others: they may be all that there is of the image.
+/// One unreadable file must not cause the others to be deleted: they may be the only copy of the image.
 #[tokio::test]
 async fn a_damaged_image_keeps_what_is_left_of_it_and_can_be_loaded_again() {
     for (what, damage) in DAMAGES {
@@ -178,12 +181,12 @@ async fn a_damaged_image_keeps_what_is_left_of_it_and_can_be_loaded_again() {
             damage(file);
             let context = format!("{} {what}", file.display());
             let store = store.reopen();
-            // What is not read at the start, like the bits of a layer, is not known to be damaged.
+            // Damage to data that is not read at startup, like a layer's contents, goes undetected.
             let is_known = store.images.inspect("b:1").is_err();
             assert!(is_known || at >= 2, "{context}");
             assert_eq!(store.images.keeps_everything(), is_known, "{context}");
             assert_eq!(store.images.gc().unwrap(), images::Collected::default());
-            // Another image that goes does not take anything with it either.
+            // Removing another image does not delete any of its files either.
             store.images.remove("a:2", true, &|_| Vec::new()).unwrap();
             store.load(simple_archive("3", &["a:2"])).await.unwrap();
 
@@ -243,7 +246,7 @@ async fn a_damaged_image_can_be_removed() {
 }
 
 #[tokio::test]
-async fn the_name_of_a_damaged_image_removes_no_other_whose_id_begins_so() {
+async fn the_name_of_a_damaged_image_is_not_used_as_an_id_prefix() {
     let store = filled().await;
     let [other, damaged] = ["a:1", "b:1"].map(|name| store.images.inspect(name).unwrap());
     let name = &other.id.hex()[..4];

@@ -1,10 +1,10 @@
-//! Tags, look-up, removal and what it frees.
+//! Tags, lookup, and removal with the space that it frees.
 
 use images::{ContainerUse, ErrorKind, ImageId, Removed};
 
 use crate::support::{TestStore, archive, config, simple_archive, simple_layer};
 
-fn nobody(_: &ImageId) -> Vec<ContainerUse> {
+fn no_containers(_: &ImageId) -> Vec<ContainerUse> {
     Vec::new()
 }
 
@@ -19,7 +19,7 @@ fn used(running: bool) -> impl Fn(&ImageId) -> Vec<ContainerUse> {
     }
 }
 
-/// Removes and tells what was done, one a line, with names for IDs.
+/// Removes an image and returns the steps, one per line, with names instead of IDs.
 fn remove(
     store: &TestStore,
     name: &str,
@@ -96,7 +96,7 @@ async fn tags_are_given_and_moved() {
 }
 
 #[tokio::test]
-async fn images_are_found_by_names_and_beginnings_of_ids() {
+async fn images_are_found_by_names_and_id_prefixes() {
     let store = TestStore::new();
     let id = store
         .load(simple_archive("1", &["busybox:1"]))
@@ -135,7 +135,7 @@ async fn images_are_found_by_names_and_beginnings_of_ids() {
             "{name:?}"
         );
     }
-    // An ID that is not there, and a digest that the tag's image does not have.
+    // An unknown ID, and a digest that the tag's image does not have.
     let other = "0".repeat(64);
     for name in [
         other.clone(),
@@ -147,7 +147,7 @@ async fn images_are_found_by_names_and_beginnings_of_ids() {
             format!("No such image: {name}")
         );
     }
-    // More images until two begin alike.
+    // Add images until two IDs share a prefix.
     let mut ids = vec![id];
     while !ids.iter().enumerate().any(|(at, id)| {
         ids[..at]
@@ -165,7 +165,7 @@ async fn images_are_found_by_names_and_beginnings_of_ids() {
     let error = store.images.inspect(twice).unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("image ID {twice} is ambiguous (2 matches found): give more of its digits")
+        format!("image ID {twice} is ambiguous (2 matches found): use a longer prefix")
     );
 }
 
@@ -200,7 +200,7 @@ async fn images_are_listed_newest_first() {
 }
 
 #[tokio::test]
-async fn a_name_is_taken_away_and_the_last_takes_the_image_along() {
+async fn removing_the_last_name_deletes_the_image() {
     let store = TestStore::new();
     let id = store
         .load(simple_archive("1", &["a:1", "a:2"]))
@@ -209,7 +209,7 @@ async fn a_name_is_taken_away_and_the_last_takes_the_image_along() {
         .id
         .clone();
     let chain = store.entries("layers")[0][..3].to_owned();
-    assert_eq!(remove(&store, "a:1", false, &nobody), "untagged a:1");
+    assert_eq!(remove(&store, "a:1", false, &no_containers), "untagged a:1");
     assert_eq!(
         store.images.inspect(id.as_str()).unwrap().repo_tags(),
         ["a:2"]
@@ -218,9 +218,9 @@ async fn a_name_is_taken_away_and_the_last_takes_the_image_along() {
         "untagged a:2\ndeleted {}\ndeleted sha256:{chain}",
         &id.as_str()[..10]
     );
-    assert_eq!(remove(&store, "a:2", false, &nobody), want);
+    assert_eq!(remove(&store, "a:2", false, &no_containers), want);
     assert_eq!(
-        remove(&store, "a:2", false, &nobody),
+        remove(&store, "a:2", false, &no_containers),
         "! No such image: a:2"
     );
     assert!(store.images.list().is_empty());
@@ -230,7 +230,7 @@ async fn a_name_is_taken_away_and_the_last_takes_the_image_along() {
 }
 
 #[tokio::test]
-async fn removal_by_id_takes_one_name_along_but_not_several() {
+async fn removal_by_id_removes_one_name_but_not_several() {
     let store = TestStore::new();
     let id = store
         .load(simple_archive("1", &["a:1", "b:1"]))
@@ -242,8 +242,8 @@ async fn removal_by_id_takes_one_name_along_but_not_several() {
     let want = format!(
         "! conflict: unable to delete {short} (must be forced) - image is referenced in multiple repositories"
     );
-    assert_eq!(remove(&store, &short, false, &nobody), want);
-    let forced = remove(&store, &short, true, &nobody);
+    assert_eq!(remove(&store, &short, false, &no_containers), want);
+    let forced = remove(&store, &short, true, &no_containers);
     assert!(
         forced.starts_with("untagged a:1\nuntagged b:1\ndeleted sha256:"),
         "{forced}"
@@ -251,7 +251,7 @@ async fn removal_by_id_takes_one_name_along_but_not_several() {
     let id = store.load(simple_archive("1", &["a:1"])).await.unwrap()[0]
         .id
         .clone();
-    let by_id = remove(&store, id.as_str(), false, &nobody);
+    let by_id = remove(&store, id.as_str(), false, &no_containers);
     assert!(
         by_id.starts_with("untagged a:1\ndeleted sha256:"),
         "{by_id}"
@@ -259,11 +259,11 @@ async fn removal_by_id_takes_one_name_along_but_not_several() {
     let id = store.load(simple_archive("1", &[])).await.unwrap()[0]
         .id
         .clone();
-    let untagged = remove(&store, id.hex(), false, &nobody);
+    let untagged = remove(&store, id.hex(), false, &no_containers);
     assert!(untagged.starts_with("deleted sha256:"), "{untagged}");
 }
 
-/// One in 256 images called `db` has an ID that begins so.
+/// One in 256 images called `db` has an ID that starts with `db`.
 #[tokio::test]
 async fn a_name_is_removed_as_a_name_even_if_the_id_begins_with_it() {
     let store = TestStore::new();
@@ -276,12 +276,12 @@ async fn a_name_is_removed_as_a_name_even_if_the_id_begins_with_it() {
     assert!(refused.contains("(must force)"), "{refused}");
     store.images.tag(name, "other").unwrap();
     assert_eq!(
-        remove(&store, name, true, &nobody),
+        remove(&store, name, true, &no_containers),
         format!("untagged {name}:latest")
     );
     assert_eq!(store.images.inspect("other").unwrap().id, id);
-    // Without such a name, it is the beginning of an ID.
-    let by_id = remove(&store, name, false, &nobody);
+    // Without such a name, it is an ID prefix.
+    let by_id = remove(&store, name, false, &no_containers);
     assert!(
         by_id.starts_with("untagged other:latest\ndeleted"),
         "{by_id}"
@@ -311,10 +311,10 @@ async fn an_image_in_use_is_not_removed() {
         "! conflict: unable to delete {short} (must be forced) - image is being used by stopped container {container}"
     );
     assert_eq!(remove(&store, short, false, &used(false)), stopped);
-    // One of two names may go.
+    // One of two names may be removed.
     store.images.tag("a:1", "a:2").unwrap();
     assert_eq!(remove(&store, "a:2", false, &used(true)), "untagged a:2");
-    // With force the last name goes and the image stays, without a name.
+    // With force, the last name is removed and the image stays without a name.
     assert_eq!(remove(&store, "a:1", true, &used(true)), "untagged a:1");
     assert!(store.images.inspect(id.as_str()).unwrap().tags.is_empty());
     let error = store.images.remove(short, false, &used(true)).unwrap_err();
@@ -323,7 +323,7 @@ async fn an_image_in_use_is_not_removed() {
 }
 
 #[tokio::test]
-async fn layers_that_images_share_stay_until_the_last_goes() {
+async fn shared_layers_stay_until_the_last_image_is_removed() {
     let store = TestStore::new();
     let (base, one, two) = (
         simple_layer("base"),
@@ -347,7 +347,7 @@ async fn layers_that_images_share_stay_until_the_last_goes() {
         .await
         .unwrap();
     assert_eq!(store.entries("layers").len(), 3);
-    store.images.remove("one:1", false, &nobody).unwrap();
+    store.images.remove("one:1", false, &no_containers).unwrap();
     assert_eq!(store.entries("layers").len(), 2);
     assert_eq!(store.entries("blobs/sha256").len(), 3);
     let rootfs = store
@@ -356,12 +356,12 @@ async fn layers_that_images_share_stay_until_the_last_goes() {
         .unwrap();
     assert!(rootfs.lower.iter().all(|layer| layer.is_dir()));
     drop(rootfs);
-    store.images.remove("two:1", false, &nobody).unwrap();
+    store.images.remove("two:1", false, &no_containers).unwrap();
     assert!(store.entries("layers").is_empty() && store.entries("blobs/sha256").is_empty());
 }
 
 #[tokio::test]
-async fn layers_that_a_container_holds_stay_until_it_gives_them_up() {
+async fn layers_that_a_container_holds_stay_until_it_releases_them() {
     let store = TestStore::new();
     let (base, top) = (simple_layer("base"), simple_layer("top"));
     store
@@ -382,7 +382,7 @@ async fn layers_that_a_container_holds_stay_until_it_gives_them_up() {
     assert!(rootfs.lower.iter().all(|layer| layer.is_dir()));
     store.images.gc().unwrap();
     assert!(rootfs.lower.iter().all(|layer| layer.is_dir()));
-    // The daemon restarts: the engine takes the layers of its containers before anything is collected.
+    // The daemon restarts: the engine holds the layers of its containers before anything is collected.
     drop(rootfs);
     let store = store.reopen();
     let hold = store.images.hold_layers(&chain_id).unwrap();
@@ -396,12 +396,12 @@ async fn layers_that_a_container_holds_stay_until_it_gives_them_up() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_a_beginning_of_an_id_is_taken_as_an_id_as_in_docker() {
+async fn a_name_that_is_an_id_prefix_is_treated_as_an_id_as_in_docker() {
     let store = TestStore::new();
     let id = store.load(simple_archive("1", &["a:1"])).await.unwrap()[0]
         .id
         .clone();
-    // A repository called like the beginning of the ID.
+    // A repository whose name is a prefix of the ID.
     let name = id.hex()[..4].to_owned();
     store.images.tag("a:1", &name).unwrap();
     assert_eq!(store.images.inspect(&name).unwrap().id, id);

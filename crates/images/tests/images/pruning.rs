@@ -33,7 +33,7 @@ fn ids(pruned: Pruned) -> Vec<ImageId> {
 }
 
 #[tokio::test]
-async fn children_share_their_parent_and_the_last_takes_it_along() {
+async fn a_shared_parent_is_removed_with_its_last_child() {
     let store = TestStore::new();
     let empty = store.contents();
     let base = store
@@ -77,7 +77,7 @@ async fn children_share_their_parent_and_the_last_takes_it_along() {
 }
 
 #[tokio::test]
-async fn only_what_a_registry_can_give_again_is_collected() {
+async fn only_images_that_can_be_pulled_again_are_collected() {
     let registry = Registry::start();
     let store = TestStore::new();
     store

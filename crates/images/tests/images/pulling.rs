@@ -90,7 +90,7 @@ async fn an_image_is_pulled_by_tag_and_by_digest() {
         "{lines:?}"
     );
 
-    // By digest, with and without a tag beside it: no tag is given.
+    // By digest, with and without a tag: no tag is set.
     let fresh = TestStore::new();
     for reference in [format!("{name}@{pushed}"), format!("{name}:1@{pushed}")] {
         let pulled = fresh.pull(&reference).await.unwrap();
@@ -137,7 +137,7 @@ async fn names_with_digests_find_what_was_pulled_by_tag() {
     );
     let other = Digest::of(b"other");
     assert!(store.images.inspect(&format!("{name}:1@{other}")).is_err());
-    // The digest goes with the repository's last tag; the image stays for its other name.
+    // The digest is removed with the repository's last tag; the image stays because of its other name.
     let removed = store
         .images
         .remove(&format!("{name}:1"), false, &|_| Vec::new())
@@ -148,7 +148,7 @@ async fn names_with_digests_find_what_was_pulled_by_tag() {
 }
 
 #[tokio::test]
-async fn a_tag_that_moved_is_pulled_anew() {
+async fn a_tag_that_moved_is_pulled_again() {
     let registry = Registry::start();
     let store = TestStore::new();
     let name = registry.name("app:latest");
@@ -183,7 +183,7 @@ async fn docker_and_oci_manifests_and_all_compressions_are_pulled() {
             .unwrap();
         let rootfs = store.images.rootfs(&pulled.id).unwrap();
         assert_eq!(read_through(&rootfs.lower, "etc/content"), "x", "{tag}");
-        // And what was pulled can be saved, whatever its compression was.
+        // A pulled image can be saved, whatever its compression was.
         let saved = store.save(&[pulled.id.as_str()]).await;
         assert_eq!(
             TestStore::new().load(saved).await.unwrap()[0].id,
@@ -193,7 +193,7 @@ async fn docker_and_oci_manifests_and_all_compressions_are_pulled() {
     }
 }
 
-/// Makes a manifest list of pushed tags; gives its digest and its size.
+/// Creates a manifest list from pushed tags, and returns its digest and size.
 pub(crate) fn push_list(
     registry: &Registry,
     repository: &str,
@@ -289,7 +289,7 @@ async fn the_platform_is_chosen_from_a_manifest_list() {
         ),
         (
             "linux/",
-            "\"linux/\" is not a platform: write os/architecture[/variant], such as linux/amd64",
+            "\"linux/\" is not a platform: use os/architecture[/variant], such as linux/amd64",
             ErrorKind::InvalidArgument,
         ),
     ] {
@@ -333,7 +333,7 @@ async fn the_platform_is_chosen_from_a_manifest_list() {
 }
 
 #[tokio::test]
-async fn distribution_tells_of_a_single_manifest() {
+async fn distribution_describes_a_single_manifest() {
     let registry = Registry::start();
     let pushed = registry.push(&simple_archive("x", &[]), "app:1", &["--format", "v2s2"]);
     let store = TestStore::new();
@@ -369,7 +369,7 @@ async fn distribution_tells_of_a_single_manifest() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_told_in_dockers_words() {
+async fn missing_images_are_reported_with_dockers_messages() {
     let registry = Registry::start();
     registry.push(&simple_archive("x", &[]), "app:1", &[]);
     let store = TestStore::new();
@@ -470,7 +470,7 @@ async fn credentials_are_passed_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn those_who_ask_for_the_same_share_one_download() {
+async fn equal_requests_share_one_download() {
     let registry = Registry::start();
     let layers: Vec<Vec<u8>> = (0..4)
         .map(|n| simple_layer(&format!("{n}").repeat(100_000)))
@@ -511,7 +511,7 @@ async fn those_who_ask_for_the_same_share_one_download() {
     assert!(store.entries("tmp").is_empty());
 }
 
-/// Different images with a common base at the same time: the base's blob comes once, and nobody disturbs the other.
+/// Concurrent pulls of images with a common base fetch the base's blob once and do not interfere with each other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn different_images_with_common_layers_are_pulled_at_once() {
     let registry = Registry::start();
@@ -547,7 +547,7 @@ async fn different_images_with_common_layers_are_pulled_at_once() {
 }
 
 #[tokio::test]
-async fn a_pull_that_nobody_waits_for_is_given_up() {
+async fn a_pull_without_waiters_is_aborted() {
     let registry = Registry::start();
     registry.push(&simple_archive("x", &[]), "app:1", &[]);
     let store = TestStore::new();
@@ -561,7 +561,7 @@ async fn a_pull_that_nobody_waits_for_is_given_up() {
     }
     tokio::task::yield_now().await;
     assert_eq!(store.contents(), before);
-    // One of two goes: the other gets its image.
+    // One of two callers is dropped; the other gets its image.
     let mut first = Box::pin(store.pull(&name));
     let mut second = Box::pin(store.pull(&name));
     assert!(futures_util::poll!(&mut first).is_pending());
@@ -570,7 +570,7 @@ async fn a_pull_that_nobody_waits_for_is_given_up() {
     assert!(second.await.unwrap().newer);
 }
 
-/// What is left of an earlier pull is used, unless the disk has damaged it since.
+/// Blobs left by an earlier pull are reused, unless they have been damaged on disk since.
 #[tokio::test]
 async fn a_damaged_blob_of_an_earlier_pull_is_fetched_again() {
     let registry = Registry::start();
@@ -641,7 +641,7 @@ async fn what_a_registry_has_damaged_is_refused() {
     store.pull(&registry.name("app:1")).await.unwrap();
 }
 
-/// A manifest that is not what its digest says, and layers that are not what the configuration says.
+/// A manifest that does not match its digest, and layers that do not match the configuration.
 #[tokio::test]
 async fn manifests_and_diff_ids_are_checked() {
     let registry = Registry::start();
@@ -659,7 +659,7 @@ async fn manifests_and_diff_ids_are_checked() {
     let read = |digest: &str| std::fs::read(registry.blob_path(digest)).unwrap();
     let store = TestStore::new();
     let before = store.contents();
-    // The configuration of one and the layers of the other.
+    // The configuration of one image and the layers of the other.
     let mut mixed: Value = serde_json::from_slice(&read(&pushed)).unwrap();
     let others: Value = serde_json::from_slice(&read(&other_pushed)).unwrap();
     mixed["layers"] = others["layers"].clone();
@@ -674,7 +674,7 @@ async fn manifests_and_diff_ids_are_checked() {
     let (text, _) = store.pull_error(&registry.name("app:mixed")).await;
     let blob = others["layers"][0]["digest"].as_str().unwrap();
     let want = format!(
-        "failed to register layer {blob}: the content has the digest {}, but {} was promised",
+        "failed to register layer {blob}: the content has the digest {}, but {} was expected",
         digest(&other),
         digest(&layer)
     );
@@ -692,7 +692,7 @@ async fn manifests_and_diff_ids_are_checked() {
         text,
         "the manifest has 2 layers, but the configuration has 1"
     );
-    // A manifest that was exchanged in the registry's storage: its own digest betrays it.
+    // A manifest that was swapped in the registry's storage is detected by its digest.
     std::fs::write(registry.blob_path(&pushed), read(&other_pushed)).unwrap();
     let (text, kind) = store
         .pull_error(&registry.name(&format!("app@{pushed}")))
@@ -710,7 +710,7 @@ async fn manifests_and_diff_ids_are_checked() {
 }
 
 #[tokio::test]
-async fn an_artifact_that_is_no_image_is_refused() {
+async fn a_non_image_artifact_is_refused() {
     let registry = Registry::start();
     let pushed = registry.push(&simple_archive("x", &[]), "app:1", &["--format", "oci"]);
     let mut manifest: Value =

@@ -63,7 +63,7 @@ async fn a_pulled_image_keeps_its_digest_and_others_read_what_is_made_of_it() {
 }
 
 #[tokio::test]
-async fn a_push_needs_credentials_and_a_whole_image() {
+async fn a_push_needs_credentials_and_an_intact_image() {
     let (registry, store) = (Registry::with_password(), TestStore::new());
     let name = registry.name("app:1");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! What registries want of a pull: tokens, patience, and all of their tags.
+//! Registry behaviour that a pull must handle: tokens, retries, and tag lists.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +10,7 @@ use crate::pulling::{push_list, statuses};
 use crate::registry::{Registry, TokenRegistry};
 use crate::support::{TestStore, config, digest, recorder, simple_archive, simple_layer};
 
-/// As Docker Hub does it: a token for the repository, given by another server to whom the credentials go.
+/// As on Docker Hub: a separate server receives the credentials and issues a token for the repository.
 #[tokio::test]
 async fn tokens_are_fetched_and_ready_ones_are_used() {
     let registry = TokenRegistry::start();
@@ -27,7 +27,7 @@ async fn tokens_are_fetched_and_ready_ones_are_used() {
             None => assert_eq!(pulled.unwrap_err().kind(), ErrorKind::Unauthorized),
         }
     }
-    // The name of a digest that the store cannot check.
+    // A digest algorithm that the store cannot verify.
     let text = format!("{}/app@sha512:{}", registry.address, "0".repeat(128));
     let (error, _) = store.pull_error(&text).await;
     assert!(
@@ -36,9 +36,9 @@ async fn tokens_are_fetched_and_ready_ones_are_used() {
     );
 }
 
-/// A registry that stumbles on each thing once.
+/// The registry fails once for each object.
 #[tokio::test]
-async fn a_pull_tells_what_it_waits_for() {
+async fn a_pull_reports_what_it_waits_for() {
     let layer = simple_layer(&"much ".repeat(100_000));
     let config = config(&[&layer], "x");
     let manifest = json!({
@@ -85,7 +85,7 @@ async fn a_pull_tells_what_it_waits_for() {
     waited("1", "HTTP status 503");
     let id = digest(&simple_layer(&"much ".repeat(100_000)))[7..19].to_owned();
     waited(&id, "broke");
-    // What had come was not thrown away.
+    // The bytes already received were not discarded.
     let downloaded = messages.iter().filter(|m| m.status == "Downloading");
     let downloaded: Vec<u64> = downloaded.filter_map(|m| m.current).collect();
     assert!(downloaded.is_sorted(), "{downloaded:?}");

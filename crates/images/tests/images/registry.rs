@@ -11,12 +11,12 @@ use tempfile::TempDir;
 
 use crate::support::skopeo;
 
-/// How long a registry may take until it answers.
+/// How long a registry may take to start responding.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A line of a password file: the user `user` with the password `secret`.
 const HTPASSWD: &str = "user:$2b$04$9nZTcCBbZrwns65yPh4hP.fy/XhLWCuoSLDwZQUmXiF0s1Yr..VN2\n";
 
-/// A registry that ends when it is dropped.
+/// A registry that is stopped on drop.
 pub(crate) struct Registry {
     process: Child,
     directory: TempDir,
@@ -28,7 +28,7 @@ impl Registry {
         Self::with("")
     }
 
-    /// One that wants a user and a password.
+    /// Starts a registry that requires a user and a password.
     pub(crate) fn with_password() -> Self {
         Self::with("auth: {htpasswd: {realm: tests, path: PASSWORDS}}\n")
     }
@@ -38,7 +38,7 @@ impl Registry {
         let passwords = directory.path().join("passwords");
         std::fs::write(&passwords, HTPASSWD).unwrap();
         let extra = extra.replace("PASSWORDS", passwords.to_str().unwrap());
-        // The port is free when it is asked for; a start that loses it to another process is tried again.
+        // The port is free when it is chosen. If another process takes it first, the start is retried.
         for _ in 0..5 {
             let port = TcpListener::bind("127.0.0.1:0")
                 .unwrap()
@@ -75,12 +75,12 @@ impl Registry {
         panic!("docker-registry did not start");
     }
 
-    /// The name of a repository here.
+    /// The full name of a repository in this registry.
     pub(crate) fn name(&self, repository: &str) -> String {
         format!("{}/{repository}", self.address)
     }
 
-    /// Pushes a docker-archive; gives the digest of its manifest.
+    /// Pushes a docker-archive and returns the digest of its manifest.
     pub(crate) fn push(&self, archive: &[u8], repository: &str, options: &[&str]) -> String {
         let file = self.directory.path().join("push.tar");
         let digest = self.directory.path().join("digest");
@@ -108,7 +108,7 @@ impl Registry {
         blobs.join(&hex[..2]).join(hex).join("data")
     }
 
-    /// A request over plain HTTP; gives the status and the body.
+    /// Sends a plain HTTP request and returns the status and the body.
     pub(crate) fn request(
         &self,
         method: &str,
@@ -179,8 +179,8 @@ fn request(
     Ok((status.ok_or_else(bad)?, body.ok_or_else(bad)?))
 }
 
-/// A registry of one manifest list that wants a token, and gives it at `/token` to `user` with `secret`. Its thread ends with the
-/// tests; it answers plain HTTP only.
+/// A registry with one manifest list. It requires a token, which it issues at `/token` to `user` with `secret`. Its
+/// thread exits with the tests, and it serves only plain HTTP.
 pub(crate) struct TokenRegistry {
     pub(crate) address: String,
 }
@@ -192,7 +192,7 @@ impl TokenRegistry {
         let own = address.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                // A client that speaks TLS gets no answer that it understands, and tries plain HTTP.
+                // A TLS client gets no valid response, and falls back to plain HTTP.
                 let _ = answer_with_token(stream, &own);
             }
         });
@@ -205,7 +205,7 @@ fn answer_with_token(mut stream: TcpStream, address: &str) -> std::io::Result<()
     let mut head = Vec::new();
     let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") {
-        // The first byte of TLS is no letter.
+        // The first byte of a TLS handshake is not a letter.
         if stream.read(&mut byte)? == 0 || byte[0] == 0x16 {
             return Ok(());
         }

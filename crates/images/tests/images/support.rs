@@ -1,4 +1,4 @@
-//! Stores in temporary directories, tars made by hand, and commands.
+//! Stores in temporary directories, hand-built tars, and commands.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -12,7 +12,7 @@ use images::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// A store that goes with its directory.
+/// A store whose directory is removed on drop.
 pub(crate) struct TestStore {
     pub(crate) images: Images,
     pub(crate) directory: TempDir,
@@ -24,7 +24,7 @@ impl TestStore {
             rustix::process::geteuid().is_root(),
             "these tests need root"
         );
-        // As on hardened hosts: nothing may depend on it.
+        // Use the umask of hardened hosts: nothing may depend on it.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
         let directory = tempfile::tempdir().unwrap();
         let images = Images::open(directory.path(), Config::default()).unwrap();
@@ -74,7 +74,7 @@ impl TestStore {
         rootfs.lower[0].clone()
     }
 
-    /// Names of what is in a directory of the store.
+    /// The names of the entries in a directory of the store.
     pub(crate) fn entries(&self, directory: &str) -> Vec<String> {
         let entries = std::fs::read_dir(self.path(directory)).unwrap();
         let mut names: Vec<_> = entries
@@ -89,7 +89,7 @@ impl TestStore {
         let mut contents: Vec<_> = ["blobs/sha256", "layers", "records", "tmp"]
             .map(|d| self.entries(d))
             .into();
-        // What was removed is emptied in the background.
+        // Removed data is deleted in the background.
         contents[3].retain(|name| !name.starts_with("removed-"));
         contents.push(
             self.images
@@ -102,7 +102,7 @@ impl TestStore {
     }
 }
 
-/// Progress that is kept.
+/// A progress listener that records its messages.
 pub(crate) fn recorder() -> (Progress, Arc<Mutex<Vec<ProgressMessage>>>) {
     let messages = Arc::new(Mutex::new(Vec::new()));
     let sink = messages.clone();
@@ -128,7 +128,7 @@ pub(crate) fn skopeo(arguments: &[&str]) -> String {
     String::from_utf8(run(Command::new("skopeo").args(arguments)).stdout).unwrap()
 }
 
-/// One member of a tar made by hand, so that anything can be wrong with it.
+/// A hand-built tar member, so that any part of it can be invalid.
 #[derive(Clone)]
 pub(crate) struct Member {
     name: Vec<u8>,
@@ -300,7 +300,7 @@ pub(crate) fn config(layers: &[&[u8]], command: &str) -> Vec<u8> {
     .unwrap()
 }
 
-/// A docker-archive of one image; layers are as given, diff IDs those of `plain`.
+/// A docker-archive of one image with the given layers. The diff IDs are those of the uncompressed layers.
 pub(crate) fn archive(config: &[u8], layers: &[&[u8]], tags: &[&str]) -> Vec<u8> {
     let mut members = vec![Member::file("config.json", config)];
     let mut paths = Vec::new();
@@ -317,7 +317,7 @@ pub(crate) fn archive(config: &[u8], layers: &[&[u8]], tags: &[&str]) -> Vec<u8>
     tar(&members)
 }
 
-/// An archive of an image of one small layer, which says `content`.
+/// An archive of an image with one small layer that contains `content`.
 pub(crate) fn simple_archive(content: &str, tags: &[&str]) -> Vec<u8> {
     let layer = simple_layer(content);
     archive(&config(&[&layer], content), &[&layer], tags)

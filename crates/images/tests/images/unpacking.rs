@@ -1,4 +1,4 @@
-//! What becomes of a layer's tar on disk, and what is refused. Layers come in by `import`.
+//! How a layer's tar is unpacked on disk, and what is rejected. Layers are added with `import`.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
@@ -189,7 +189,7 @@ async fn whiteouts_become_overlays() {
         Member::dir("var/"),
         Member::file("var/.wh..wh..opq", b""),
         Member::file("var/new", b"x"),
-        // Of this layer itself: a whiteout is about the layers below only, before or after.
+        // Entries of this layer: a whiteout applies only to lower layers, whether it comes before or after.
         Member::file("both-file", b"x"),
         Member::file(".wh.both-file", b""),
         Member::file(".wh.late-file", b""),
@@ -422,7 +422,7 @@ async fn what_tries_to_leave_the_root_is_refused() {
     }
 }
 
-/// Links lead where they will lead in the container, whatever is there on the host.
+/// Links resolve as they will in the container, regardless of what exists on the host.
 #[tokio::test]
 async fn links_out_of_the_root_lead_into_it() {
     let store = TestStore::new();
@@ -510,7 +510,7 @@ async fn links_out_of_the_root_lead_into_it() {
         let hidden = xattr(outside.path(), "trusted.overlay.opaque");
         assert_eq!(hidden, None, "{want}");
     }
-    // The host's file is not there for a hard link.
+    // A hard link cannot reach the host's file.
     let members = [
         Member::symlink("l", absolute),
         Member::hard_link("h", "l/canary"),
@@ -529,7 +529,7 @@ async fn layered(store: &TestStore, layers: &[&[Member]]) -> Vec<std::path::Path
     store.images.rootfs(&loaded[0].id).unwrap().lower
 }
 
-/// Many builders write only what is new, not the directories around it.
+/// Many builders write only new files, without their parent directories.
 #[tokio::test]
 async fn directories_without_entries_look_as_they_do_below() {
     let store = TestStore::new();
@@ -619,7 +619,7 @@ async fn hard_links_find_their_targets_later_and_below() {
     assert_eq!(top.join("bin").metadata().unwrap().mtime(), 1_500_000_000);
 }
 
-/// Kaniko hides a directory and goes on in the new one without an entry for it.
+/// Kaniko whites out a directory and then adds files to the new one without an entry for it.
 #[tokio::test]
 async fn what_was_hidden_may_be_filled_again() {
     let store = TestStore::new();
@@ -636,7 +636,7 @@ async fn what_was_hidden_may_be_filled_again() {
     assert_eq!(names, ["d", "d/new"]);
 }
 
-/// A hard link to an absolute path is one within the root, as for the files themselves.
+/// An absolute hard link target is resolved within the root, like the files' own names.
 #[tokio::test]
 async fn absolute_names_are_within_the_root() {
     let store = TestStore::new();
@@ -655,11 +655,11 @@ async fn entries_that_cannot_be_made_are_errors() {
     for (members, want) in [
         (
             vec![Member::hard_link("h", "nowhere")],
-            r#"entry "h": it is a hard link to "nowhere", which neither this layer has nor one below it"#,
+            r#"entry "h": it is a hard link to "nowhere", which exists neither in this layer nor in a lower one"#,
         ),
         (
             vec![Member::hard_link("h", "a/b/c")],
-            r#"entry "h": it is a hard link to "a/b/c", which neither this layer has nor one below it"#,
+            r#"entry "h": it is a hard link to "a/b/c", which exists neither in this layer nor in a lower one"#,
         ),
         (
             vec![Member::dir("d/"), Member::hard_link("h", "d")],
@@ -679,11 +679,11 @@ async fn entries_that_cannot_be_made_are_errors() {
         ),
         (
             vec![Member::file("f", b""), Member::file("f/x", b"")],
-            r#"entry "f/x": something on its way is not a directory"#,
+            r#"entry "f/x": a component of its path is not a directory"#,
         ),
         (
             vec![Member::symlink("s", "s"), Member::file("s/x", b"")],
-            r#"entry "s/x": there are too many symbolic links on its way"#,
+            r#"entry "s/x": there are too many symbolic links in its path"#,
         ),
         (vec![Member::file("./", b"")], ""),
         (
@@ -692,7 +692,7 @@ async fn entries_that_cannot_be_made_are_errors() {
         ),
         (
             vec![Member::file("x", b"").pax("uid", b"5000000000")],
-            r#"entry "x": its owner's number is not possible"#,
+            r#"entry "x": its user or group ID is invalid"#,
         ),
         (
             vec![Member::file("x", b"").pax("path", "n".repeat(300).as_bytes())],
