@@ -1,15 +1,15 @@
-//! Outputs and caches as clients write them: a type with attributes.
+//! Parses outputs and caches as clients specify them: a type with attributes.
 
 use std::collections::BTreeMap;
 
 use images::Reference;
 
-use crate::{CachePlace, CacheSource, CacheTarget, Error, Export, Output, Result};
+use crate::{CacheDestination, CacheSource, CacheTarget, Error, Export, Output, Result};
 
 type Attributes = BTreeMap<String, String>;
 
-/// Attributes that clients add by themselves, or that ask for what is done anyway: with the values for which that is so, or with
-/// none when it is so for all.
+/// Attributes that clients add automatically, or that request the default behaviour. Each is listed with the values
+/// that have no effect; an empty list means all values.
 const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
     ("dest", &[]),
     ("context", &[]),
@@ -47,7 +47,7 @@ fn required<'a>(attributes: &'a Attributes, key: &str, otherwise: &str) -> Resul
 
 const NO_REF: &str = "a cache of type registry needs ref=NAME";
 const ONLY_OURS: &str =
-    "a cache of type local needs `starling build`; other clients have type=inline";
+    "a cache of type local needs `starling build`; with other clients, use type=inline";
 
 fn unknown_cache(kind: &str) -> Error {
     Error::unsupported(format!(
@@ -56,7 +56,7 @@ fn unknown_cache(kind: &str) -> Error {
 }
 
 impl Output {
-    /// Reads what BuildKit calls an exporter.
+    /// Parses what BuildKit calls an exporter.
     pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
         let names = attributes
             .get("name")
@@ -71,11 +71,11 @@ impl Output {
             Some("" | "true" | "1") => true,
             Some("false" | "0") => false,
             Some(other) => {
-                return Err(Error::invalid(format!("push={other}: write true or false")));
+                return Err(Error::invalid(format!("push={other}: use true or false")));
             }
         };
         let (output, known): (_, &[&str]) = match kind {
-            // For this type the client pushes by itself.
+            // For this type the client does the push itself.
             "moby" => (Self::Image { names, push: false }, &["name", "push"]),
             "image" | "registry" => (Self::Image { names, push }, &["name", "push"]),
             "oci" | "docker" => (Self::Archive { names }, &["name"]),
@@ -88,7 +88,7 @@ impl Output {
                 )));
             }
         };
-        // Our command line asks for a tar where it writes a directory.
+        // Our CLI requests a tar when it writes a directory.
         let kind = if kind == "tar" { "tar or local" } else { kind };
         refuse_others("an output", kind, attributes, known)?;
         Ok(output)
@@ -96,7 +96,7 @@ impl Output {
 }
 
 impl CacheSource {
-    /// Reads an entry of `--cache-from`. Our client adds `upload=NAME` to one of type `local`.
+    /// Parses a `--cache-from` entry. Our client adds `upload=NAME` to entries of type `local`.
     pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
         let source = match kind {
             "registry" => Self::Image(required(attributes, "ref", NO_REF)?.clone()),
@@ -114,14 +114,14 @@ impl CacheSource {
 }
 
 impl CacheTarget {
-    /// Reads an entry of `--cache-to`. Our client adds `output=NUMBER` to one of type `local`.
+    /// Parses a `--cache-to` entry. Our client adds `output=NUMBER` to entries of type `local`.
     pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
-        let place = match kind {
-            "inline" => CachePlace::Inline,
-            "registry" => CachePlace::Registry(required(attributes, "ref", NO_REF)?.clone()),
+        let destination = match kind {
+            "inline" => CacheDestination::Inline,
+            "registry" => CacheDestination::Registry(required(attributes, "ref", NO_REF)?.clone()),
             "local" => {
                 let number = required(attributes, "output", ONLY_OURS)?.parse();
-                CachePlace::File(number.map_err(|_| Error::invalid(ONLY_OURS))?)
+                CacheDestination::File(number.map_err(|_| Error::invalid(ONLY_OURS))?)
             }
             _ => return Err(unknown_cache(kind)),
         };
@@ -129,14 +129,17 @@ impl CacheTarget {
         let all_stages = match attributes.get("mode").map(String::as_str) {
             None | Some("min") => false,
             Some("max") => true,
-            Some(other) => return Err(Error::invalid(format!("mode={other}: write min or max"))),
+            Some(other) => return Err(Error::invalid(format!("mode={other}: use min or max"))),
         };
-        Ok(Self { place, all_stages })
+        Ok(Self {
+            destination,
+            all_stages,
+        })
     }
 }
 
 impl Export {
-    /// Refuses wrong names: for before the build, so that it is not in vain.
+    /// Rejects invalid names. Call this before the build, so that no work is wasted.
     pub fn check(&self) -> Result<()> {
         for output in &self.outputs {
             match output {
@@ -150,7 +153,7 @@ impl Export {
             }
         }
         for cache in &self.caches {
-            if let CachePlace::Registry(name) = &cache.place {
+            if let CacheDestination::Registry(name) = &cache.destination {
                 tag(name)?;
             }
         }
@@ -158,7 +161,7 @@ impl Export {
     }
 }
 
-/// A name that a build may give.
+/// Parses a name that a build may use as a tag.
 pub(crate) fn tag(name: &str) -> Result<Reference> {
     let parsed = Reference::parse_normalized(name)
         .map_err(|error| Error::invalid(format!("invalid tag {name:?}: {error}")))?;

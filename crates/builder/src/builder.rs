@@ -1,4 +1,4 @@
-//! The builder of a daemon.
+//! The daemon's image builder.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Builder(Arc<Shared>);
 
-/// What all builds have in common.
+/// State shared by all builds.
 pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
     pub(crate) images: Images,
@@ -42,23 +42,24 @@ pub(crate) struct Shared {
 pub struct Checked {
     /// The Dockerfile.
     pub source: Arc<Source>,
-    /// What is doubtful in it.
+    /// Warnings about the Dockerfile.
     pub warnings: Vec<Warning>,
     /// Why it cannot be built.
     pub error: Option<Error>,
 }
 
 impl Builder {
-    /// Opens or makes what is kept in `directory`. It holds the cache's layers, so it comes before the first [`Images::gc`].
+    /// Opens or creates the builder's state in `directory`. This holds the cache's layers, so call it before the first
+    /// [`Images::gc`].
     pub async fn open(directory: PathBuf, engine: Engine, budget: Budget) -> Result<Self> {
         let open = blocking(move |_| {
-            // Sources are in there, and what commands have left in cache mounts.
+            // The directory contains source code and the contents of cache mounts.
             let made = std::fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(&directory);
             made.map_err(Error::because(format!(
-                "cannot make {}",
+                "cannot create {}",
                 directory.display()
             )))?;
             let images = engine.images().clone();
@@ -81,14 +82,14 @@ impl Builder {
         Ok(Self(Arc::new(shared)))
     }
 
-    /// Writes down what the last seconds have changed, for a daemon that stops.
+    /// Saves recent changes. Called when the daemon stops.
     pub async fn close(&self) {
         let cache = self.0.cache.clone();
-        // It has told the log what it could not do.
+        // `save` logs its own errors.
         let _ = tokio::task::spawn_blocking(move || cache.save()).await;
     }
 
-    /// Builds.
+    /// Runs a build.
     pub async fn solve(
         &self,
         request: Request,
@@ -129,7 +130,7 @@ impl Builder {
         opened.definition(path, &vertex).await.map(drop)
     }
 
-    /// Brings a result to where it is wanted.
+    /// Exports a build result to the requested outputs.
     pub async fn export(
         &self,
         solved: &Solved,
@@ -150,13 +151,13 @@ impl Builder {
             .map_err(Error::advised)
     }
 
-    /// What is kept, as far as it passes `filters`: see [`Prune::filters`].
+    /// Lists the cache records that match `filters`: see [`Prune::filters`].
     pub async fn usage(&self, filters: &[String]) -> Result<Vec<Record>> {
         let (cache, filters) = (self.0.cache.clone(), filters.to_vec());
         blocking(move |_| cache.usage(&filters)).await
     }
 
-    /// Removes records, and gives them, each with the bytes that were won.
+    /// Removes records and returns them, each with the number of bytes reclaimed.
     pub async fn prune(&self, prune: Prune) -> Result<Vec<Record>> {
         let cache = self.0.cache.clone();
         blocking(move |_| cache.prune(&prune)).await

@@ -1,4 +1,5 @@
-//! The results of steps, for later builds. All of the index is in memory; the layers are the image store's, and held from here.
+//! Caches step results for later builds. The whole index is in memory; the layers belong to the image store, and the
+//! cache holds them.
 
 mod budget;
 mod filter;
@@ -23,23 +24,23 @@ pub use budget::{Amount, Budget};
 use journal::{Journal, Line};
 pub(crate) use portable::{FIELD, Imported, Offer};
 
-/// After a change the disk is left alone for so long: one sync then serves many steps, and many builds.
+/// The delay between a change and the write to disk, so that one sync covers many steps and builds.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Without builds the budget is looked at so often: the layers of removed images begin to count.
+/// How often the budget is checked when no builds run: the layers of removed images start to count against it.
 const IDLE: Duration = Duration::from_secs(3600);
-/// Letters of a record's ID, as in Docker.
-const ID_LETTERS: usize = 25;
-/// Letters of an instruction that are kept to describe its step.
-const DESCRIPTION_LETTERS: usize = 200;
+/// The length of a record's ID, as in Docker.
+const ID_LENGTH: usize = 25;
+/// The number of characters of an instruction that are kept as its step's description.
+const DESCRIPTION_LENGTH: usize = 200;
 
-/// What a step made, and of what. It means the same on every host.
+/// The result of a step and the inputs that produced it. It has the same meaning on every host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Made {
-    /// Of the instruction and the very files that it read. Known only when the stages that it reads are built.
+    /// A hash of the instruction and the exact files that it read. Known only once the stages that it reads are built.
     pub(crate) key: String,
-    /// Of all instructions, images and files of contexts that lead to it. Known before anything is built.
+    /// A hash of all instructions, images and context files that lead to the step. Known before anything is built.
     pub(crate) recipe: String,
-    /// The [state](Self::state) below it: of a step, an image's ID, or empty.
+    /// The parent's [state](Self::state): a step's state, an image ID, or empty.
     pub(crate) parent: String,
     /// The states of the other steps that it read.
     pub(crate) sources: Vec<String>,
@@ -50,7 +51,7 @@ pub(crate) struct Made {
 }
 
 impl Made {
-    /// Names this very execution. Equal files are not enough: `RUN echo $DATE` is written to have what follows done again.
+    /// Identifies this execution. Equal files are not enough: users write `RUN echo $DATE` to rerun the later steps.
     pub(crate) fn state(&self) -> String {
         hash(&[
             &self.key,
@@ -70,10 +71,10 @@ impl Made {
 }
 
 fn record_id(state: &str) -> String {
-    state.chars().take(ID_LETTERS).collect()
+    state.chars().take(ID_LENGTH).collect()
 }
 
-/// One name for several texts.
+/// Hashes several strings together.
 pub(crate) fn hash(parts: &[&str]) -> String {
     Digest::of(parts.join("\0").as_bytes()).hex().to_owned()
 }
@@ -90,13 +91,13 @@ fn time(nanos: i64) -> SystemTime {
     UNIX_EPOCH + Duration::from_nanos(u64::try_from(nanos).unwrap_or_default())
 }
 
-/// Each layer of a snapshot as a snapshot of its own, the topmost first.
+/// Returns each layer of a snapshot as its own snapshot, topmost first.
 pub(crate) fn layers(top: &Snapshot) -> impl Iterator<Item = Snapshot> + use<> {
     std::iter::successors(Some(top.clone()), |above| Some(above.parent()))
         .take_while(|layer| layer.id().is_some())
 }
 
-/// A step with its files. It is in use while anybody but the index has it.
+/// A step with its files. It is in use while anything other than the index references it.
 pub(crate) struct Cached {
     pub(crate) made: Made,
     pub(crate) snapshot: Snapshot,
@@ -130,18 +131,18 @@ struct LastBuild {
 #[derive(Default)]
 struct Index {
     entries: BTreeMap<Slot, Entry>,
-    /// Hints: the entry may be gone, or have another recipe by now.
+    /// Hints only: the entry may have been removed, or have a different recipe by now.
     recipes: BTreeMap<String, Slot>,
     last_builds: BTreeMap<String, LastBuild>,
-    /// Images of other platforms, which must not take the tags of this host's.
+    /// Images for other platforms, which must not take over the tags of images for the host's platform.
     foreign: BTreeMap<String, ImageId>,
-    /// Entries that the journal lacks.
+    /// Entries that are not in the journal yet.
     unwritten: BTreeSet<Slot>,
-    /// Whether the journal is behind in anything.
+    /// Whether the journal is out of date.
     changed: bool,
-    /// Whether layers were let go since the image store last looked.
+    /// Whether layers were released since the image store's last garbage collection.
     released: bool,
-    /// Whether a build has ended since the budget was looked at.
+    /// Whether a build has finished since the last budget check.
     collect: bool,
 }
 
@@ -160,7 +161,7 @@ impl Index {
 pub(crate) struct Cache {
     images: Images,
     index: Mutex<Index>,
-    /// Taken before the index, and held while the disk is waited for.
+    /// Locked before the index, and held during disk I/O.
     journal: Mutex<Journal>,
     turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
     keepers: Vec<Box<dyn Keeper>>,
@@ -206,7 +207,7 @@ impl Cache {
         (entry.cached.made.recipe == recipe).then(|| entry.cached.clone())
     }
 
-    /// The step of this key: on `parent` if there is one, or else the latest.
+    /// Finds the step with this key, preferring one built on `parent`, and otherwise the latest.
     pub(crate) fn by_key(&self, key: &str, parent: &str) -> Option<Arc<Cached>> {
         let index = lock(&self.index);
         let all = index
@@ -229,7 +230,7 @@ impl Cache {
         turn.lock_owned().await
     }
 
-    /// Notes that a build has made or used a step.
+    /// Records that a build has executed or reused a step.
     pub(crate) fn put(&self, made: Made, snapshot: Snapshot, description: &str) -> Arc<Cached> {
         let (slot, mut index) = (made.slot(), self.change());
         let mut uses = 1;
@@ -242,7 +243,7 @@ impl Cache {
                 return cached;
             }
         }
-        let description = description.chars().take(DESCRIPTION_LETTERS).collect();
+        let description = description.chars().take(DESCRIPTION_LENGTH).collect();
         let cached = Arc::new(Cached { made, snapshot });
         index.insert(
             cached.clone(),
@@ -256,7 +257,7 @@ impl Cache {
         cached
     }
 
-    /// Notes the end of a build of the Dockerfile `name`. One that did not succeed is spared beside the last that did.
+    /// Records the end of a build of the Dockerfile `name`. A failed build is spared along with the last success.
     pub(crate) fn built<'a>(
         &self,
         name: &str,
@@ -276,14 +277,14 @@ impl Cache {
             .insert(if succeeded { name.to_owned() } else { failed }, build);
     }
 
-    /// Forgets the build that began then, if it is still the last of the Dockerfile `name`.
+    /// Forgets the build that started at `began`, if it is still the last build of the Dockerfile `name`.
     pub(crate) fn forget_build(&self, name: &str, began: i64) {
         self.change()
             .last_builds
             .retain(|own, build| own != name || build.began != began);
     }
 
-    /// Whether the step would be lost with the daemon.
+    /// Whether the step would be lost if the daemon died.
     pub(crate) fn is_unsaved(&self, step: &Cached) -> bool {
         !step.snapshot.is_kept() || lock(&self.index).unwritten.contains(&step.made.slot())
     }
@@ -296,7 +297,7 @@ impl Cache {
         self.change().foreign.insert(name, image);
     }
 
-    /// Brings the layers of new steps to the disk, with one sync for all, and then writes the steps down. Blocks.
+    /// Flushes the layers of new steps with a single sync, then appends the steps to the journal. Blocks.
     pub(crate) fn flush(&self) -> Result<()> {
         let journal = lock(&self.journal);
         let (snapshots, lines): (Vec<_>, Vec<_>) = {
@@ -311,7 +312,7 @@ impl Cache {
             return Ok(());
         }
         if let Err(error) = self.images.keep(&snapshots) {
-            // Nobody knows what of them has reached the disk.
+            // It is unknown which of the layers reached the disk.
             lock(&self.index)
                 .entries
                 .retain(|_, entry| entry.cached.snapshot.is_kept());
@@ -323,7 +324,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Removes the layers that were let go, and writes the index anew: in this order, for the disk may be full. Blocks.
+    /// Removes released layers, then rewrites the index. The order matters because the disk may be full. Blocks.
     fn tidy(&self) {
         let journal = lock(&self.journal);
         let (released, lines) = {
@@ -348,21 +349,21 @@ impl Cache {
         }
     }
 
-    /// Writes down all that is only in memory. Blocks.
+    /// Saves everything that is only in memory. Blocks.
     pub(crate) fn save(&self) {
         if let Err(error) = self.flush() {
-            tracing::warn!(%error, "steps of builds could not be kept");
+            tracing::warn!(%error, "build steps could not be saved");
         }
         self.tidy();
     }
 
-    /// Has the budget looked at soon. Not after each step: cache mounts are measured for it.
+    /// Schedules a budget check. Do not call this after each step: the check measures the cache mounts.
     pub(crate) fn collect_soon(&self) {
         lock(&self.index).collect = true;
         self.wake.notify_one();
     }
 
-    /// Keeps to the budget and saves, for ever. No build waits for this.
+    /// Enforces the budget and saves the index in an endless loop. No build waits for this.
     pub(crate) async fn maintain(self: Arc<Self>) {
         loop {
             let idle = tokio::time::timeout(IDLE, self.wake.notified())

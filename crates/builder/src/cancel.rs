@@ -1,4 +1,4 @@
-//! A build is cancelled by dropping its future. Threads cannot be dropped, so they are told.
+//! A build is cancelled by dropping its future. Threads cannot be dropped, so they are signalled.
 
 use std::io;
 
@@ -6,12 +6,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 
-/// Tells work on a thread that nobody waits for it any more.
+/// Signals to work on a thread that its result is no longer awaited.
 #[derive(Clone, Default)]
 pub(crate) struct Cancel(CancellationToken);
 
 impl Cancel {
-    /// Fails when the work should stop: to be asked for each file or buffer.
+    /// Fails if the work should stop. Call this for each file or buffer.
     pub(crate) fn check(&self) -> io::Result<()> {
         if self.0.is_cancelled() {
             return Err(io::Error::other("the build was cancelled"));
@@ -20,7 +20,7 @@ impl Cancel {
     }
 }
 
-/// Does `work` on a thread that may block.
+/// Runs `work` on a thread that may block.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Cancel) -> Result<T> + Send + 'static,
 ) -> Result<T> {

@@ -1,10 +1,10 @@
-//! Contexts: the files that a build is given, from a client's directory, a tar, a URL or a git repository.
+//! Build contexts: the input files of a build, from a client's directory, a tar, a URL or a git repository.
 //!
 //! # On disk
 //! ```text
-//! <dir>/tmp/            the bytes of contexts, whose lists are in memory; emptied at open
+//! <dir>/tmp/            file contents of contexts, whose listings are in memory; emptied on open
 //! <dir>/fetched/<hex>   the last download of a URL, or checkout of a repository: see `fetched`
-//! <dir>/known_hosts     the keys that git servers showed first over SSH
+//! <dir>/known_hosts     the SSH host keys that git servers presented on first use
 //! ```
 
 mod client;
@@ -32,22 +32,22 @@ use crate::files::spool::{Incoming, Scratch};
 use crate::files::tree::{Index, Node, Tree};
 use crate::usage::{Keeper, Record};
 pub use client::{ClientDirectory, Offered, Selection, Transfer};
-use fetched::Shelf;
+use fetched::FetchCache;
 pub(crate) use git::{Checkout, GitSource};
 use mirrors::Mirrors;
 pub(crate) use opened::{IgnoreFile, Opened};
 
-/// The usual name.
+/// The default file name.
 const DOCKERFILE: &str = "Dockerfile";
-/// Bytes of a Dockerfile or an ignore file, which are read into memory; Docker's bound.
+/// The maximum size in bytes of a Dockerfile or an ignore file, which are read into memory. Same as in Docker.
 const MAX_TEXT: u64 = 16 << 20;
 
-/// What is kept of contexts between builds. Cheap to clone.
+/// Context data that is kept between builds. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Contexts {
     pub(crate) scratch: Scratch,
     mirrors: Arc<Mirrors>,
-    shelf: Shelf,
+    fetch_cache: FetchCache,
     known_hosts: PathBuf,
 }
 
@@ -55,7 +55,7 @@ impl Contexts {
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let scratch = Scratch::open(&directory.join("tmp"))?;
         Ok(Self {
-            shelf: Shelf::open(&directory.join("fetched"), scratch.clone())?,
+            fetch_cache: FetchCache::open(&directory.join("fetched"), scratch.clone())?,
             scratch,
             mirrors: Arc::default(),
             known_hosts: std::path::absolute(directory.join("known_hosts"))?,
@@ -65,20 +65,20 @@ impl Contexts {
 
 impl Keeper for Contexts {
     fn records(&self) -> Vec<Record> {
-        [self.mirrors.records(), self.shelf.records()].concat()
+        [self.mirrors.records(), self.fetch_cache.records()].concat()
     }
 
     fn remove(&self, id: &str) -> io::Result<bool> {
-        Ok(self.mirrors.remove(id)? || self.shelf.remove(id)?)
+        Ok(self.mirrors.remove(id)? || self.fetch_cache.remove(id)?)
     }
 }
 
-/// The files of one build, all root's. They never change. Cheap to clone.
+/// The files of one build, all owned by root. Immutable and cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Context(pub(crate) Arc<Index>);
 
 impl Context {
-    /// Of a tar in any compression.
+    /// Reads a tar with any compression.
     pub(crate) fn of_tar(tar: impl Read, scratch: &Scratch, cancel: &Cancel) -> Result<Self> {
         let nothing = Index::default();
         let mut layer = Layer::above(&nothing);
@@ -100,13 +100,13 @@ impl Context {
         Ok(Self(Arc::new(layer.changes)))
     }
 
-    /// Of a tar, or of a Dockerfile alone.
+    /// Reads a tar or a bare Dockerfile.
     fn of_stream(mut stream: impl Read, scratch: &Scratch, cancel: &Cancel) -> Result<Self> {
         let mut text = Vec::new();
         stream.by_ref().take(BLOCK as u64).read_to_end(&mut text)?;
         if !is_text(&text) {
             let context = Self::of_tar(text.chain(&mut stream), scratch, cancel)?;
-            // Whoever sends the padding must not find the stream closed.
+            // Drain the padding, so that the sender does not see a closed stream.
             io::copy(&mut stream, &mut io::sink())?;
             return Ok(context);
         }
@@ -119,7 +119,7 @@ impl Context {
         Ok(Self(Arc::new(index)))
     }
 
-    /// The small file that `path` leads to. Blocks.
+    /// Reads the small file that `path` resolves to. Blocks.
     fn text(&self, path: &str) -> Result<Option<Vec<u8>>> {
         let Some(node) = self.0.follow(path.as_bytes())? else {
             return Ok(None);
@@ -141,7 +141,7 @@ impl Context {
     }
 }
 
-/// Whether the first bytes are those of a text. Archives have control characters at once; so has UTF-16, behind its mark.
+/// Whether the first bytes look like text. Archives have control characters early on; so does UTF-16, after its BOM.
 fn is_text(head: &[u8]) -> bool {
     match head {
         [] | [b'B', b'Z', b'h', ..] => false,

@@ -3,36 +3,36 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// What the kernel's error for a full disk reads like, in whichever error it is wrapped.
+/// The text of the kernel's error for a full disk, whichever error wraps it.
 const NO_SPACE: &str = "No space left on device";
 
-/// The result of anything in a build.
+/// The result of a build operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a build failed, in words for its user.
+/// A build error with a message for the user.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Whose fault it is.
+    /// The error's category.
     pub kind: ErrorKind,
     /// What was wrong, and what to do.
     pub message: String,
-    /// The instruction that it is about.
+    /// The instruction that caused the error.
     pub location: Option<Location>,
 }
 
-/// What clients tell apart.
+/// The error categories that clients distinguish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The request or the Dockerfile is wrong.
+    /// The request or the Dockerfile is invalid.
     Invalid,
-    /// A file or an image is not there.
+    /// A file or an image does not exist.
     NotFound,
-    /// Starling does not do that.
+    /// Starling does not support the feature.
     Unsupported,
     /// The command of a `RUN` failed.
     Exited {
-        /// Its words, joined by blanks.
+        /// The command's arguments, joined by spaces.
         command: String,
         /// Its exit code.
         code: i32,
@@ -44,9 +44,9 @@ pub enum ErrorKind {
 /// A Dockerfile.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Source {
-    /// What the client calls it.
+    /// The client's name for the file.
     pub filename: String,
-    /// What may be shown of it.
+    /// The content that may be shown.
     pub data: Vec<u8>,
 }
 
@@ -96,7 +96,7 @@ impl Error {
         move |cause| Self::failed(format!("{what}: {cause}"))
     }
 
-    /// Adds what to do about a full disk, if that is the cause.
+    /// Adds advice if the cause is a full disk.
     pub(crate) fn advised(mut self) -> Self {
         if self.message.contains(NO_SPACE) {
             self.message += "; `starling builder prune` frees what earlier builds have left";

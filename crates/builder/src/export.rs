@@ -1,4 +1,4 @@
-//! Where the result of a build goes: images, files for the client, caches.
+//! Exports the result of a build: images, files for the client, and caches.
 
 mod caches;
 mod document;
@@ -17,10 +17,12 @@ use crate::cancel::blocking;
 use crate::progress::Vertex;
 use crate::session::credentials;
 use crate::solve::{Origin, Outcome};
-use crate::{CachePlace, Error, Export, Exported, Output, Progress, Result, Session, snapshot};
+use crate::{
+    CacheDestination, Error, Export, Exported, Output, Progress, Result, Session, snapshot,
+};
 pub(crate) use document::document;
 
-/// Bytes of a tar that go to the client at once.
+/// The size in bytes of the buffer for sending a tar to the client.
 const BUFFER: usize = 256 << 10;
 
 pub(crate) struct Exporter<'a> {
@@ -37,7 +39,7 @@ impl Exporter<'_> {
             || export
                 .caches
                 .iter()
-                .any(|cache| cache.place == CachePlace::Inline);
+                .any(|cache| cache.destination == CacheDestination::Inline);
         let (image, mut exported) = (self.image(inline), Exported::default());
         for (number, output) in export.outputs.iter().enumerate() {
             let vertex = self.progress.expect(match output {
@@ -60,7 +62,8 @@ impl Exporter<'_> {
         Ok(exported)
     }
 
-    /// The repository names a Dockerfile better than its place does: several may share a context, and checkouts move.
+    /// The repository identifies a Dockerfile better than its location: several may share a context, and checkouts
+    /// move.
     fn built_for(&self, name: &Reference) {
         let Outcome {
             origin,
@@ -69,7 +72,7 @@ impl Exporter<'_> {
             ..
         } = self.outcome;
         let better = Origin {
-            place: name.name(),
+            location: name.name(),
             what: origin.what.clone(),
         };
         let states = steps.iter().map(|done| done.state.as_str());
@@ -131,13 +134,13 @@ impl Exporter<'_> {
         Ok(())
     }
 
-    /// Mostly the build has done that; but not with what was pruned meanwhile, or fetched since.
+    /// Persists the layers. The build usually has, but not those that were pruned or fetched since.
     async fn keep(&self, bundle: &Bundle) -> Result<()> {
         let (images, layers) = (self.shared.images.clone(), bundle.layers.clone());
         blocking(move |_| images.keep(&layers).map_err(Error::failed)).await
     }
 
-    /// Not by its name here, which another build may have taken by now.
+    /// Pushes the bundle itself, because another build may have taken over the local tag by now.
     async fn push(
         &self,
         bundle: &Bundle,

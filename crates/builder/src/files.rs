@@ -1,7 +1,7 @@
 //! The steps that need no container: COPY, ADD and WORKDIR.
 //!
-//! Nothing is copied on disk. Files are chosen in a [`tree`], placed in a [`layer`] in memory, and streamed as a tar into the
-//! image store. Links are followed in these trees only, so none leads to the host.
+//! Nothing is copied on disk. Files are selected in a [`tree`], placed in a [`layer`] in memory, and streamed as a tar
+//! into the image store. Symlinks are resolved only within these trees, so none can lead to the host.
 
 pub(crate) mod archive;
 mod copy;
@@ -37,9 +37,9 @@ use layer::Layer;
 use select::Chooser;
 use tree::{Content, Index, Listed, Node, Owner, Tree};
 
-/// Hashes of files in snapshots that are remembered, at some 200 bytes each; then all are forgotten.
+/// The maximum number of cached hashes of snapshot files, at about 200 bytes each. At the limit, all are dropped.
 const MAX_HASHES: usize = 4096;
-/// Of a file that a heredoc makes.
+/// The mode of a file created from a heredoc.
 const HEREDOC_MODE: u32 = 0o644;
 
 /// What a step reads.
@@ -51,18 +51,18 @@ pub(crate) enum Source {
 
 /// A COPY or an ADD whose files are known.
 pub(crate) struct Prepared {
-    /// What they add to the step's key.
+    /// The files' contribution to the step's cache key.
     pub(crate) hash: String,
     copying: Arc<Copying>,
     source: Source,
 }
 
-/// Carries out the steps. Cheap to clone.
+/// Executes file steps. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Files {
     contexts: Contexts,
     images: Images,
-    /// By a snapshot, which never changes, and what was asked of it.
+    /// Keyed by the snapshot, which is immutable, and the query.
     hashes: Arc<Mutex<HashMap<Digest, Hashed>>>,
 }
 
@@ -75,7 +75,7 @@ impl Files {
         }
     }
 
-    /// Fetches and hashes the step's files, and warns of what is wrong with them.
+    /// Fetches and hashes the step's files, and warns about problems with them.
     pub(crate) async fn prepare(
         &self,
         step: &CopyFiles,
@@ -155,7 +155,7 @@ impl Files {
         })
     }
 
-    /// What the files of a mount add to its step's key.
+    /// Returns the contribution of a mount's files to its step's cache key.
     pub(crate) async fn hash(&self, source: &Source, path: &str) -> Result<String> {
         let path = path.to_owned();
         let hashed = self.hashed(
@@ -179,7 +179,7 @@ impl Files {
         Ok(hashed.await?.hash)
     }
 
-    /// `question` says all that `work` depends on beside the tree.
+    /// `question` must describe everything that `work` depends on besides the tree.
     async fn hashed(
         &self,
         source: &Source,
@@ -244,7 +244,7 @@ impl Files {
         let (files, step, onto) = (self.clone(), step.clone(), onto.clone());
         blocking(move |cancel| {
             let view = snapshot::view(&files.images, &onto)?;
-            // As in Docker, USER may name somebody whom a later step brings; the directory is root's then.
+            // As in Docker, USER may name a user that a later step creates. Root then owns the directory.
             let owner = owner(&view, &step.user)
                 .ok()
                 .filter(|_| !step.user.is_empty());
@@ -258,7 +258,7 @@ impl Files {
         .await
     }
 
-    /// A snapshot in which `path` leads to the same as in `source`.
+    /// Returns a snapshot in which `path` resolves to the same files as in `source`.
     pub(crate) async fn snapshot(&self, source: &Source, path: &str) -> Result<Snapshot> {
         let (files, path) = (self.clone(), path.to_owned());
         let tree = match source {
@@ -314,7 +314,7 @@ impl Files {
     }
 }
 
-/// Unlike for a process, a number alone stands for the group too.
+/// Resolves an owner. Unlike for a process, a bare number also sets the group.
 fn owner(view: &View, user: &str) -> Result<Owner, String> {
     match user.parse() {
         Ok(number) => Ok((number, number)),

@@ -1,7 +1,7 @@
-//! Builds images: carries out a Dockerfile's plan, and keeps the cache.
+//! Builds images: executes a Dockerfile's plan and maintains the build cache.
 //!
-//! [`Builder::solve`] makes the layers, and [`Builder::export`] brings them where they are wanted. The client is a [`Session`] and
-//! listens to [`Progress`]; nothing here knows how it is reached. `README.md` is the user's manual.
+//! [`Builder::solve`] creates the layers, and [`Builder::export`] writes them to the outputs. The client is a
+//! [`Session`] and listens to [`Progress`]; this crate does not know the transport. `README.md` is the user's manual.
 #![forbid(unsafe_code)]
 
 mod attributes;
@@ -27,8 +27,8 @@ pub use context::{ClientDirectory, Offered, Selection, Transfer};
 pub use error::{Error, ErrorKind, Location, Result, Source};
 pub use progress::{Event, Progress, VertexId, Warning};
 pub use request::{
-    CachePlace, CacheSource, CacheTarget, ContextSource, Export, Exported, NamedContext, NoCache,
-    Output, Request, RunOptions,
+    CacheDestination, CacheSource, CacheTarget, ContextSource, Export, Exported, NamedContext,
+    NoCache, Output, Request, RunOptions,
 };
 pub use session::{Reader, Session, Writer};
 pub use solve::Solved;

@@ -1,4 +1,4 @@
-//! What a build tells while it runs. A vertex is a piece of work with a line of its own on the client's screen.
+//! Progress events of a running build. A vertex is a unit of work with its own line on the client's screen.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
@@ -8,101 +8,102 @@ use futures_util::TryFutureExt;
 
 use crate::error::{Location, Result};
 
-/// Names a vertex; no two of a daemon's run have the same.
+/// Identifies a vertex. Unique within one run of the daemon.
 pub type VertexId = u64;
 
-/// Something that happens in a build, just now.
+/// An event in a running build.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// An instruction's turn has come, whether it has a vertex or not: `Step 2/5 : ENV a=b`.
+    /// An instruction starts, whether or not it has a vertex: `Step 2/5 : ENV a=b`.
     Instruction {
-        /// From 1, through all stages that are built.
+        /// The instruction's number, counted from 1 across all stages that are built.
         number: usize,
-        /// How many there are.
+        /// The total number of instructions.
         total: usize,
-        /// As it was written.
+        /// The instruction as written.
         text: String,
     },
-    /// The last instruction is done: ` ---> 0123456789ab`.
+    /// The current instruction has finished: ` ---> 0123456789ab`.
     Reached {
-        /// 12 hex digits that name the files by now. They are no image.
+        /// 12 hex digits that identify the current files. This is not an image ID.
         state: String,
     },
-    /// A vertex begins.
+    /// A vertex starts.
     Started {
-        /// Which one.
+        /// The vertex's ID.
         vertex: VertexId,
         /// `[build 2/4] RUN make`, `[internal] load build context`, `exporting to image`.
         name: String,
     },
-    /// A vertex ends.
+    /// A vertex finishes.
     Finished {
-        /// Which one.
+        /// The vertex's ID.
         vertex: VertexId,
-        /// The cache had its result.
+        /// Whether the result came from the cache.
         cached: bool,
         /// Why it failed.
         error: Option<String>,
     },
-    /// A part of a vertex begins, goes on or ends.
+    /// A part of a vertex starts, advances or finishes.
     Status {
-        /// Whose part it is.
+        /// The vertex that the part belongs to.
         vertex: VertexId,
         /// `transferring context:`, `naming to a:b`; the same in all events of the part.
         id: String,
         /// Bytes done.
         current: u64,
-        /// Bytes in all, if that is known.
+        /// The total number of bytes, if known.
         total: Option<u64>,
-        /// Whether it has ended.
+        /// Whether the part has finished.
         done: bool,
     },
-    /// A line of a pull or a push.
+    /// A progress line of a pull or a push.
     Transfer {
-        /// For which vertex.
+        /// The vertex's ID.
         vertex: VertexId,
-        /// As `docker pull` gets it.
+        /// The message that `docker pull` would receive.
         message: images::ProgressMessage,
     },
-    /// What a command wrote.
+    /// Output of a command.
     Log {
-        /// Whose command.
+        /// The vertex that runs the command.
         vertex: VertexId,
-        /// Whether it went to the standard error.
+        /// Whether the output went to stderr.
         stderr: bool,
-        /// Not always whole lines.
+        /// The output, not necessarily whole lines.
         data: Bytes,
     },
-    /// Something that the user should know.
+    /// A warning for the user.
     Warning {
-        /// Where it was noticed.
+        /// The vertex that raised the warning.
         vertex: VertexId,
-        /// What it is.
+        /// The warning.
         warning: Warning,
     },
 }
 
-/// Something doubtful, which does not stop the build.
+/// A possible problem that does not stop the build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Warning {
-    /// The check's name, like `FromAsCasing`; empty when it is none of the checks.
+    /// The check's name, like `FromAsCasing`; empty if the warning does not come from a check.
     pub rule: String,
     /// What is wrong here.
     pub message: String,
-    /// What the check is about in general; may be empty.
+    /// A general description of the check; may be empty.
     pub description: String,
     /// Where to read more; may be empty.
     pub url: String,
-    /// The instruction that it is about.
+    /// The instruction that the warning refers to.
     pub location: Option<Location>,
 }
 
-/// Whoever listens to a build. Cheap to clone.
+/// The listener for a build's events. Cheap to clone.
 #[derive(Clone)]
 pub struct Progress(Arc<dyn Fn(Event) + Send + Sync>);
 
 impl Progress {
-    /// `listener` is called for each event, from any thread. It must not block, and bounds what it keeps of logs.
+    /// `listener` is called for each event, from any thread. It must not block, and must limit the logs that it
+    /// buffers.
     pub fn new(listener: impl Fn(Event) + Send + Sync + 'static) -> Self {
         Self(Arc::new(listener))
     }
@@ -111,14 +112,14 @@ impl Progress {
         (self.0)(event);
     }
 
-    /// Begins a vertex.
+    /// Starts a vertex.
     pub(crate) fn start(&self, name: impl Into<String>) -> Vertex {
         let vertex = self.expect(name);
         vertex.begin();
         vertex
     }
 
-    /// A vertex that begins when it first has something to tell.
+    /// Creates a vertex that starts with its first event.
     pub(crate) fn expect(&self, name: impl Into<String>) -> Vertex {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         Vertex {
@@ -129,16 +130,16 @@ impl Progress {
     }
 }
 
-/// Where a piece of work tells of itself. Cheap to clone.
+/// A handle through which a unit of work reports progress. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Vertex {
     id: VertexId,
-    /// Whether it has begun, and its name.
+    /// Whether the vertex has started, and its name.
     start: Arc<(Once, String)>,
     progress: Progress,
 }
 
-/// Ends the vertex of work that is dropped, in the words for which clients show `CANCELED`.
+/// Finishes the vertex of dropped work, with the error text that clients show as `CANCELED`.
 struct Unfinished<'a>(Option<&'a Vertex>);
 
 impl Drop for Unfinished<'_> {
@@ -165,13 +166,13 @@ impl Vertex {
         self.progress.send(event);
     }
 
-    /// Lasts as long as `work`, and ends as that does.
+    /// Runs `work` as this vertex, and finishes the vertex with its result.
     pub(crate) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         self.during_cached(Box::pin(work.map_ok(|result| (result, false))))
             .await
     }
 
-    /// The same, for work that also says whether a cache had its result.
+    /// Like [`Self::during`], for work that also returns whether its result was cached.
     pub(crate) async fn during_cached<T>(
         &self,
         work: impl Future<Output = Result<(T, bool)>>,
@@ -220,7 +221,7 @@ impl Vertex {
         });
     }
 
-    /// For a pull or a push.
+    /// Returns a progress listener for a pull or a push.
     pub(crate) fn transfers(&self) -> images::Progress {
         let own = self.clone();
         images::Progress::new(move |message| {
@@ -231,7 +232,7 @@ impl Vertex {
         })
     }
 
-    /// Ends the vertex as `result` says, and passes that on.
+    /// Finishes the vertex according to `result`, and returns `result`.
     pub(crate) fn finish<T>(&self, result: Result<T>) -> Result<T> {
         self.end(false, result.as_ref().err().map(ToString::to_string));
         result

@@ -1,55 +1,56 @@
-//! What a client asks of a build.
+//! A client's build request.
 
 use std::collections::BTreeMap;
 
 use crate::Solved;
 
-/// One build: everything but where its result goes.
+/// The options of one build, except for its outputs.
 #[derive(Clone, Default)]
 pub struct Request {
     /// Where the files come from.
     pub context: ContextSource,
     /// The Dockerfile's path; empty for `Dockerfile` or `dockerfile`.
     pub filename: String,
-    /// The client's directory that has the Dockerfile; none when it is in the context.
+    /// The client's directory that contains the Dockerfile; `None` if the Dockerfile is in the context.
     pub dockerfile_directory: Option<String>,
-    /// `--build-context`: what stands for an image or a stage of this name.
+    /// `--build-context`: replacements for images or stages, by name.
     pub contexts: BTreeMap<String, NamedContext>,
-    /// The stage to build; none for the last.
+    /// The stage to build; `None` for the last.
     pub target: Option<String>,
-    /// As typed; none for this host's. More than one are refused.
+    /// The platforms as typed; empty for the host's platform. More than one is rejected.
     pub platforms: Vec<String>,
     /// `--build-arg`.
     pub args: BTreeMap<String, String>,
     /// `--label`.
     pub labels: BTreeMap<String, String>,
-    /// Which steps are done although the cache has them.
+    /// Which steps run even if they are cached.
     pub no_cache: NoCache,
-    /// Whether registries are asked for images that are here.
+    /// Whether to query registries for images that exist locally.
     pub pull: bool,
     /// `--cache-from`.
     pub cache_from: Vec<CacheSource>,
     /// How commands run.
     pub run: RunOptions,
-    /// One stage after the other, for a client that shows a single stream of text.
+    /// Whether to build one stage at a time, for a client that shows a single stream of text.
     pub sequential: bool,
 }
 
 /// Where the files of a context are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ContextSource {
-    /// There are none.
+    /// The context has no files.
     #[default]
     Empty,
-    /// The directory that the session has under this name.
+    /// The session's directory with this name.
     Directory(String),
-    /// What [`crate::Session::upload`] gives for this name: a tar, compressed or not, or a Dockerfile alone.
+    /// The stream that [`crate::Session::upload`] returns for this name: a tar, compressed or not, or a bare
+    /// Dockerfile.
     Upload(String),
-    /// The address of a git repository, a tar or a Dockerfile.
+    /// The URL of a git repository, a tar or a Dockerfile.
     Remote(String),
 }
 
-/// What a name of `--build-context` stands for.
+/// The value of a `--build-context` name.
 #[derive(Clone)]
 pub enum NamedContext {
     /// Files.
@@ -66,26 +67,26 @@ pub enum NoCache {
     /// The cache is used.
     #[default]
     None,
-    /// For all stages.
+    /// The cache is disabled for all stages.
     All,
-    /// For the stages with these names.
+    /// The cache is disabled for the stages with these names.
     Stages(Vec<String>),
 }
 
-/// Settings of the containers of `RUN`.
+/// Settings for `RUN` containers.
 #[derive(Clone, Debug, Default)]
 pub struct RunOptions {
     /// `--network` as typed: empty, `default`, `none`, `host`, a network's name or `container:NAME`.
     pub network: String,
-    /// Names with their addresses, or with `host-gateway`.
+    /// Host names, each with an address or `host-gateway`.
     pub extra_hosts: Vec<(String, String)>,
-    /// Empty for the usual one.
+    /// The hostname; empty for the default.
     pub hostname: String,
-    /// Bytes of `/dev/shm`.
+    /// The size of `/dev/shm` in bytes.
     pub shm_size: Option<u64>,
     /// `--ulimit`.
     pub ulimits: Vec<engine::UlimitConfig>,
-    /// Empty for the daemon's.
+    /// The parent cgroup; empty for the daemon's default.
     pub cgroup_parent: String,
     /// Memory and CPUs.
     pub resources: engine::ResourceConfig,
@@ -93,23 +94,23 @@ pub struct RunOptions {
     pub allow_host_network: bool,
     /// `--allow security.insecure`: `RUN --security=insecure` may be used.
     pub allow_insecure: bool,
-    /// A step that fails stays, as a container.
+    /// Whether a failed step is kept as a container.
     pub keep_failed: bool,
 }
 
 /// One `--cache-from`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CacheSource {
-    /// An image with an inline cache, here or in a registry, or what [`CachePlace::Registry`] wrote.
+    /// A local or remote image with an inline cache, or a cache written by [`CacheDestination::Registry`].
     Image(String),
-    /// What [`CachePlace::File`] wrote, by its name for [`crate::Session::upload`].
+    /// A cache written by [`CacheDestination::File`], identified by its name for [`crate::Session::upload`].
     Upload(String),
 }
 
 /// Where the result of a build goes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Export {
-    /// An output's place in this list is its number for the session.
+    /// The outputs. The session identifies an output by its index in this list.
     pub outputs: Vec<Output>,
     /// `--cache-to`.
     pub caches: Vec<CacheTarget>,
@@ -118,9 +119,9 @@ pub struct Export {
 /// One `--output`. Names are as typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// An image of this host.
+    /// A local image.
     Image {
-        /// What it is called.
+        /// The image's names.
         names: Vec<String>,
         /// Whether each name is pushed, too.
         push: bool,
@@ -131,25 +132,25 @@ pub enum Output {
     Tar,
     /// The image, as a tar that is both an OCI layout and what `docker load` reads.
     Archive {
-        /// What it is called in there.
+        /// The image's names in the archive.
         names: Vec<String>,
     },
-    /// Nowhere.
+    /// No output.
     CacheOnly,
 }
 
 /// One `--cache-to`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheTarget {
-    /// Where it goes.
-    pub place: CachePlace,
-    /// `mode=max`: the steps of all stages, not only those whose layers the result has.
+    /// Where the cache is written.
+    pub destination: CacheDestination,
+    /// `mode=max`: export the steps of all stages, not only those whose layers are in the result.
     pub all_stages: bool,
 }
 
 /// Where a cache is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CachePlace {
+pub enum CacheDestination {
     /// Into the image's configuration.
     Inline,
     /// Into a registry, under this reference.
@@ -158,15 +159,15 @@ pub enum CachePlace {
     File(usize),
 }
 
-/// What an export made.
+/// The result of an export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exported {
     /// The image's ID, if an output was an image or an archive.
     pub image: Option<images::ImageId>,
     /// Its names.
     pub names: Vec<images::Reference>,
-    /// Those of them that it got on this host.
+    /// The names that were tagged on this host.
     pub tagged: Vec<images::Reference>,
-    /// Those that were pushed, each with the digest of its manifest.
+    /// The names that were pushed, each with the digest of its manifest.
     pub pushed: Vec<(images::Reference, images::Digest)>,
 }

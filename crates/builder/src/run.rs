@@ -1,4 +1,4 @@
-//! `RUN`: a command in a container of the engine, with its mounts.
+//! `RUN`: runs a command with its mounts in an engine container.
 
 mod caches;
 mod config;
@@ -26,7 +26,7 @@ use crate::usage::{Keeper, Record};
 use caches::Caches;
 pub(crate) use config::check;
 
-/// Pieces of output on their way to the listener; beyond them the command waits.
+/// The number of output chunks queued for the listener. When the queue is full, the command blocks.
 const OUTPUT_QUEUE: usize = 16;
 
 /// Runs commands, and keeps their cache mounts. Cheap to clone.
@@ -34,7 +34,7 @@ const OUTPUT_QUEUE: usize = 16;
 pub(crate) struct Runner {
     engine: Engine,
     caches: Arc<Caches>,
-    /// Where the sockets of SSH agents are.
+    /// The directory for SSH agent sockets.
     sockets: Arc<Path>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Runner {
 pub(crate) struct Job<'a> {
     pub(crate) op: &'a Run,
     pub(crate) parent: &'a Snapshot,
-    /// For each of its mounts, what that is from.
+    /// The source snapshot of each mount.
     pub(crate) sources: &'a [Option<Snapshot>],
     pub(crate) options: &'a RunOptions,
     pub(crate) session: &'a Arc<dyn Session>,
@@ -56,7 +56,7 @@ impl Runner {
         if sockets.exists() {
             rooted::remove_tree(&sockets)?;
         }
-        // Steps make setuid programs in the one, and the other signs with clients' keys.
+        // Steps can create setuid binaries in `mounts`, and the sockets sign with clients' keys.
         for closed in [&mounts, &sockets] {
             fs::DirBuilder::new()
                 .recursive(true)
@@ -70,7 +70,7 @@ impl Runner {
         })
     }
 
-    /// The parent with what the command has changed. Dropping this ends the command.
+    /// Returns the parent snapshot plus the command's changes. Dropping the future kills the command.
     pub(crate) async fn run(&self, job: Job<'_>) -> Result<Snapshot> {
         check(job.op, job.options)?;
         let mut step = Step {
@@ -82,10 +82,10 @@ impl Runner {
         let held = self.mount(&job, &mut step).await?;
         let (output, mut pieces) = mpsc::channel(OUTPUT_QUEUE);
         let engine = self.engine.clone();
-        // A task of its own, so that caches stay locked until a cancelled command is gone.
+        // Use a separate task, so that caches stay locked until a cancelled command has exited.
         let ended = tokio::spawn(async move {
             let _held = held;
-            carry_out(&engine, step, output).await
+            execute(&engine, step, output).await
         });
         while let Some((stream, data)) = pieces.recv().await {
             job.vertex.log(stream == LogStream::Stderr, data);
@@ -94,7 +94,7 @@ impl Runner {
     }
 }
 
-async fn carry_out(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Result<Snapshot> {
+async fn execute(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Result<Snapshot> {
     match engine.run_step(step.clone(), output).await {
         Ok(Ended::Well(files)) => Ok(files),
         Ok(Ended::Badly(state, files)) => Err(failure::explain(engine, step, &state, files).await),

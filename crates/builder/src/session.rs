@@ -1,4 +1,4 @@
-//! What a build may ask of its client.
+//! What a build can request from its client.
 
 use std::io;
 use std::path::Path;
@@ -11,13 +11,14 @@ use crate::context::ClientDirectory;
 
 /// Bytes from the client.
 pub type Reader = Pin<Box<dyn AsyncRead + Send>>;
-/// Bytes to the client. `shutdown` ends them and returns when the client has them all; a drop without it is a failure.
+/// Bytes to the client. `shutdown` ends the stream and returns once the client has received everything. Dropping the
+/// writer without `shutdown` signals a failure.
 pub type Writer = Pin<Box<dyn AsyncWrite + Send>>;
 
-/// The client of a build. The defaults are those of one that offers nothing.
+/// The client of a build. The default methods describe a client that offers nothing.
 #[async_trait]
 pub trait Session: Send + Sync {
-    /// The secret `id`; none when the client has no such one.
+    /// Returns the secret `id`, or `None` if the client does not have it.
     async fn secret(&self, _id: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
     }
@@ -27,22 +28,22 @@ pub trait Session: Send + Sync {
         Ok(false)
     }
 
-    /// Relays between `connection` and the SSH agent `id` until one of them ends.
+    /// Relays between `connection` and the SSH agent `id` until either side closes.
     async fn forward_ssh(&self, _id: &str, _connection: tokio::net::UnixStream) -> io::Result<()> {
         Err(not_offered("forward an SSH agent"))
     }
 
-    /// Credentials for the registry that references call `domain`.
+    /// Returns credentials for the registry that appears as `domain` in references.
     async fn credentials(&self, _domain: &str) -> io::Result<Option<images::Auth>> {
         Ok(None)
     }
 
-    /// The directory that the client has under `name`.
+    /// Returns the client's directory `name`.
     fn directory(&self, _name: &str) -> io::Result<Box<dyn ClientDirectory>> {
         Err(not_offered("send a directory"))
     }
 
-    /// The stream that the client has under `name`. Each is asked for once.
+    /// Returns the client's stream `name`. Each stream is requested only once.
     async fn upload(&self, _name: &str) -> io::Result<Reader> {
         Err(not_offered("send a file"))
     }
@@ -52,8 +53,8 @@ pub trait Session: Send + Sync {
         Err(not_offered("receive a file"))
     }
 
-    /// Sends what is below `root`, for the output with this number. Nothing changes there meanwhile; links below it must not be
-    /// followed, and only regular files be opened.
+    /// Sends the contents of `root` for the output with this number. They do not change during the call.
+    /// Implementations must not follow symlinks below `root`, and must open only regular files.
     async fn write_directory(&self, _output: usize, _root: &Path) -> io::Result<()> {
         Err(not_offered("receive a directory"))
     }
@@ -65,7 +66,8 @@ pub(crate) fn not_offered(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
 
-/// For the registry of the image `name`. A client that fails to tell, as with a locked key ring, may not need any.
+/// Returns credentials for the registry of the image `name`. A failure, such as a locked key ring, is only a warning,
+/// because the registry may not need any.
 pub(crate) async fn credentials(
     session: &dyn Session,
     name: &str,

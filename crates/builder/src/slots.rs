@@ -1,4 +1,4 @@
-//! How many commands of builds run at the same time.
+//! Limits how many build commands run at the same time.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -8,22 +8,22 @@ use tokio::sync::Notify;
 use crate::cache::lock;
 use crate::progress::Vertex;
 
-/// Commands that may run together however few CPUs there are: many wait for the network.
+/// The number of commands that may run concurrently even with fewer CPUs: many commands wait for the network.
 const MIN_SLOTS: usize = 2;
-/// Bytes that must be available before a command starts beside another: what a compiler soon takes.
+/// The memory in bytes that must be available to start an additional command: roughly what a compiler soon uses.
 const MEMORY_FOR_ONE: u64 = 512 << 20;
-/// The kernel does not tell when memory has become free.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-const WAITING: &str = "waiting for other steps to leave CPUs and memory";
+/// The polling interval. The kernel sends no notification when memory becomes free.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const WAITING: &str = "waiting for other steps to release CPUs and memory";
 
 pub(crate) struct Slots {
     cpus: usize,
-    /// The build of each command that runs.
+    /// The build of each running command.
     running: Mutex<Vec<i64>>,
     freed: Notify,
 }
 
-/// The right to run a command.
+/// A permit to run a command.
 pub(crate) struct Slot<'a> {
     slots: &'a Slots,
     build: i64,
@@ -50,13 +50,13 @@ impl Slots {
                 return slot;
             }
             waited = true;
-            // Again and again: a plain log tells only of what it hears for some seconds.
+            // Repeat the status: plain progress output shows only a status that keeps arriving for a few seconds.
             vertex.status(WAITING, 0, None, false);
-            let _ = tokio::time::timeout(LOOK_AGAIN, freed).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, freed).await;
         }
     }
 
-    /// CPUs can be shared, so no build waits for another's sake unless memory is short.
+    /// CPUs can be shared, so a build waits for another build only if memory is low.
     fn try_take(&self, build: i64, memory: fn() -> Option<u64>) -> Option<Slot<'_>> {
         let mut running = lock(&self.running);
         let has_cpu = running.len() < self.cpus || !running.contains(&build);
@@ -72,8 +72,8 @@ impl Slots {
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let mut running = lock(&self.slots.running);
-        if let Some(place) = running.iter().position(|build| *build == self.build) {
-            running.swap_remove(place);
+        if let Some(index) = running.iter().position(|build| *build == self.build) {
+            running.swap_remove(index);
         }
         self.slots.freed.notify_waiters();
     }

@@ -1,4 +1,4 @@
-//! One build, from the request to the layers: read, plan, key, ask the caches, and do the rest.
+//! One build, from the request to the layers: read, plan, compute keys, query the caches, and run the remaining steps.
 
 mod bases;
 mod graph;
@@ -23,14 +23,14 @@ use crate::{CacheSource, Checked, Error, Progress, Request, Result, Session};
 use graph::Graph;
 use outlook::step_of;
 
-/// The result of a build, whose layers stay while it lives. Cheap to clone.
+/// The result of a build. Holds its layers until dropped. Cheap to clone.
 #[derive(Clone)]
 pub struct Solved(pub(crate) Arc<Outcome>);
 
 pub(crate) struct Outcome {
     pub(crate) root: Snapshot,
     pub(crate) document: Value,
-    /// Each after its parent.
+    /// Each step comes after its parent.
     pub(crate) steps: Vec<Done>,
     /// `BUILDKIT_INLINE_CACHE`.
     pub(crate) inline: bool,
@@ -39,18 +39,18 @@ pub(crate) struct Outcome {
     unused_args: Vec<String>,
 }
 
-/// Tells one Dockerfile from another, as far as clients let on.
+/// Identifies a Dockerfile, as far as the client's information allows.
 pub(crate) struct Origin {
     /// The client's key for the context, or else a hash of the text.
-    pub(crate) place: String,
+    pub(crate) location: String,
     /// The file's name, the target and the platform.
     pub(crate) what: String,
 }
 
 impl Origin {
-    /// What the cache calls it.
+    /// The Dockerfile's name in the cache.
     pub(crate) fn name(&self) -> String {
-        hash(&[&self.place, &self.what])
+        hash(&[&self.location, &self.what])
     }
 }
 
@@ -60,21 +60,21 @@ impl Solved {
         self.0.document.to_string().into_bytes()
     }
 
-    /// The build arguments that no `ARG` took.
+    /// The build arguments that no `ARG` consumed.
     pub fn unused_args(&self) -> &[String] {
         &self.0.unused_args
     }
 }
 
-/// What has become of a step. The default is `scratch`, and a step that nobody needed and nobody has.
+/// The outcome of a step. The default stands for `scratch`, and for a step that is neither needed nor cached.
 #[derive(Clone, Default)]
 pub(crate) struct Done {
     /// See [`crate::cache::Made::state`].
     pub(crate) state: String,
     pub(crate) snapshot: Snapshot,
-    /// None for an image.
+    /// `None` for an image.
     pub(crate) cached: Option<Arc<Cached>>,
-    /// Where its files are, if they were not needed here.
+    /// The imported cache that has the step's files, if they were not needed locally.
     pub(crate) elsewhere: Option<Offer>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Build<'a> {
     request: Request,
     session: Arc<dyn Session>,
     progress: &'a Progress,
-    /// Nanoseconds since 1970; it also tells builds apart.
+    /// Nanoseconds since 1970. Also identifies the build.
     began: i64,
     checks_only: bool,
 }
@@ -143,12 +143,12 @@ impl<'a> Build<'a> {
         let contexts = self.load_contexts(&file, &plan).await?;
         let mut graph = Graph::new(self, &file, &plan, &bases, contexts);
         graph.find_recipes().await?;
-        if !graph.foresee(Vec::new()) && !self.request.cache_from.is_empty() {
-            graph.foresee(self.offers(&plan.target.platform).await);
+        if !graph.predict(Vec::new()) && !self.request.cache_from.is_empty() {
+            graph.predict(self.offers(&plan.target.platform).await);
         }
         let mut ran = graph.run().await;
-        if ran.is_err() && graph.was_let_down() {
-            graph.foresee(Vec::new());
+        if ran.is_err() && graph.should_retry_without_offers() {
+            graph.predict(Vec::new());
             ran = graph.run().await;
         }
         let steps = graph.finish(ran.is_ok());
@@ -186,7 +186,7 @@ impl<'a> Build<'a> {
         })))
     }
 
-    /// A build argument that is true or false.
+    /// Reads a boolean build argument.
     fn switch(&self, name: &str) -> bool {
         self.request
             .args
@@ -194,7 +194,7 @@ impl<'a> Build<'a> {
             .is_some_and(|value| matches!(value.to_lowercase().as_str(), "1" | "t" | "true"))
     }
 
-    /// A cache that cannot be had is no reason to fail: the first build of a project has none.
+    /// An unavailable cache is not an error: the first build of a project has none.
     async fn offers(&self, platform: &dockerfile::Platform) -> Vec<Offer> {
         let open = |source| self.offers_of(source, platform);
         let all: Vec<_> = self.request.cache_from.iter().map(open).collect();
@@ -211,7 +211,7 @@ impl<'a> Build<'a> {
             .start(format!("importing cache manifest from {name}"));
         let imported = self.import(source, platform, &vertex).await;
         if let Err(error) = &imported {
-            vertex.warn(format!("no cache is taken from {name}: {error}"));
+            vertex.warn(format!("cannot import a cache from {name}: {error}"));
         }
         vertex.end(false, None);
         imported.map(Imported::offers).unwrap_or_default()

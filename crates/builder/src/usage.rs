@@ -1,29 +1,29 @@
-//! What the builder keeps on disk, as `system df` and `builder prune` see it.
+//! The builder's disk usage, as seen by `system df` and `builder prune`.
 
 use std::time::{Duration, SystemTime};
 
-/// One thing that is kept for later builds.
+/// An item in the build cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Letters and digits.
+    /// An alphanumeric ID.
     pub id: String,
-    /// What it is.
+    /// The record's kind.
     pub kind: RecordKind,
-    /// The step below a step.
+    /// For a step, the ID of its parent step.
     pub parent: Option<String>,
     /// The instruction, the cache mount's ID, or the context's name.
     pub description: String,
     /// Bytes on disk.
     pub size: u64,
-    /// A build has it just now.
+    /// Whether a build is using the record.
     pub in_use: bool,
-    /// An image has the same layer: no space is won by removing it.
+    /// Whether an image has the same layer, so that removing the record frees no space.
     pub shared: bool,
-    /// When it was made.
+    /// When the record was created.
     pub created: SystemTime,
-    /// When a build had it last.
+    /// When a build last used the record.
     pub last_used: SystemTime,
-    /// How often builds had it.
+    /// How often builds have used the record.
     pub uses: u64,
 }
 
@@ -34,12 +34,12 @@ pub enum RecordKind {
     Step,
     /// The directory of `RUN --mount=type=cache`.
     CacheMount,
-    /// The copy of a client's directory, or something downloaded.
+    /// A copy of a client's directory, or a download.
     Context,
 }
 
 impl RecordKind {
-    /// Docker's word.
+    /// Docker's name for the kind.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Step => "regular",
@@ -49,35 +49,36 @@ impl RecordKind {
     }
 }
 
-/// What `builder prune` removes. What is in use always stays.
+/// What `builder prune` removes. Records in use are never removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prune {
-    /// Also steps whose layers an image has.
+    /// Also remove steps whose layers belong to an image.
     pub all: bool,
-    /// All must hold: `KEY==VALUE` (or `=`), `KEY!=VALUE`, `KEY~=PATTERN`, or `KEY` alone; several may be joined by commas.
+    /// All must hold: `KEY==VALUE` (or `=`), `KEY!=VALUE`, `KEY~=PATTERN`, or `KEY` alone; several may be joined by
+    /// commas.
     pub filters: Vec<String>,
-    /// Only what no build has had for so long.
+    /// Remove only records that no build has used for this long.
     pub unused_for: Duration,
-    /// With limits, only as much as they ask for, the oldest first.
+    /// If limits are set, remove only enough to meet them, oldest first.
     pub space: Space,
 }
 
-/// Limits in bytes; 0 is none.
+/// Limits in bytes; 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// So much may always stay.
+    /// The amount that may always be kept.
     pub reserved: u64,
-    /// No more may stay.
+    /// The maximum size of the cache.
     pub max_used: u64,
-    /// So much of the disk should be free.
+    /// The amount of disk space that should stay free.
     pub min_free: u64,
 }
 
-/// Whoever keeps something beside steps under the cache's budget. Both calls may block.
+/// A store for data other than steps that counts against the cache's budget. Both methods may block.
 pub(crate) trait Keeper: Send + Sync {
-    /// All that is kept. Asked after builds: what has not changed should not be measured again.
+    /// Lists all records. Called after builds, so unchanged records should not be measured again.
     fn records(&self) -> Vec<Record>;
 
-    /// Removes the record unless it is in use, and says whether it did.
+    /// Removes the record unless it is in use, and returns whether it was removed.
     fn remove(&self, id: &str) -> std::io::Result<bool>;
 }

@@ -1,15 +1,15 @@
-//! How much of the disk the cache may take.
+//! How much disk space the cache may use.
 
 use std::str::FromStr;
 
 use crate::Space;
 
-/// A part of a disk.
+/// An amount of disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
-    /// So many bytes.
+    /// A number of bytes.
     Bytes(u64),
-    /// So many hundredths of it.
+    /// A percentage of the disk.
     Percent(u8),
 }
 
@@ -28,39 +28,40 @@ impl FromStr for Amount {
                 .and_then(|bytes| bytes.try_into().ok())
                 .map(Self::Bytes),
         };
-        amount.ok_or_else(|| format!("'{text}' is no size: write for example 20GB or 10%"))
+        amount
+            .ok_or_else(|| format!("'{text}' is not a valid size: use a value such as 20GB or 10%"))
     }
 }
 
-/// What the cache may take unless the operator says more: the steps of some dozens of projects, on a common disk.
+/// The default size limit: enough for the steps of a few dozen projects on a typical disk.
 const MAX_USED: Amount = Amount::Percent(10);
-/// What stays free for containers and images.
+/// The space that stays free for containers and images.
 const MIN_FREE: Amount = Amount::Percent(10);
-/// What the cache may keep on a disk that others have filled.
+/// The space that the cache may keep even if other data has filled the disk.
 const RESERVED: Amount = Amount::Percent(2);
 
-/// The daemon's setting `builder.gc`; see [`Space`]. What is not said has a default.
+/// The daemon's `builder.gc` setting; see [`Space`]. Unset fields have defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
-    /// Nothing goes but by `builder prune`.
+    /// Whether collection is disabled, so that only `builder prune` removes records.
     pub off: bool,
-    /// So much may always stay. Said alone, it is the limit too, as Docker's `defaultKeepStorage` was.
+    /// The amount that may always be kept. If set alone, it is also the limit, like Docker's `defaultKeepStorage`.
     pub reserved: Option<Amount>,
-    /// No more may stay.
+    /// The maximum size of the cache.
     pub max_used: Option<Amount>,
-    /// So much of the disk should be free.
+    /// The amount of disk space that should stay free.
     pub min_free: Option<Amount>,
 }
 
 impl Budget {
-    /// In bytes, on a disk of this size.
+    /// Converts the budget to bytes for a disk of this size.
     pub(super) fn on(&self, disk: u64) -> Space {
         let bytes = |amount| match amount {
             Amount::Bytes(bytes) => bytes,
             Amount::Percent(percent) => disk / 100 * u64::from(percent),
         };
         let alone = self.reserved.filter(|_| self.min_free.is_none());
-        // To `Space`, 0 is no limit.
+        // `Space` treats 0 as unlimited.
         let max_used = bytes(self.max_used.or(alone).unwrap_or(MAX_USED)).max(1);
         Space {
             reserved: self.reserved.map_or(bytes(RESERVED).min(max_used), bytes),
@@ -71,7 +72,7 @@ impl Budget {
 }
 
 impl Space {
-    /// Bytes that must go of `used`, when the disk has `free`.
+    /// Returns how many of the `used` bytes must be removed when the disk has `free` bytes available.
     pub(super) fn excess(&self, used: u64, free: u64) -> u64 {
         let above_reserved = used.saturating_sub(self.reserved);
         let above_max = match (self.max_used, self.min_free) {
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_takes_all_but_what_is_reserved() {
+    fn a_full_disk_evicts_all_but_the_reserved_space() {
         let space = Budget::default().on(1000);
         assert_eq!(space.excess(100, 500), 0);
         assert_eq!(space.excess(130, 500), 30);

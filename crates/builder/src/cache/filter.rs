@@ -36,7 +36,7 @@ fn test(term: &str, now: i64) -> Result<Test, String> {
     let (operator, value) = match ["==", "!=", "~=", "="].into_iter().find_map(split) {
         Some((operator, value)) => (operator, value.trim_matches('"')),
         None if rest.is_empty() => ("=", ""),
-        None => return Err("write KEY=VALUE".into()),
+        None => return Err("expected KEY=VALUE".into()),
     };
     let field: fn(&Record) -> String = match key {
         "until" | "unused-for" => {
@@ -52,10 +52,10 @@ fn test(term: &str, now: i64) -> Result<Test, String> {
         "private" => |record| (!record.shared).to_string(),
         "mutable" => |record| (record.kind != RecordKind::Step).to_string(),
         "immutable" => |record| (record.kind == RecordKind::Step).to_string(),
-        _ => return Err("there are until, id, parent, type, description, inuse, shared, private, mutable and immutable".into()),
+        _ => return Err("valid keys are until, id, parent, type, description, inuse, shared, private, mutable and immutable".into()),
     };
     let value = if value.is_empty() { "true" } else { value }.to_owned();
-    // Lists show only the beginning of an ID.
+    // Listings show only a prefix of the ID.
     if operator == "~=" || (key == "id" && operator != "!=") {
         let start = if operator == "~=" { "" } else { "^" };
         let pattern = Regex::new(&format!("{start}{value}")).map_err(|error| error.to_string())?;

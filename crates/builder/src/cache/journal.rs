@@ -1,7 +1,7 @@
-//! The index on disk: lines of JSON, of which a later one replaces an earlier.
+//! The index on disk: JSON lines, where a later line replaces an earlier one.
 //!
-//! Lines are added without a sync, and only for layers that are on disk. A line that is torn, or whose layer is missing, is a
-//! step that is done again.
+//! Lines are appended without a sync, and only for layers that are on disk. If a line is torn or its layer is missing,
+//! the step runs again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cached, Entry, Index, LastBuild, Made, Notes, layers};
 
-/// The number is the format: a later one has another file, which is left alone.
+/// The number is the format version. A newer format uses a different file, which is left alone.
 const FILE: &str = "steps-1.jsonl";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ impl Journal {
     pub(super) fn open(directory: &Path) -> (Self, Vec<Line>) {
         let bytes = fs::read(directory.join(FILE)).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(%error, "the index of the build cache cannot be read: it begins anew");
+                tracing::warn!(%error, "the index of the build cache cannot be read: starting with an empty index");
             }
             Vec::new()
         });
@@ -83,7 +83,7 @@ impl Journal {
     }
 }
 
-/// Each line begins with the end of the last, which may be torn.
+/// Each line starts with a newline, because the previous line may be torn.
 fn text(lines: &[Line]) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     for line in lines {
@@ -140,7 +140,7 @@ impl Index {
         index
             .foreign
             .retain(|_, image| images.inspect(image.as_str()).is_ok());
-        // The longest first: they bring the others along.
+        // Load the longest chains first: they contain the shorter ones.
         chains.sort();
         let mut held = BTreeMap::new();
         for (_, id) in chains.iter().rev() {
@@ -150,7 +150,7 @@ impl Index {
                 held.extend(layers(&top).filter_map(|layer| Some((layer.id()?.clone(), layer))));
             }
         }
-        // A recipe means the step that had it last.
+        // A recipe maps to the step that used it last.
         let mut steps: Vec<_> = steps.into_values().collect();
         steps.sort_by_key(|(_, _, notes)| notes.last_used);
         for (made, chain, notes) in steps {
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_is_torn_anywhere_costs_no_other() {
+    fn a_torn_line_does_not_affect_other_lines() {
         let line = |name: &str| Line::Foreign(name.into(), ImageId(Digest::of(b"")));
         let directory = tempfile::tempdir().unwrap();
         let whole = text(&[line("a"), line("b")]).unwrap();

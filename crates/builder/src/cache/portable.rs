@@ -1,4 +1,4 @@
-//! `--cache-from`: steps that were made elsewhere.
+//! `--cache-from`: steps that were built elsewhere.
 //!
 //! Every cache has the form of an image whose configuration lists steps. A layer is fetched only when a build needs it.
 
@@ -20,16 +20,16 @@ use crate::progress::Vertex;
 use crate::snapshot::Snapshot;
 use crate::{Error, Reader, Result};
 
-/// The field of a configuration that lists the steps. The number is the format.
+/// The configuration field that lists the steps. The number is the format version.
 pub(crate) const FIELD: &str = "starling.cache.v1";
-/// Bytes of a document in a cache's file, which is read into memory: as much as the image store takes.
+/// The maximum size in bytes of a document in a cache file, which is read into memory. Same as in the image store.
 const MAX_DOCUMENT: u64 = 8 << 20;
-/// Entries of a cache's file that are looked at: more than such a document can name.
+/// The maximum number of entries scanned in a cache file: more than such a document can reference.
 const MAX_ENTRIES: usize = 50_000;
-/// Bytes that go to the disk at once.
+/// The size of the write buffer, in bytes.
 const BUFFER: usize = 1 << 20;
 
-/// A cache, opened.
+/// An imported cache.
 pub(crate) struct Imported {
     steps: Vec<Made>,
     diff_ids: Vec<Digest>,
@@ -42,12 +42,12 @@ enum Layers {
     File(Archive),
 }
 
-/// A step that a cache has.
+/// A step that an imported cache provides.
 #[derive(Clone)]
 pub(crate) struct Offer {
     pub(crate) made: Made,
     cache: Arc<Imported>,
-    place: usize,
+    layer_index: usize,
 }
 
 impl Imported {
@@ -65,7 +65,7 @@ impl Imported {
         })
     }
 
-    /// Of an image that is here. Blocks.
+    /// Opens the cache of a local image. Blocks.
     pub(crate) fn of_image(images: &Images, id: &ImageId) -> Result<Self> {
         let top = images.chain_of(id).map_err(Error::not_found)?;
         Self::new(
@@ -81,7 +81,7 @@ impl Imported {
         )
     }
 
-    /// Of a file, which waits in `directory` without a name.
+    /// Opens a cache file, which is spooled to an unnamed file in `directory`.
     pub(crate) async fn of_file(bytes: Reader, directory: &Path) -> Result<Self> {
         let nameless = rustix::fs::OFlags::TMPFILE.bits().cast_signed();
         let mut file = tokio::fs::File::options()
@@ -95,8 +95,8 @@ impl Imported {
         file.flush().await?;
         let file = file.into_std().await;
         blocking(move |_| {
-            // The words of the tar reader quote the file.
-            let archive = Archive::scan(file).map_err(|_| damaged("it is no tar"))?;
+            // The tar reader's errors quote the file's contents.
+            let archive = Archive::scan(file).map_err(|_| damaged("it is not a tar archive"))?;
             let manifest: Value = parse(&archive.document("manifest.json")?)?;
             let config =
                 archive.document(manifest[0]["Config"].as_str().unwrap_or("a configuration"))?;
@@ -108,10 +108,10 @@ impl Imported {
     pub(crate) fn offers(mut self) -> Vec<Offer> {
         let steps = std::mem::take(&mut self.steps);
         let cache = Arc::new(self);
-        let places: BTreeMap<_, _> = cache.diff_ids.iter().zip(0..).collect();
+        let layer_indexes: BTreeMap<_, _> = cache.diff_ids.iter().zip(0..).collect();
         let offer = |made: Made| {
             Some(Offer {
-                place: *places.get(&made.layer)?,
+                layer_index: *layer_indexes.get(&made.layer)?,
                 made,
                 cache: cache.clone(),
             })
@@ -119,7 +119,7 @@ impl Imported {
         steps.into_iter().filter_map(offer).collect()
     }
 
-    /// Puts a layer on `parent`, if that needs no registry. Blocks.
+    /// Stacks a layer on `parent`, if that is possible without a registry. Blocks.
     fn stack(
         &self,
         images: &Images,
@@ -147,7 +147,7 @@ impl Imported {
 }
 
 impl Offer {
-    /// Puts its layer on `parent`.
+    /// Fetches the step's layer and stacks it on `parent`.
     pub(crate) async fn fetch(
         &self,
         images: &Images,
@@ -160,12 +160,17 @@ impl Offer {
         if let (None, Layers::Registry(peeked)) = (&stacked, &self.cache.layers) {
             stacked = Some(
                 images
-                    .add_peeked(parent, peeked, self.place, &vertex.transfers())
+                    .add_peeked(parent, peeked, self.layer_index, &vertex.transfers())
                     .await?,
             );
         }
         let whole = stacked.filter(|top| top.diff_ids().last() == Some(&self.made.layer));
-        whole.ok_or_else(|| damaged(format!("the layer {} has other content", self.made.layer)))
+        whole.ok_or_else(|| {
+            damaged(format!(
+                "the layer {} does not match its digest",
+                self.made.layer
+            ))
+        })
     }
 }
 
@@ -177,10 +182,10 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(damaged)
 }
 
-/// A tar whose entries are read where they lie.
+/// A tar whose entries are read in place.
 struct Archive {
     file: File,
-    /// Where each begins, and its size.
+    /// The offset and size of each entry.
     entries: BTreeMap<PathBuf, (u64, u64)>,
 }
 
@@ -207,7 +212,7 @@ impl Archive {
             .entries
             .get(Path::new(name))
             .ok_or_else(|| damaged(format!("{name} is missing")))?;
-        // Each reader needs a position of its own.
+        // Each reader needs its own file position.
         let mut file = File::open(rooted::proc_path(&self.file, b""))?;
         file.seek(SeekFrom::Start(*start))?;
         Ok(file.take(*size))

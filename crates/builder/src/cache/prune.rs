@@ -1,4 +1,4 @@
-//! What is kept, and what of it goes: when the user says so, or the budget.
+//! Lists cache records, and removes them on request or to meet the budget.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,17 +10,17 @@ use super::{Cache, Slot, layers, lock, now, record_id, time};
 use crate::usage::Keeper;
 use crate::{Error, Prune, Record, RecordKind, Result, Space};
 
-/// What no build has used for so long goes even within the budget, as in Docker.
+/// Records unused for this long are removed even within the budget, as in Docker.
 const MAX_AGE: Duration = Duration::from_secs(60 * 24 * 3600);
-/// Records, however small: each is in memory and is read when the daemon starts.
+/// The maximum number of records, however small: each is held in memory and is read when the daemon starts.
 const MAX_RECORDS: usize = 5000;
-/// Keepers may round their times by so much.
+/// Keepers may round their timestamps by this much.
 const ROUNDING: Duration = Duration::from_secs(1);
 
 struct Item<'a> {
     record: Record,
     owner: Owner<'a>,
-    /// The last build of a Dockerfile has used it.
+    /// Whether the last build of a Dockerfile used the record.
     spared: bool,
 }
 
@@ -30,7 +30,7 @@ enum Owner<'a> {
 }
 
 impl Item<'_> {
-    /// Whether the collector takes it, while `excess` bytes have to go and there are `count` records.
+    /// Whether the collector removes the item, given `excess` bytes to free and `count` records.
     fn is_due(&self, excess: u64, count: usize) -> bool {
         !self.spared
             && ((excess > 0 && !self.record.shared)
@@ -38,7 +38,7 @@ impl Item<'_> {
                 || age(&self.record) > MAX_AGE)
     }
 
-    /// Bytes that are on the disk for it alone.
+    /// The bytes on disk that only this item uses.
     fn cost(&self) -> u64 {
         if self.record.shared {
             0
@@ -49,7 +49,7 @@ impl Item<'_> {
 }
 
 impl Cache {
-    /// All that is kept, in the order in which it should go.
+    /// Returns all items in eviction order.
     fn items(&self) -> Vec<Item<'_>> {
         let mut items = self.steps();
         let builds: Vec<_> = {
@@ -71,7 +71,7 @@ impl Cache {
         items
     }
 
-    /// A step holds all layers below it. Each is counted for the step that goes last, whose removal frees it.
+    /// A step holds all layers below it. Each layer is charged to the step that is evicted last, which frees it.
     fn steps(&self) -> Vec<Item<'_>> {
         let of_images = self.images.layers_in_use();
         let index = lock(&self.index);
@@ -81,7 +81,7 @@ impl Cache {
             .flat_map(|build| &build.steps)
             .collect();
         let mut entries: Vec<_> = index.entries.iter().collect();
-        // A step is as recent as the last that was used on top of it.
+        // A step counts as used whenever a step on top of it is used.
         entries.sort_by_cached_key(|(_, entry)| Reverse(entry.cached.snapshot.depth()));
         let mut used: BTreeMap<_, _> = entries
             .iter()
@@ -129,7 +129,7 @@ impl Cache {
         items
     }
 
-    /// Says whether it went: a build may have taken it since it was listed.
+    /// Returns whether the item was removed: a build may have used it since it was listed.
     fn remove(&self, item: &Item) -> Result<bool> {
         let Record {
             id, uses, in_use, ..
@@ -154,7 +154,7 @@ impl Cache {
         }
     }
 
-    /// The disk's size, and what is free of it.
+    /// Returns the disk's size and its free space.
     fn disk(&self) -> Result<(u64, u64)> {
         let disk = rustix::fs::statvfs(&lock(&self.journal).directory)
             .map_err(Error::because("cannot measure the disk"))?;
@@ -200,7 +200,7 @@ impl Cache {
         Ok(removed)
     }
 
-    /// Removes what is beyond the budget. Blocks.
+    /// Removes records that exceed the budget. Blocks.
     pub(super) fn collect(&self) -> Result<()> {
         self.forget_pruned_builds();
         if self.budget.off {
@@ -231,7 +231,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Old builds of which no step is left spare nothing that is worth a line in the index.
+    /// Drops old builds with no remaining steps: they spare nothing that is worth a line in the index.
     fn forget_pruned_builds(&self) {
         let index = &mut *lock(&self.index);
         let kept: BTreeSet<_> = index.entries.values().map(|entry| &entry.id).collect();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_takes_all_but_the_last_builds() {
+    fn each_limit_evicts_all_but_the_last_builds() {
         assert!(!item(59, false).is_due(0, 5000));
         for (days, excess, count) in [(61, 0, 1), (0, 1, 1), (0, 0, 5001)] {
             assert!(item(days, false).is_due(excess, count));

@@ -1,4 +1,4 @@
-//! A file from a URL, for ADD or as a context.
+//! Downloads a file from a URL, for ADD or as a context.
 
 use std::io::Write;
 use std::time::{Duration, SystemTime};
@@ -18,11 +18,11 @@ use crate::files::spool::{Incoming, Stored, pass};
 use crate::files::tree::{Node, seconds, split};
 use crate::progress::Vertex;
 
-/// After this time without a connection a server counts as out of reach.
+/// A server counts as unreachable if connecting takes longer than this.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a server may say nothing.
-pub(super) const SILENCE: Duration = Duration::from_secs(120);
-/// `Last-Modified` has whole seconds: a file that was younger than this may have changed again under the same time.
+/// How long a server may send no data.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// `Last-Modified` has a resolution of one second: a file younger than this may have changed again with the same time.
 const SETTLED: Duration = Duration::from_secs(2);
 /// Docker's mode for downloads.
 const MODE: u32 = 0o600;
@@ -30,7 +30,8 @@ const MODE: u32 = 0o600;
 const UNNAMED: &[u8] = b"__unnamed__";
 
 impl Contexts {
-    /// The file at `url`, named as its path ends. With a checksum, a copy that has it is taken without asking.
+    /// Downloads `url` and names the file after the last path segment. A cached copy that matches `checksum` is used
+    /// without contacting the server.
     pub(crate) async fn download(
         &self,
         url: &str,
@@ -45,7 +46,7 @@ impl Contexts {
             )));
         }
         let key = format!("url {} {} {:?}", url.username(), shown(&url), url.query());
-        let fetched = match (self.shelf.get(&key).await, checksum) {
+        let fetched = match (self.fetch_cache.get(&key).await, checksum) {
             (kept, None) => self.refresh(&url, &key, kept, vertex).await?,
             (Some(kept), Some(wanted)) if verify(&kept, wanted).await.is_ok() => kept,
             (_, Some(wanted)) => {
@@ -94,7 +95,7 @@ impl Contexts {
         };
         match kept {
             Some(kept) if status == Some(StatusCode::NOT_MODIFIED) => Ok(kept),
-            // A proxy answers for a server that it cannot reach.
+            // A proxy returns a server error when it cannot reach the server.
             Some(kept) if status.is_none_or(|status| status.is_server_error()) => {
                 vertex.warn(kept.stale(&why));
                 Ok(kept)
@@ -146,13 +147,13 @@ impl Contexts {
             Ok(())
         };
         let ((), file) = tokio::try_join!(read, write)?;
-        self.shelf.put(key, origin, file).await
+        self.fetch_cache.put(key, origin, file).await
     }
 }
 
-/// Making one reads the host's certificates.
+/// Creates an HTTP client, which reads the host's certificates.
 async fn client(url: &Url) -> Result<Client> {
-    // A proxy would look for it on its own host.
+    // A proxy would resolve a loopback address to its own host.
     let direct = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
     let plain = url.scheme() == "http";
     let builder = move || {
@@ -160,7 +161,7 @@ async fn client(url: &Url) -> Result<Client> {
         let builder = builder
             .referer(false)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(SILENCE);
+            .read_timeout(READ_TIMEOUT);
         if direct { builder.no_proxy() } else { builder }
     };
     blocking(move |_| {
@@ -196,7 +197,7 @@ async fn verify(fetched: &Fetched, wanted: &str) -> Result<()> {
     });
     if !got.eq_ignore_ascii_case(wanted) {
         return Err(Error::failed(format!(
-            "digest mismatch {got}: {wanted} was expected of {}",
+            "digest mismatch {got}: {wanted} was expected for {}",
             fetched.origin.shown
         )));
     }
@@ -216,7 +217,7 @@ fn failed(url: &Url, why: &str) -> Error {
     Error::failed(format!("failed to download {}: {why}", shown(url)))
 }
 
-/// The innermost, which says what happened.
+/// Returns the innermost cause, which describes what happened.
 fn cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| {
@@ -225,7 +226,7 @@ fn cause(error: reqwest::Error) -> String {
     causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Without user, password and query, which may be secret.
+/// Formats a URL without the user, password and query, which may be secret.
 pub(super) fn shown(url: &Url) -> String {
     let port = url
         .port()
@@ -239,7 +240,7 @@ pub(super) fn shown(url: &Url) -> String {
     )
 }
 
-/// Reads `%20` and the like.
+/// Decodes percent escapes such as `%20`.
 pub(super) fn unescape(text: &str) -> Vec<u8> {
     let mut pieces = text.split('%');
     let mut bytes = Vec::from(pieces.next().unwrap_or_default());

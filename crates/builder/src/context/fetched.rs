@@ -1,7 +1,8 @@
-//! What came last from each URL and repository: it need not come again, and serves when its server cannot be reached.
+//! Caches the last download from each URL and repository, to avoid fetching it again and as a fallback when the server
+//! is unreachable.
 //!
-//! One file for each: the bytes, a note in JSON, and the note's length in four bytes, the lowest first. It gets its name when it
-//! is on disk. Its time is that of its last use, and a build that reads it has a hard link to it.
+//! Each has one file: the content, a JSON note, and the note's length as four little-endian bytes. The file gets its
+//! name once it is synced. Its mtime is the time of last use, and a build that reads it holds a hard link to it.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,23 +18,23 @@ use crate::error::Result;
 use crate::files::spool::{Incoming, Scratch, Stored, Sum};
 use crate::usage::{Keeper, Record, RecordKind};
 
-/// Of the note. It is part of a file's name too, so that one of another format is never replaced.
+/// The note's format version. It is also part of the file name, so a file of another format is never replaced.
 const FORMAT: u32 = 1;
-/// Bytes of a note: it has a URL and two headers.
+/// The maximum size of a note in bytes. A note contains a URL and two headers.
 const MAX_NOTE: u32 = 1 << 20;
 
-/// Where something came from.
+/// The origin of a download or checkout.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Origin {
-    /// The address without anything secret.
+    /// The URL without secrets.
     pub(super) shown: String,
     /// The `ETag`, or the commit.
     pub(super) version: Option<String>,
     /// `Last-Modified`.
     pub(super) modified: Option<SystemTime>,
-    /// When it came.
+    /// When it was fetched.
     pub(super) fetched: SystemTime,
-    /// What each build that takes it is told.
+    /// A warning for each build that uses it.
     pub(super) warning: Option<String>,
 }
 
@@ -51,24 +52,24 @@ pub(super) struct Fetched {
 }
 
 impl Fetched {
-    /// The warning for a build that takes it unchecked.
+    /// The warning for a build that uses this copy without revalidation.
     pub(super) fn stale(&self, why: &str) -> String {
         let when = httpdate::fmt_http_date(self.origin.fetched);
         format!(
-            "cannot reach {}, so the copy of {when} is used: {why}",
+            "cannot reach {}, so the cached copy from {when} is used: {why}",
             self.origin.shown
         )
     }
 }
 
-/// The directory of these files.
+/// The directory of cached downloads and checkouts.
 #[derive(Clone)]
-pub(super) struct Shelf {
+pub(super) struct FetchCache {
     directory: PathBuf,
     scratch: Scratch,
 }
 
-impl Shelf {
+impl FetchCache {
     pub(super) fn open(directory: &Path, scratch: Scratch) -> io::Result<Self> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -84,24 +85,24 @@ impl Shelf {
         self.directory.join(id_of(&format!("{FORMAT} {key}")))
     }
 
-    /// None also for what cannot be read: it is fetched again.
+    /// Also returns `None` for an unreadable file, which is then fetched again.
     pub(super) async fn get(&self, key: &str) -> Option<Fetched> {
-        let (path, place) = (self.path(key), self.scratch.place());
+        let (path, temp) = (self.path(key), self.scratch.temp_path());
         let read = blocking(move |_| {
-            fs::hard_link(path, &place.0)?;
-            let file = File::open(&place.0)?;
+            fs::hard_link(path, &temp.0)?;
+            let file = File::open(&temp.0)?;
             let (note, size) = read_note(&file)?;
             file.set_modified(SystemTime::now())?;
             Ok(Fetched {
                 origin: note.origin,
-                content: Stored::alone(place, size, note.sum),
+                content: Stored::alone(temp, size, note.sum),
             })
         });
         read.await.ok()
     }
 
     pub(super) async fn put(&self, key: &str, origin: Origin, file: Incoming) -> Result<Fetched> {
-        let (path, second) = (self.path(key), self.scratch.place());
+        let (path, second) = (self.path(key), self.scratch.temp_path());
         blocking(move |_| {
             let content = file.alone()?;
             let note = Note {
@@ -142,7 +143,7 @@ impl Shelf {
     }
 }
 
-impl Keeper for Shelf {
+impl Keeper for FetchCache {
     fn records(&self) -> Vec<Record> {
         let entries = fs::read_dir(&self.directory)
             .into_iter()
@@ -162,7 +163,7 @@ impl Keeper for Shelf {
     }
 }
 
-/// The note, and how many bytes are before it.
+/// Returns the note and the number of bytes before it.
 fn read_note(file: &File) -> io::Result<(Note, u64)> {
     let mut length = [0; 4];
     let end = file.metadata()?.len().saturating_sub(length.len() as u64);

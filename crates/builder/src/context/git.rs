@@ -1,5 +1,5 @@
-//! The files of a commit, for ADD or as a context. The server is asked which commit is meant; it is fetched only when it is
-//! another than the last time.
+//! Checks out a commit, for ADD or as a context. The server resolves the reference, and the commit is fetched only if
+//! it differs from the cached one.
 
 mod lfs;
 mod program;
@@ -25,12 +25,12 @@ use crate::session::Session;
 use program::Git;
 pub(crate) use source::GitSource;
 
-/// How long a server may take to name a commit.
-const ASKING: Duration = Duration::from_secs(60);
-/// Digits of a commit's ID, with SHA-1 and with SHA-256.
+/// How long a server may take to resolve a reference.
+const LS_REMOTE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The length of a commit ID with SHA-1 and with SHA-256.
 const ID_LENGTHS: [usize; 2] = [40, 64];
-/// By these words git, curl and ssh say that they did not get through. A server that refuses is believed.
-const OUT_OF_REACH: [&str; 8] = [
+/// Phrases with which git, curl and ssh report an unreachable server. A refusal by the server is final.
+const UNREACHABLE_MESSAGES: [&str; 8] = [
     "could not resolve",
     "unable to look up",
     "to connect",
@@ -47,11 +47,11 @@ pub(crate) struct Checkout {
     pub(crate) tar: Stored,
 }
 
-/// What a reference means.
+/// A resolved reference.
 struct Target {
-    /// Its whole name; none for a commit.
+    /// The full reference name; `None` for a commit.
     name: Option<String>,
-    /// Whole, unless the user has shortened it.
+    /// The full commit ID, unless the user abbreviated it.
     commit: String,
 }
 
@@ -101,12 +101,12 @@ impl Contexts {
             "git {remote}\0{reference}\0{directory}\0{}\0{keep_git_dir} {submodules}",
             checksum.as_deref().unwrap_or_default()
         );
-        let kept = match self.shelf.get(&key).await {
-            Some(kept) if checksum.is_some() || is_whole_id(reference) => return Ok(kept),
+        let kept = match self.fetch_cache.get(&key).await {
+            Some(kept) if checksum.is_some() || is_full_id(reference) => return Ok(kept),
             kept => kept,
         };
         let git = Git::new(self, source, session).await?;
-        let target = match (ask(&git, source).await, kept) {
+        let target = match (resolve_reference(&git, source).await, kept) {
             (Ok(target), Some(kept))
                 if kept
                     .origin
@@ -117,7 +117,7 @@ impl Contexts {
                 return Ok(kept);
             }
             (Err(error), Some(kept))
-                if OUT_OF_REACH
+                if UNREACHABLE_MESSAGES
                     .iter()
                     .any(|words| error.message.to_lowercase().contains(words)) =>
             {
@@ -149,16 +149,16 @@ impl Contexts {
             fetched: SystemTime::now(),
             warning,
         };
-        self.shelf.put(&key, origin, file).await
+        self.fetch_cache.put(&key, origin, file).await
     }
 }
 
-/// What to do about a complaint of git's.
-fn advice(complaint: &str) -> &'static str {
-    if complaint.contains("could not read Username") {
+/// Returns advice for a git error message.
+fn advice(stderr_text: &str) -> &'static str {
+    if stderr_text.contains("could not read Username") {
         " (give the build a valid token: --secret id=GIT_AUTH_TOKEN)"
-    } else if complaint.contains("Permission denied (") {
-        " (lend the build your key: --ssh default)"
+    } else if stderr_text.contains("Permission denied (") {
+        " (forward your SSH key to the build: --ssh default)"
     } else {
         ""
     }
@@ -168,11 +168,11 @@ fn is_id(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn is_whole_id(text: &str) -> bool {
+fn is_full_id(text: &str) -> bool {
     ID_LENGTHS.contains(&text.len()) && is_id(text)
 }
 
-async fn ask(git: &Git, source: &GitSource) -> Result<Target> {
+async fn resolve_reference(git: &Git, source: &GitSource) -> Result<Target> {
     let reference = if source.reference.is_empty() {
         "HEAD"
     } else {
@@ -182,12 +182,12 @@ async fn ask(git: &Git, source: &GitSource) -> Result<Target> {
         name: None,
         commit: reference.to_ascii_lowercase(),
     };
-    if is_whole_id(reference) {
+    if is_full_id(reference) {
         return Ok(as_commit);
     }
     let peeled = format!("{reference}^{{}}");
     let answer = tokio::time::timeout(
-        ASKING,
+        LS_REMOTE_TIMEOUT,
         git.run(&["ls-remote", "--", &source.remote, reference, &peeled]),
     )
     .await;
@@ -195,7 +195,7 @@ async fn ask(git: &Git, source: &GitSource) -> Result<Target> {
     let id_of = |wanted: &str| {
         let mut lines = answer.lines().filter_map(|line| line.split_once('\t'));
         lines
-            .find(|(id, name)| *name == wanted && is_whole_id(id))
+            .find(|(id, name)| *name == wanted && is_full_id(id))
             .map(|(id, _)| id.to_owned())
     };
     for prefix in ["", "refs/", "refs/heads/", "refs/tags/"] {
@@ -218,7 +218,7 @@ fn no_such(reference: &str) -> Error {
     Error::not_found(format!("repository does not contain ref {reference}"))
 }
 
-/// Checks `target` out, and says which commit that is: a branch may have moved since it was asked for.
+/// Checks out `target` and returns the actual commit: a branch may have moved since it was resolved.
 async fn fetch(git: &Git, source: &GitSource, target: &Target) -> Result<String> {
     let mut init = vec!["init", "-q", "--template="];
     init.extend((target.commit.len() == ID_LENGTHS[1]).then_some("--object-format=sha256"));
@@ -230,7 +230,7 @@ async fn fetch(git: &Git, source: &GitSource, target: &Target) -> Result<String>
         Some(name) if name.starts_with("refs/tags/") => format!("{name}:{name}"),
         name => name.as_ref().unwrap_or(&target.commit).clone(),
     };
-    // Plain web servers give only whole histories, and not every server gives a commit by its ID.
+    // Plain web servers serve only full histories, and not every server serves a commit by its ID.
     if git
         .run(&["fetch", "-q", "--depth=1", "origin", &wanted])
         .await
@@ -258,7 +258,7 @@ async fn fetch(git: &Git, source: &GitSource, target: &Target) -> Result<String>
         .await
         .map_err(|_| no_such(&source.reference))?;
     if let Some(checksum) = &source.checksum {
-        // An annotated tag has an ID of its own.
+        // An annotated tag has its own ID.
         let object = git.run(&["rev-parse", "--verify", fetched]).await?;
         if !commit.starts_with(checksum) && !object.starts_with(checksum) {
             return Err(Error::failed(format!(
@@ -284,7 +284,7 @@ async fn fetch(git: &Git, source: &GitSource, target: &Target) -> Result<String>
     Ok(commit)
 }
 
-/// What is below `directory` of a work tree, as it would be on any host.
+/// Indexes the files below `directory` of a work tree, normalized to be the same on any host.
 fn files(work_tree: &Path, directory: &str, keep_git_dir: bool) -> Result<Index> {
     let disk = Disk::new(File::open(work_tree)?);
     let top = disk

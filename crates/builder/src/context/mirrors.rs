@@ -1,7 +1,7 @@
-//! The contexts of the last builds, from which the next take what has not changed.
+//! Keeps the contexts of recent builds, so that later builds can reuse unchanged files.
 //!
-//! A context is added when it is whole and never changes, so builds need not wait for each other, and one that is cancelled
-//! spoils nothing. None outlives the daemon: what was never synchronised is not trusted after a crash.
+//! A context is added once it is complete and never changes, so builds need not wait for each other, and a cancelled
+//! build corrupts nothing. No context outlives the daemon: data that was never synced is not trusted after a crash.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -13,9 +13,9 @@ use images::Digest;
 use super::{Context, Selection};
 use crate::usage::{Keeper, Record, RecordKind};
 
-/// Contexts that are kept: each Dockerfile of a project may ask for another part of it.
+/// The maximum number of contexts kept. Each Dockerfile of a project may request a different part of it.
 const MAX_MIRRORS: usize = 64;
-/// Bytes of memory that the lists beside the newest may take: some 200,000 files.
+/// The memory in bytes that all listings except the newest may use: about 200,000 files.
 const MAX_MEMORY: usize = 64 << 20;
 
 /// The newest first.
@@ -23,11 +23,11 @@ const MAX_MEMORY: usize = 64 << 20;
 pub(super) struct Mirrors(Mutex<VecDeque<Mirror>>);
 
 struct Mirror {
-    /// The same for all of one key: they share their files.
+    /// The same for all mirrors with one key, which share their files.
     id: String,
     selection: Selection,
     context: Context,
-    /// The sizes of its packs by their addresses, once somebody has asked.
+    /// The sizes of its packs by memory address, computed on first use.
     packs: OnceLock<BTreeMap<usize, u64>>,
     created: SystemTime,
     last_used: SystemTime,
@@ -45,7 +45,7 @@ impl Mirrors {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What came under `key`, the newest first.
+    /// Returns the contexts received under `key`, newest first.
     pub(super) fn of(&self, key: &str) -> Vec<Context> {
         let id = id_of(key);
         self.lock()
@@ -83,7 +83,7 @@ impl Mirrors {
             last_used: now,
             uses,
         });
-        // Freeing a long list takes milliseconds.
+        // Freeing a long listing takes milliseconds.
         tokio::task::spawn_blocking(move || drop(gone));
     }
 }
@@ -138,7 +138,7 @@ impl Keeper for Mirrors {
     }
 }
 
-/// A record's ID, as long as Docker's.
+/// Returns a record ID of the same length as Docker's.
 pub(super) fn id_of(key: &str) -> String {
     Digest::of(key.as_bytes()).hex().chars().take(25).collect()
 }

@@ -1,4 +1,4 @@
-//! A context as a build meets it: first its Dockerfile and ignore file, then the files that the plan names.
+//! Reads a context in the order that a build needs: the Dockerfile and ignore file, then the files in the plan.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -18,7 +18,7 @@ use crate::request::ContextSource;
 use crate::session::{Reader, Session};
 
 const IGNORE_FILE: &str = ".dockerignore";
-/// What clients show while files come.
+/// The status that clients show during a transfer.
 const TRANSFERRING: &str = "transferring context:";
 
 /// A Dockerfile.
@@ -26,26 +26,26 @@ pub(crate) struct Definition {
     /// Its path in its directory.
     pub(crate) name: String,
     pub(crate) text: Vec<u8>,
-    /// The ignore file of its own, which replaces the context's.
+    /// The Dockerfile's own ignore file, which replaces the context's.
     pub(crate) ignore: Option<Vec<u8>>,
 }
 
-/// What a context has as its `.dockerignore`.
+/// A context's `.dockerignore`.
 pub(crate) enum IgnoreFile {
-    /// None that applies.
+    /// No ignore file applies.
     None,
     Text(Vec<u8>),
-    /// A link to something that the context does not have.
+    /// A symlink whose target is not in the context.
     Elsewhere,
 }
 
-/// A context from which files can be had.
+/// An open context from which files can be loaded.
 pub(crate) enum Opened {
-    /// Nothing is here before it is asked for.
+    /// A client's directory. Files are transferred on demand.
     Directory(Contexts, Box<dyn ClientDirectory>),
-    /// The client has left out what is ignored.
+    /// An upload. The client has left out the ignored files.
     Upload(Context),
-    /// No ignore file applies.
+    /// A remote context. No ignore file applies.
     Remote(Context),
 }
 
@@ -67,7 +67,7 @@ impl Contexts {
             ContextSource::Upload(name) => {
                 Opened::Upload(self.upload(session.upload(name).await?, vertex).await?)
             }
-            ContextSource::Remote(url) if GitSource::is_meant(url) => {
+            ContextSource::Remote(url) if GitSource::is_git_url(url) => {
                 let source = GitSource::parse(url, None, keep_git_dir)?;
                 let tar = self.checkout(&source, session, vertex).await?.tar;
                 Opened::Remote(
@@ -108,7 +108,7 @@ impl Contexts {
     }
 }
 
-/// Pieces, and what is left of the last one.
+/// The incoming chunks and the unread rest of the current one.
 struct Stream(Pieces<Bytes>, Bytes);
 
 impl Read for Stream {
@@ -121,7 +121,7 @@ impl Read for Stream {
 }
 
 impl Opened {
-    /// Reads the Dockerfile; an empty `filename` is the usual one.
+    /// Reads the Dockerfile. An empty `filename` selects the default name.
     pub(crate) async fn definition(&self, filename: &str, vertex: &Vertex) -> Result<Definition> {
         let filename = if filename.is_empty() {
             DOCKERFILE
@@ -180,7 +180,7 @@ impl Opened {
         .await
     }
 
-    /// A context with at least these files, as they are now.
+    /// Returns a context with at least these files, in their current state.
     async fn few(
         &self,
         follow: Vec<String>,
@@ -206,14 +206,14 @@ impl Opened {
         }
     }
 
-    /// A context with at least `paths`, without what is ignored. `dockerfile` is the path of the one that is built. With `anew`
-    /// no file is taken for one that an earlier build has brought.
+    /// Returns a context with at least `paths`, without ignored files. `dockerfile` is the path of the Dockerfile being
+    /// built. With `refetch`, no file is reused from an earlier build.
     pub(crate) async fn load(
         &self,
         paths: &BTreeSet<String>,
         ignore: &Patterns,
         dockerfile: &str,
-        anew: bool,
+        refetch: bool,
         vertex: &Vertex,
     ) -> Result<Context> {
         match self {
@@ -246,7 +246,7 @@ impl Opened {
                 };
                 let key = directory.key();
                 let meter = Meter::start(vertex, TRANSFERRING, None);
-                let earlier = if anew {
+                let earlier = if refetch {
                     Vec::new()
                 } else {
                     contexts.mirrors.of(&key)

@@ -1,4 +1,4 @@
-//! Reads a client's directory, and of its files only those that no earlier build has brought.
+//! Reads a client's directory, transferring only the files that no earlier build has received.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
@@ -16,35 +16,35 @@ use crate::files::spool::{Incoming, Scratch, Spool, Stored};
 use crate::files::tree::{Index, Node, split};
 use crate::progress::Vertex;
 
-/// Pieces that wait for the disk, of up to 128 KiB.
+/// The number of chunks, of up to 128 KiB each, that may wait to be written to disk.
 const QUEUE: usize = 64;
-/// Files that a client may have begun and not ended; Docker's sends four at a time.
+/// The number of files that a client may have in flight. Docker's client sends four at a time.
 const MAX_OPEN: usize = 256;
-/// The time between two reports of progress.
-const REPORTS: Duration = Duration::from_millis(100);
-/// Bytes up to which a file is fetched again when its size and time prove little: see [`Listing::recognise`].
+/// The interval between progress reports.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// Files up to this many bytes are fetched again if their size and mtime are unreliable: see [`Listing::recognise`].
 const DOUBTED_SIZE: u64 = 64 << 10;
-/// Entries of a project that a checkout can write within one tick of the clock.
+/// The number of entries that a checkout can write within one clock tick.
 const ONE_TICK: usize = 256;
-/// How keys begin that stand for one directory. Docker's are the same for all directories of one name.
+/// The prefix of keys that identify a single directory. Docker's keys are the same for all directories of one name.
 const UNIQUE_KEY: &str = "starling:";
-/// A pack is left when less than one part in so many of it is of use.
+/// A pack is abandoned when less than 1/N of it is in use.
 const WORTH_KEEPING: u64 = 4;
 
 pub(super) type Pieces<T> = mpsc::Receiver<T>;
 
-/// The way from the network to a thread that writes.
+/// Creates the channel from the network to a writer thread.
 pub(super) fn pieces<T>() -> (mpsc::Sender<T>, Pieces<T>) {
     mpsc::channel(QUEUE)
 }
 
-/// Tells how many bytes have come, until it is dropped.
+/// Reports the number of bytes received, until it is dropped.
 pub(super) struct Meter<'a> {
     vertex: &'a Vertex,
     doing: &'static str,
     bytes: u64,
     total: Option<u64>,
-    told: Instant,
+    last_report: Instant,
 }
 
 impl<'a> Meter<'a> {
@@ -55,14 +55,14 @@ impl<'a> Meter<'a> {
             doing,
             bytes: 0,
             total,
-            told: Instant::now(),
+            last_report: Instant::now(),
         }
     }
 
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
-        if self.told.elapsed() >= REPORTS {
-            self.told = Instant::now();
+        if self.last_report.elapsed() >= REPORT_INTERVAL {
+            self.last_report = Instant::now();
             self.vertex
                 .status(self.doing, self.bytes, self.total, false);
         }
@@ -76,7 +76,7 @@ impl Drop for Meter<'_> {
 }
 
 impl Contexts {
-    /// `earlier` is what came under the same key, the newest first.
+    /// `earlier` holds the contexts received under the same key, newest first.
     pub(super) async fn receive(
         &self,
         directory: &dyn ClientDirectory,
@@ -126,7 +126,7 @@ impl Contexts {
     }
 }
 
-/// What a client has listed. Files are named by their places in `entries`.
+/// A client's listing. Files are identified by their index in `entries`.
 struct Listing {
     entries: Vec<Offered>,
     contents: BTreeMap<usize, Stored>,
@@ -135,8 +135,8 @@ struct Listing {
 }
 
 impl Listing {
-    /// A file is known by its path, size, mode, time and stamp. That proves little when the time has whole seconds, as archives and
-    /// package managers set it, or when another small project with the same key may have been written in the same instant.
+    /// Matches files by path, size, mode, mtime and stamp. This is unreliable if the mtime has whole seconds, as set by
+    /// archives and package managers, or if another small project with the same key may have been written at that time.
     fn recognise(&mut self, earlier: &[Context], unique_key: bool) {
         let may_have_twin = !unique_key && self.entries.len() <= ONE_TICK;
         let looks = |entry: &Entry, stamp| (entry.size, entry.mode, entry.mtime, stamp);
@@ -168,7 +168,7 @@ impl Listing {
             let (at, piece) = pieces.blocking_recv().ok_or(io::ErrorKind::UnexpectedEof)?;
             if !self.missing.contains(&at) || open.len() > MAX_OPEN {
                 return Err(io::Error::other(
-                    "the client sends other files than were asked for, or too many at once",
+                    "the client sent files that were not requested, or too many at once",
                 ));
             }
             let mut file = open
@@ -185,7 +185,7 @@ impl Listing {
         spool.close()
     }
 
-    /// Takes the last files out of packs that are mostly outdated, so that these can go.
+    /// Moves the remaining files out of mostly outdated packs, so that those packs can be removed.
     fn compact(&mut self, spool: &mut Spool) -> io::Result<()> {
         let mut used = BTreeMap::<_, u64>::new();
         for stored in self.contents.values() {
@@ -209,20 +209,20 @@ impl Listing {
         for (at, Offered { entry, stamp }) in self.entries.into_iter().enumerate() {
             let misplaced = |entry: &Entry| {
                 io::Error::other(format!(
-                    "the client lists {:?} where it cannot be",
+                    "the client listed {:?} at an invalid location",
                     entry.display_name()
                 ))
             };
             let (directory, name) = split(&entry.name);
-            let has_place = directory.is_empty()
+            let has_parent = directory.is_empty()
                 || index
                     .find(directory)
                     .is_some_and(|node| node.is_directory());
-            if !has_place || matches!(name, b"" | b"." | b"..") || entry.name.starts_with(b"/") {
+            if !has_parent || matches!(name, b"" | b"." | b"..") || entry.name.starts_with(b"/") {
                 return Err(misplaced(&entry));
             }
             let node = match self.contents.remove(&at) {
-                // With the size that came: the file may have changed since it was listed.
+                // Use the received size: the file may have changed since it was listed.
                 Some(stored) => Node {
                     inode: Some((0, at as u64)),
                     stamp,

@@ -1,4 +1,4 @@
-//! What is fetched of a client's directory, and what is kept.
+//! Tests which files of a client's directory are fetched, and which are kept.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use images::tarball::Entry;
 use super::*;
 use crate::progress::Progress;
 
-/// Files with their contents and the nanoseconds of their times.
+/// A fake client: files with their contents and the nanoseconds of their mtimes.
 #[derive(Clone, Default)]
 struct Client {
     key: &'static str,
@@ -100,7 +100,7 @@ impl Story {
             .await
     }
 
-    /// Which files a build fetches; it must see all as the client has them.
+    /// Returns the files that a build fetches, and checks that it sees the client's current contents.
     async fn fetched(&self, path: &str) -> String {
         self.client.asked.lock().unwrap().clear();
         let context = self.load(path).await.unwrap();
@@ -121,7 +121,7 @@ impl Story {
 }
 
 #[tokio::test]
-async fn only_what_has_changed_is_fetched_whatever_was_asked_between() {
+async fn only_changed_files_are_fetched_regardless_of_builds_in_between() {
     let mut story = Story::new("starling:a");
     story.save("a", "one", 1);
     story.save("b", &"large".repeat(60_000), 1);
@@ -137,7 +137,7 @@ async fn only_what_has_changed_is_fetched_whatever_was_asked_between() {
 }
 
 #[tokio::test]
-async fn size_and_time_are_not_believed_where_they_prove_little() {
+async fn unreliable_size_and_mtime_are_not_trusted() {
     for (key, time) in [("starling:a", 0), ("app", 1), ("", 1)] {
         let mut story = Story::new(key);
         for text in ["one", "two"] {
@@ -148,7 +148,7 @@ async fn size_and_time_are_not_believed_where_they_prove_little() {
 }
 
 #[tokio::test]
-async fn a_transfer_that_breaks_spoils_nothing() {
+async fn a_failed_transfer_corrupts_nothing() {
     let mut story = Story::new("starling:a");
     story.save("a", "one", 1);
     story.fetched(".").await;
@@ -160,7 +160,7 @@ async fn a_transfer_that_breaks_spoils_nothing() {
 }
 
 #[tokio::test]
-async fn outdated_bytes_go_and_prune_spares_what_is_in_use() {
+async fn outdated_data_is_removed_and_prune_spares_what_is_in_use() {
     let mut story = Story::new("starling:a");
     story.save("a", "one", 1);
     story.save("b", &"x".repeat(1000), 1);
@@ -177,13 +177,13 @@ async fn outdated_bytes_go_and_prune_spares_what_is_in_use() {
 }
 
 #[tokio::test]
-async fn names_without_a_place_are_refused() {
+async fn names_at_invalid_locations_are_refused() {
     for name in ["..", "../a", "/a", "a/b", ""] {
         let mut story = Story::new("");
         story.save(name, "one", 1);
         let error = story.load(".").await.err().unwrap();
         assert!(
-            error.message.ends_with("where it cannot be"),
+            error.message.ends_with("at an invalid location"),
             "{name}: {error}"
         );
     }

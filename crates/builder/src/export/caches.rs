@@ -1,4 +1,4 @@
-//! `--cache-to`: an image that cannot run, of the layers of steps in any order. Those of base images are not among them.
+//! `--cache-to`: exports a non-runnable image with the layers of steps in any order. Base image layers are left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::Exporter;
 use crate::attributes::tag;
 use crate::cache::{Cached, FIELD};
 use crate::progress::Vertex;
-use crate::{CachePlace, CacheTarget, Result};
+use crate::{CacheDestination, CacheTarget, Result};
 
 /// The value of [`FIELD`].
 pub(super) fn listed(steps: &[Arc<Cached>]) -> Value {
@@ -19,16 +19,16 @@ pub(super) fn listed(steps: &[Arc<Cached>]) -> Value {
 
 impl Exporter<'_> {
     pub(super) async fn cache(&self, target: &CacheTarget) -> Result<()> {
-        match &target.place {
-            CachePlace::Inline if target.all_stages => {
+        match &target.destination {
+            CacheDestination::Inline if target.all_stages => {
                 let vertex = self.progress.start("exporting inline cache");
                 vertex.warn(
                     "mode=max has no effect on an inline cache: use type=registry or type=local",
                 );
                 vertex.finish(Ok(()))
             }
-            CachePlace::Inline => Ok(()),
-            CachePlace::File(number) => {
+            CacheDestination::Inline => Ok(()),
+            CacheDestination::File(number) => {
                 let vertex = self.progress.expect("exporting cache to client directory");
                 let write = async {
                     self.archive(*number, self.bundle(target, &vertex).await?, &[])
@@ -36,7 +36,7 @@ impl Exporter<'_> {
                 };
                 vertex.during(write).await
             }
-            CachePlace::Registry(name) => {
+            CacheDestination::Registry(name) => {
                 let vertex = self.progress.expect("exporting cache to registry");
                 let push = async {
                     self.push(&self.bundle(target, &vertex).await?, &tag(name)?, &vertex)
@@ -47,7 +47,7 @@ impl Exporter<'_> {
         }
     }
 
-    /// The steps whose layers the result has.
+    /// The steps whose layers are in the result.
     pub(super) fn own_steps(&self) -> Vec<Arc<Cached>> {
         let layers = self.outcome.root.diff_ids();
         let steps = self
@@ -60,7 +60,7 @@ impl Exporter<'_> {
             .collect()
     }
 
-    /// With those that an imported cache has and the build did not need, or a cache would shrink whenever it is of use.
+    /// Includes imported steps that the build did not need. Otherwise a cache would shrink whenever it is hit.
     async fn all_steps(&self, vertex: &Vertex) -> Vec<Arc<Cached>> {
         let (mut steps, mut states) = (Vec::new(), BTreeMap::from([("", Default::default())]));
         for done in &self.outcome.steps {
@@ -81,7 +81,7 @@ impl Exporter<'_> {
                         "a step of --cache-from",
                     ));
                 }
-                Err(error) => vertex.warn(format!("a layer of --cache-from is left out: {error}")),
+                Err(error) => vertex.warn(format!("skipping a layer from --cache-from: {error}")),
             }
         }
         steps

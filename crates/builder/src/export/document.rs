@@ -1,13 +1,13 @@
-//! The configuration of a built image. No clock is asked: the same steps make the same image.
+//! The configuration of a built image. The clock is never read, so the same steps produce the same image.
 
-use dockerfile::{HISTORY_COMMENT, Plan};
+use dockerfile::{BuildPlan, HISTORY_COMMENT};
 use images::Digest;
 use notation::time::{format_nanos, parse_nanos};
 use serde_json::{Value, json};
 
-/// `base` is the configuration of the image at the bottom, or null; `created` tells when a step was done.
+/// `base` is the base image's configuration, or null. `created` returns the time at which a step ran.
 pub(crate) fn document(
-    plan: &Plan,
+    plan: &BuildPlan,
     base: &Value,
     diff_ids: &[Digest],
     created: impl Fn(usize) -> Option<i64>,

@@ -1,4 +1,4 @@
-//! Tars as trees, and trees as tars.
+//! Converts between tars and trees.
 
 use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Write};
@@ -12,10 +12,10 @@ use super::spool::{BUFFER, Incoming, Scratch, Spool, pass, serial};
 use super::tree::{Listed, Node, Owner, Tree, is_portable, split};
 use crate::cancel::Cancel;
 
-/// Tars are made of blocks of this many bytes.
+/// The tar block size in bytes.
 pub(crate) const BLOCK: usize = 512;
 
-/// Whether a file is a tar with something in it, in any compression. Its name does not count.
+/// Whether a file is a non-empty tar with any compression. The file name is ignored.
 pub(crate) fn is_archive(node: &Node) -> io::Result<bool> {
     Ok(node.is_file()
         && matches!(
@@ -26,9 +26,9 @@ pub(crate) fn is_archive(node: &Node) -> io::Result<bool> {
 
 /// How a tar is unpacked.
 pub(crate) struct Unpack<'a> {
-    /// The directory that it goes to.
+    /// The destination directory.
     pub(crate) into: &'a [u8],
-    /// Instead of the owners that it names.
+    /// Overrides the owners in the tar.
     pub(crate) owner: Option<Owner>,
     pub(crate) exclude: &'a Patterns,
     pub(crate) scratch: &'a Scratch,
@@ -43,7 +43,7 @@ impl Unpack<'_> {
         while let Some(entry) = tar.next_entry()? {
             self.cancel.check()?;
             let name = inside(&entry.name)?;
-            // `./` does not change the directory that is there.
+            // `./` does not change the existing directory.
             if name.is_empty() || self.exclude.matches(&String::from_utf8_lossy(&name)) {
                 continue;
             }
@@ -65,7 +65,7 @@ impl Unpack<'_> {
         spool.close()
     }
 
-    /// Layers have no holes: they are filled.
+    /// Fills the holes of sparse files, because layers have none.
     fn receive(&self, entry: &Entry, mut data: impl Read) -> io::Result<Incoming> {
         let mut file = Incoming::new(self.scratch);
         let mut write = |from: &mut dyn Read, size| {
@@ -95,7 +95,7 @@ fn inside(name: &[u8]) -> io::Result<Vec<u8>> {
     })
 }
 
-/// The file of which `entry` is a further name.
+/// Returns the target of the hard link `entry`.
 fn linked(layer: &Layer<'_>, into: &[u8], entry: &Entry) -> io::Result<Node> {
     let target = rooted::join(into, &inside(&entry.link)?);
     let (directory, name) = split(&target);
@@ -132,7 +132,7 @@ pub(crate) fn write(tree: &dyn Listed, to: &mut dyn Write, cancel: &Cancel) -> i
     tar.finish()
 }
 
-/// Says how many bytes must follow. `first` is an earlier name of the same file.
+/// Returns the number of content bytes that must follow. `first` is an earlier name of the same file.
 fn write_header(
     tar: &mut tar::Builder<&mut dyn Write>,
     entry: &Entry,
@@ -168,11 +168,11 @@ fn write_header(
             )
         })
         .collect();
-    // Clients' files have nanoseconds. Without them, `make` takes a source for older than an object of the same second.
+    // Keep the nanoseconds of clients' files, or `make` considers a source older than an object of the same second.
     let time = (entry.kind == EntryKind::File && entry.mtime.0 >= 0 && entry.mtime.1 != 0)
         .then(|| format!("{}.{:09}", entry.mtime.0, entry.mtime.1));
     records.extend(time.iter().map(|it| ("mtime".to_owned(), it.as_bytes())));
-    // By hand, since the library tidies the targets of links.
+    // Set these by hand, because the library normalizes link targets.
     let fields = header.as_old_mut();
     for (field, key, value) in [
         (&mut fields.name, "path", &name[..]),

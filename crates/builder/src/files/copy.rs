@@ -1,4 +1,4 @@
-//! Where the files of a COPY or an ADD go, and what they look like there.
+//! Determines the destination and metadata of the files of a COPY or an ADD.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,9 +17,9 @@ use crate::cancel::Cancel;
 use crate::context::{Checkout, Context};
 use crate::error::{Error, Result};
 
-/// A source of a step, after what is elsewhere was fetched.
+/// A source of a step, after remote content has been fetched.
 pub(super) enum Part {
-    /// In the step's tree.
+    /// A path in the step's tree.
     Path {
         path: String,
         unpack: bool,
@@ -32,7 +32,7 @@ pub(super) enum Part {
     Git(Checkout),
 }
 
-/// A COPY or an ADD with all that it needs from elsewhere.
+/// A COPY or an ADD with all its remote content.
 pub(super) struct Copying {
     pub(super) step: CopyFiles,
     pub(super) parts: Vec<Part>,
@@ -60,7 +60,7 @@ impl Copying {
         Ok(hashing.finish())
     }
 
-    /// Puts the files into `layer`. `owner` is that of `--chown`.
+    /// Puts the files into `layer`. `owner` comes from `--chown`.
     pub(super) fn run(
         &self,
         tree: &dyn Listed,
@@ -153,17 +153,17 @@ impl Copying {
         if !layer.leads_to_directory(&into)? {
             layer.enter(split(&into).0, owner)?;
             let mut made = self.changed(&layer.new_directory(&into), owner);
-            // `--chmod=644` is meant for files: who may read the destination may enter it.
+            // `--chmod=644` is meant for files, so add search permission wherever the destination is readable.
             made.entry.mode |= (made.entry.mode & 0o444) >> 2;
             made.entry.mtime = chosen.top.entry.mtime;
             layer.put(&into, made)?;
         }
-        // Names are linked within one source: a file that is copied twice becomes two.
+        // Hard links are kept only within one source: a file that is copied twice becomes two files.
         let mut inodes = HashMap::new();
         for member in &chosen.below {
             cancel.check()?;
             let path = rooted::join(&into, &member.path);
-            if member.on_the_way && layer.leads_to_directory(&path)? {
+            if member.ancestor_only && layer.leads_to_directory(&path)? {
                 continue;
             }
             let mut node = self.changed(&member.node, owner);
@@ -175,14 +175,14 @@ impl Copying {
         Ok(())
     }
 
-    /// After `--chown` and `--chmod`.
+    /// Applies `--chown` and `--chmod`.
     fn changed(&self, node: &Node, owner: Option<Owner>) -> Node {
         let mut node = node.clone().owned_by(owner);
         if let Some(chmod) = &self.step.chmod
             && node.entry.kind != EntryKind::Symlink
         {
             node.entry.mode = chmod.apply(node.entry.mode, node.is_directory());
-            // The list has the old mode in it, and would bring it back.
+            // The ACL contains the old mode and would restore it.
             node.entry
                 .xattrs
                 .retain(|(name, _)| name != b"system.posix_acl_access");

@@ -1,4 +1,4 @@
-//! A directory on disk as a tree. The kernel follows no link in it.
+//! A directory on disk as a tree. The kernel never follows symlinks in it.
 
 use std::fs::File;
 use std::io;
@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::tree::{Content, Listed, Node, Tree, is_portable, split};
 
-/// A root below which nothing changes. Cheap to clone.
+/// A root directory whose contents do not change. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Disk(Arc<dyn AsFd + Send + Sync>);
 
@@ -20,7 +20,7 @@ impl Disk {
         Self(Arc::new(root))
     }
 
-    /// Opens what is known to be a regular file.
+    /// Opens a path that is known to be a regular file.
     pub(super) fn open(&self, path: &[u8]) -> io::Result<File> {
         Ok(rooted::open_real(&self.0, path, OFlags::RDONLY)?.into())
     }
@@ -35,7 +35,7 @@ impl Disk {
             FileType::Fifo => EntryKind::Fifo,
             FileType::CharacterDevice => EntryKind::CharDevice,
             FileType::BlockDevice => EntryKind::BlockDevice,
-            // Layers have none.
+            // Layers cannot contain these.
             FileType::Socket | FileType::Unknown => return Ok(None),
         };
         let mut node =
@@ -84,7 +84,7 @@ impl Listed for Disk {
                 continue;
             }
             match self.node(&directory, &rooted::join(path, name)) {
-                // The overlay lists the whiteouts of a directory that only one layer has.
+                // Overlayfs lists the whiteouts of a directory that exists in only one layer.
                 Err(Errno::NOENT) => {}
                 node => nodes.extend(node?),
             }

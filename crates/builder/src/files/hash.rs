@@ -1,4 +1,4 @@
-//! What chosen files add to a cache key: all that a layer keeps of them, but for their times.
+//! Hashes selected files for a cache key. The hash covers everything that a layer stores except timestamps.
 
 use std::collections::HashMap;
 use std::io;
@@ -12,10 +12,10 @@ use super::spool::{Summing, pass};
 use super::tree::Node;
 use crate::cancel::Cancel;
 
-/// Scripts that a warning names; a checkout made on Windows may have hundreds.
+/// The maximum number of scripts named in a warning. A checkout on Windows may have hundreds.
 const NAMED_SCRIPTS: usize = 5;
 
-/// What was learnt of a step's files.
+/// The result of hashing a step's files.
 #[derive(Clone)]
 pub(super) struct Hashed {
     pub(super) hash: String,
@@ -26,18 +26,18 @@ pub(super) struct Hashed {
 #[derive(Default)]
 pub(super) struct Hashing {
     hasher: Hasher,
-    /// The number of each file's first name.
+    /// The sequence number of each inode's first name.
     inodes: HashMap<(u64, u64), u64>,
     count: u64,
     scripts: Vec<String>,
 }
 
 impl Hashing {
-    /// Adds what one source names.
+    /// Adds the files that one source selects.
     pub(super) fn add(&mut self, all: &[Chosen], cancel: &Cancel) -> io::Result<()> {
         self.number(all.len() as u64);
         for chosen in all {
-            // Of a directory only the contents are copied.
+            // Only the contents of a directory are copied.
             self.number(chosen.top.is_directory().into());
             if !chosen.top.is_directory() {
                 self.node(&chosen.name, &chosen.top, cancel)?;
@@ -123,8 +123,8 @@ impl Hashing {
             names += &format!(" and {} more", self.scripts.len() - NAMED_SCRIPTS);
         }
         let warning = (!names.is_empty()).then(|| format!(
-            "the #! line of {names} has a Windows line end (CRLF): starting such a script fails with \
-             \"no such file or directory\"; save it with LF line ends"
+            "the #! line of {names} has a Windows line ending (CRLF): starting such a script fails with \
+             \"no such file or directory\"; save it with LF line endings"
         ));
         Hashed {
             hash: self.hasher.finish().hex().to_owned(),

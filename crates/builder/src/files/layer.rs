@@ -1,4 +1,4 @@
-//! A layer that is put together in memory above the files that are there.
+//! A layer that is assembled in memory on top of existing files.
 
 use std::io;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use images::tarball::EntryKind;
 
 use super::tree::{Index, Node, Owner, Tree, parts, shown, split};
 
-/// In a layer, a name that begins so says that a file is gone.
+/// In a layer, a name with this prefix marks a deleted file.
 const WHITEOUT: &[u8] = b".wh.";
-/// A directory with this bit hands it down, and its group.
+/// The setgid bit. Subdirectories inherit it, along with the directory's group.
 const SET_GROUP: u32 = 0o2000;
 
-/// What a step changes, with the directories that lead there. As a [`Tree`] it is the result.
+/// A step's changes, with their parent directories. As a [`Tree`], it shows the merged result.
 pub(crate) struct Layer<'a> {
     below: &'a dyn Tree,
     pub(crate) changes: Index,
@@ -26,7 +26,7 @@ impl<'a> Layer<'a> {
         }
     }
 
-    /// Makes what is missing of the directory `path`, for `owner` or root, and says where it really is.
+    /// Creates the missing parts of the directory `path`, owned by `owner` or root, and returns the resolved path.
     pub(crate) fn enter(&mut self, path: &[u8], owner: Option<Owner>) -> io::Result<Vec<u8>> {
         if self
             .changes
@@ -49,7 +49,7 @@ impl<'a> Layer<'a> {
                         shown(&here)
                     )));
                 }
-                // Without an entry, some runtimes would give it to root.
+                // Without an entry, some runtimes would make root the directory's owner.
                 Some(node) if self.changes.find(&here).is_none() => self.changes.insert(node)?,
                 Some(_) => {}
             }
@@ -57,7 +57,7 @@ impl<'a> Layer<'a> {
         Ok(here)
     }
 
-    /// As the kernel would make it in a directory that was entered.
+    /// Returns a directory node as the kernel would create it. The parent must have been entered.
     pub(crate) fn new_directory(&self, path: &[u8]) -> Node {
         let mut node = Node::directory(path);
         if let Some(parent) = self.changes.find(split(path).0)
@@ -69,13 +69,13 @@ impl<'a> Layer<'a> {
         node
     }
 
-    /// Puts `node` at `path`, in the place of whatever is there. But a link to a directory, like `/bin -> usr/bin`, stays
-    /// for a directory and leads to where its contents go.
+    /// Puts `node` at `path`, replacing any existing entry. If `node` is a directory, a symlink to a directory (like
+    /// `/bin -> usr/bin`) is kept, and the contents go to its target.
     pub(crate) fn replace(&mut self, path: &[u8], node: Node) -> io::Result<()> {
         self.place(path, node, true)
     }
 
-    /// As [`Layer::replace`], but directories and files do not replace each other.
+    /// Like [`Layer::replace`], but directories and files do not replace each other.
     pub(crate) fn put(&mut self, path: &[u8], node: Node) -> io::Result<()> {
         self.place(path, node, false)
     }
@@ -84,7 +84,7 @@ impl<'a> Layer<'a> {
         let (directory, name) = split(path);
         if matches!(name, b"" | b"." | b"..") {
             return Err(io::Error::other(format!(
-                "{} is no name for a file",
+                "{} is not a valid file name",
                 shown(path)
             )));
         }
@@ -111,7 +111,7 @@ impl<'a> Layer<'a> {
         Ok(self.follow(path)?.is_some_and(|node| node.is_directory()))
     }
 
-    /// Refuses what would remove files from the image instead of adding some.
+    /// Rejects entries that would act as whiteouts and remove files from the image.
     pub(crate) fn check(&self) -> io::Result<()> {
         for node in self.changes.nodes() {
             let what = if node.name().starts_with(WHITEOUT) {
@@ -122,7 +122,7 @@ impl<'a> Layer<'a> {
                 continue;
             };
             return Err(io::Error::other(format!(
-                "cannot make {}: in an image {what} marks a removed file; leave it out with .dockerignore or --exclude",
+                "cannot create {}: in an image {what} marks a removed file; leave it out with .dockerignore or --exclude",
                 shown(node.path())
             )));
         }

@@ -1,4 +1,4 @@
-//! Which files a source of COPY means: wildcards, `--parents`, `--exclude`.
+//! Selects the files for a COPY source: wildcards, `--parents`, `--exclude`.
 
 use std::io;
 use std::sync::Arc;
@@ -9,25 +9,25 @@ use super::tree::{Listed, Node, parts, shown, split};
 use crate::cancel::Cancel;
 use crate::error::{Error, Result};
 
-/// One thing that a source names.
+/// One match of a source.
 pub(super) struct Chosen {
-    /// Its name in a destination that is a directory: that of the link, if one led to it.
+    /// Its name in a destination directory. If it was reached through a symlink, the symlink's name.
     pub(super) name: Vec<u8>,
     pub(super) top: Arc<Node>,
-    /// What is taken of a directory; each directory before its contents.
+    /// The selected contents of a directory, each directory before its own contents.
     pub(super) below: Vec<Member>,
 }
 
-/// Something in a directory that is copied.
+/// An entry in a copied directory.
 pub(super) struct Member {
-    /// From that directory on.
+    /// The path relative to that directory.
     pub(super) path: Vec<u8>,
     pub(super) node: Arc<Node>,
-    /// It is taken only because it leads to something.
-    pub(super) on_the_way: bool,
+    /// Whether the entry is included only as an ancestor of a selected entry.
+    pub(super) ancestor_only: bool,
 }
 
-/// Chooses files of one tree.
+/// Selects files from one tree.
 pub(super) struct Chooser<'a> {
     pub(super) tree: &'a dyn Listed,
     pub(super) exclude: &'a Patterns,
@@ -35,7 +35,7 @@ pub(super) struct Chooser<'a> {
 }
 
 impl Chooser<'_> {
-    /// What `source` names. A wildcard may match nothing; a plain path must exist.
+    /// Returns the matches of `source`. A wildcard may match nothing; a plain path must exist.
     pub(super) fn choose(&self, source: &str, parents: bool) -> Result<Vec<Chosen>> {
         let (base, kept) = match parents {
             true => source.split_once("/./").unwrap_or(("", source)),
@@ -47,7 +47,7 @@ impl Chooser<'_> {
         let plain = !Wildcard::is_in(source);
         let mut all = Vec::new();
         for path in self.expand(base)? {
-            // A match that leads nowhere is copied as the link that it is.
+            // A dangling symlink that matches is copied as a symlink.
             let top = match self.tree.follow(&path)? {
                 None if !plain => self.unfollowed(&path)?,
                 top => top,
@@ -68,7 +68,7 @@ impl Chooser<'_> {
         Ok(all)
     }
 
-    /// What `path` leads to, whatever characters it has.
+    /// Selects the target of `path`, without interpreting wildcards.
     pub(super) fn exactly(&self, path: &[u8]) -> Result<Chosen> {
         let top = self.tree.follow(path)?.ok_or_else(|| not_found(path))?;
         Ok(self.take(split(path).1, top, None)?)
@@ -80,7 +80,7 @@ impl Chooser<'_> {
             .get(&rooted::join(&self.tree.resolve(directory)?, name))
     }
 
-    /// The paths that a source may mean. A wildcard stands for one name, `**` too.
+    /// Expands a source to paths. A wildcard matches one path component, even `**`.
     fn expand(&self, source: &str) -> Result<Vec<Vec<u8>>> {
         let mut paths = vec![Vec::new()];
         for part in source.split('/').filter(|part| !matches!(*part, "" | ".")) {
@@ -91,7 +91,7 @@ impl Chooser<'_> {
                 continue;
             }
             let wildcard = Wildcard::new(part).map_err(Error::invalid)?;
-            // Each directory once: links in a circle would multiply the paths.
+            // Visit each directory once: symlink cycles would multiply the paths.
             let mut seen = std::collections::HashSet::new();
             for path in std::mem::take(&mut paths) {
                 self.cancel.check()?;
@@ -110,7 +110,7 @@ impl Chooser<'_> {
         Ok(paths)
     }
 
-    /// The plain path `kept` below `top`, with the directories that lead to it. A link at its end stays one.
+    /// Selects the plain path `kept` below `top`, with its parent directories. A final symlink is not followed.
     fn with_parents(&self, top: Arc<Node>, kept: &str) -> Result<Chosen> {
         let whole = rooted::join(top.path(), kept.as_bytes());
         let node = self.unfollowed(&whole)?.ok_or_else(|| not_found(&whole))?;
@@ -122,7 +122,7 @@ impl Chooser<'_> {
             members.waiting.extend(node.map(|node| Member {
                 path: path.clone(),
                 node,
-                on_the_way: true,
+                ancestor_only: true,
             }));
         }
         if members.offer(kept.into(), &node) {
@@ -147,7 +147,7 @@ impl Chooser<'_> {
         })
     }
 
-    /// Offers all that is in `directory`, as if that were at `prefix`.
+    /// Offers everything in `directory`, as if the directory were at `prefix`.
     fn gather(&self, directory: &Node, prefix: &[u8], members: &mut Members<'_>) -> io::Result<()> {
         let skipped = rooted::join(directory.path(), b"").len();
         self.tree.walk(directory.path(), &mut |node| {
@@ -157,12 +157,12 @@ impl Chooser<'_> {
     }
 }
 
-/// What the patterns leave of a walk.
+/// The entries of a walk that pass the patterns.
 struct Members<'a> {
     exclude: &'a Patterns,
     only: Option<&'a Wildcard>,
     taken: Vec<Member>,
-    /// Directories around the walk that are taken as soon as something in them is.
+    /// Ancestors of the current entry, which are included as soon as something in them is.
     waiting: Vec<Member>,
 }
 
@@ -176,7 +176,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Says whether something in `node` could be wanted.
+    /// Returns whether anything below `node` could be selected.
     fn offer(&mut self, path: Vec<u8>, node: &Arc<Node>) -> bool {
         self.waiting.retain(|above| {
             path.strip_prefix(&above.path[..])
@@ -191,7 +191,7 @@ impl<'a> Members<'a> {
         self.waiting.push(Member {
             path,
             node: node.clone(),
-            on_the_way: !wanted,
+            ancestor_only: !wanted,
         });
         if wanted {
             self.taken.append(&mut self.waiting);

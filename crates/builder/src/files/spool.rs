@@ -1,5 +1,5 @@
-//! The bytes of files that were received. They are hashed on their way, and small ones share a file: ten thousand of them cost
-//! the disk a few inodes. What is written never changes, and goes with the last tree that has it.
+//! Stores the contents of received files. They are hashed as they arrive, and small files share a pack file, so ten
+//! thousand of them need only a few inodes. Written data never changes, and is removed with the last tree that uses it.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
@@ -13,34 +13,34 @@ use sha2::{Digest, Sha256};
 
 use crate::cancel::Cancel;
 
-/// Bytes up to which a file shares its pack; it is in memory until its end.
+/// Files up to this many bytes share a pack, and are buffered in memory until complete.
 const SMALL: usize = 256 << 10;
-/// Bytes after which a shared pack is full: one file that lives on keeps the whole.
+/// The size in bytes at which a shared pack is full. A single live file keeps the whole pack on disk.
 const FULL: u64 = 8 << 20;
-/// Bytes that are read or written at once.
+/// The I/O buffer size in bytes.
 pub(crate) const BUFFER: usize = 128 << 10;
-/// Bytes of a `#!` line that the kernel reads.
+/// The number of bytes of a `#!` line that the kernel reads.
 const SHEBANG: usize = 256;
 
-/// A number that nothing else in this process has.
+/// Returns a number that is unique within this process.
 pub(crate) fn serial() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// A private directory for what does not outlive the daemon. Cheap to clone.
+/// A private directory for data that does not outlive the daemon. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Scratch(Arc<Path>);
 
 impl Scratch {
-    /// Removes what an earlier daemon left.
+    /// Opens the directory and removes what an earlier daemon left in it.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         if path.exists()
             && let Err(error) = rooted::remove_tree(path)
         {
             tracing::warn!(%error, "cannot remove the build contexts of an earlier run");
         }
-        // A name of its own: the git of a killed daemon may still be writing.
+        // Use a new name: a git process of a killed daemon may still be writing.
         let started = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let path = std::path::absolute(path.join(started.as_nanos().to_string()))?;
         fs::DirBuilder::new()
@@ -50,19 +50,19 @@ impl Scratch {
         Ok(Self(path.into()))
     }
 
-    /// A free name.
-    pub(crate) fn place(&self) -> Place {
-        Place(self.0.join(serial().to_string()))
+    /// Returns an unused path.
+    pub(crate) fn temp_path(&self) -> TempPath {
+        TempPath(self.0.join(serial().to_string()))
     }
 }
 
-/// The name of a file or a directory that is removed with it.
-pub(crate) struct Place(pub(crate) PathBuf);
+/// The path of a file or directory that is removed on drop.
+pub(crate) struct TempPath(pub(crate) PathBuf);
 
-impl Drop for Place {
+impl Drop for TempPath {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
-        // What stays goes at the next start.
+        // Leftovers are removed at the next start.
         let remove = move || drop(rooted::remove_tree(&path));
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn_blocking(remove)),
@@ -71,15 +71,15 @@ impl Drop for Place {
     }
 }
 
-/// A file with the bytes of one or more.
+/// A file that stores the contents of one or more files.
 pub(crate) struct Pack {
-    place: Place,
+    temp: TempPath,
     size: AtomicU64,
 }
 
 impl Pack {
     pub(crate) fn path(&self) -> &Path {
-        &self.place.0
+        &self.temp.0
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -87,15 +87,15 @@ impl Pack {
     }
 }
 
-/// What is known of a file's bytes without reading them again.
+/// A summary of a file's contents, which avoids reading them again.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Sum {
     pub(crate) sha256: [u8; 32],
-    /// It begins with a `#!` line that ends as on Windows.
+    /// Whether the file starts with a `#!` line that ends in CRLF.
     pub(crate) crlf: bool,
 }
 
-/// Makes a [`Sum`] of what is written to it.
+/// Computes a [`Sum`] of the bytes written to it.
 #[derive(Default)]
 pub(crate) struct Summing {
     hasher: Sha256,
@@ -116,7 +116,7 @@ impl Summing {
             .next()
             .unwrap_or_default();
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
-        // `#![` begins a file of Rust.
+        // `#![` starts a Rust file.
         let script = line.starts_with(b"#!") && !line.starts_with(b"#![");
         Sum {
             sha256: self.hasher.finalize().into(),
@@ -125,7 +125,7 @@ impl Summing {
     }
 }
 
-/// The bytes of one file.
+/// The contents of one file.
 #[derive(Clone)]
 pub(crate) struct Stored {
     pub(crate) pack: Arc<Pack>,
@@ -135,11 +135,11 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// The first `size` bytes of the file at `place`.
-    pub(crate) fn alone(place: Place, size: u64, sum: Sum) -> Self {
+    /// The first `size` bytes of the file at `temp`.
+    pub(crate) fn alone(temp: TempPath, size: u64, sum: Sum) -> Self {
         Self {
             pack: Arc::new(Pack {
-                place,
+                temp,
                 size: size.into(),
             }),
             offset: 0,
@@ -161,7 +161,7 @@ pub(crate) struct Incoming {
     summing: Summing,
     size: u64,
     buffer: Vec<u8>,
-    own: Option<(Place, File)>,
+    own: Option<(TempPath, File)>,
 }
 
 impl Incoming {
@@ -175,17 +175,17 @@ impl Incoming {
         }
     }
 
-    /// Ends it in a pack of its own.
+    /// Finishes the file in its own pack.
     pub(crate) fn alone(mut self) -> io::Result<Stored> {
-        let (place, _) = self.spill()?;
-        Ok(Stored::alone(place, self.size, self.summing.finish()))
+        let (temp, _) = self.spill()?;
+        Ok(Stored::alone(temp, self.size, self.summing.finish()))
     }
 
-    fn spill(&mut self) -> io::Result<(Place, File)> {
-        let (place, mut file) = self.own.take().map_or_else(|| create(&self.scratch), Ok)?;
+    fn spill(&mut self) -> io::Result<(TempPath, File)> {
+        let (temp, mut file) = self.own.take().map_or_else(|| create(&self.scratch), Ok)?;
         file.write_all(&self.buffer)?;
         self.buffer.clear();
-        Ok((place, file))
+        Ok((temp, file))
     }
 }
 
@@ -205,12 +205,12 @@ impl Write for Incoming {
     }
 }
 
-fn create(scratch: &Scratch) -> io::Result<(Place, File)> {
-    let place = scratch.place();
-    File::create_new(&place.0).map(|file| (place, file))
+fn create(scratch: &Scratch) -> io::Result<(TempPath, File)> {
+    let temp = scratch.temp_path();
+    File::create_new(&temp.0).map(|file| (temp, file))
 }
 
-/// Gathers files in packs. They can be read after [`Spool::close`].
+/// Collects files in packs. They can be read after [`Spool::close`].
 #[derive(Default)]
 pub(crate) struct Spool(Option<(Arc<Pack>, BufWriter<File>)>);
 
@@ -222,10 +222,10 @@ impl Spool {
         let (pack, writer) = match &mut self.0 {
             Some(open) => open,
             none => {
-                let (place, file) = create(&file.scratch)?;
+                let (temp, file) = create(&file.scratch)?;
                 none.insert((
                     Arc::new(Pack {
-                        place,
+                        temp,
                         size: 0.into(),
                     }),
                     BufWriter::with_capacity(BUFFER, file),
@@ -253,7 +253,7 @@ impl Spool {
     }
 }
 
-/// Passes exactly `size` bytes on, unless the build is cancelled.
+/// Copies exactly `size` bytes, unless the build is cancelled.
 pub(crate) fn pass(
     mut from: impl Read,
     mut size: u64,

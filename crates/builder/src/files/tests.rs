@@ -1,4 +1,4 @@
-//! Trees as texts: `dir/`, `file=content`, `link>target`, each perhaps with `:MODE` or `:MODE:USER`.
+//! Trees are written as text: `dir/`, `file=content`, `link>target`, each optionally with `:MODE` or `:MODE:USER`.
 
 use std::io::Read;
 
@@ -58,7 +58,7 @@ fn tar_of(tree: &dyn Listed) -> Vec<u8> {
     tar
 }
 
-/// By way of its tar, in which `name&first` is a hard link.
+/// Formats a tree by reading its tar. `name&first` is a hard link.
 fn text_of(tree: &dyn Listed) -> String {
     let tar = tar_of(tree);
     let mut tar = images::tarball::open(&tar[..]).unwrap();
@@ -113,7 +113,7 @@ fn with_step<T>(line: &str, work: impl FnOnce(&Copying) -> T) -> T {
     })
 }
 
-/// The layer that `ADD line` makes on [`IMAGE`], or its error.
+/// The layer that `ADD line` creates on [`IMAGE`], or its error.
 fn add(context: &dyn Listed, line: &str) -> String {
     let made = with_step(line, |copying| {
         let image = tree(IMAGE);
@@ -177,7 +177,7 @@ fn files_go_where_docker_puts_them() {
         let (line, want) = case.split_once('|').unwrap();
         assert_eq!(add(&tree(CONTEXT), line.trim()), want.trim(), "{line}");
     }
-    assert!(add(&tree(CONTEXT), "odd /").starts_with("cannot make /.wh.x:"));
+    assert!(add(&tree(CONTEXT), "odd /").starts_with("cannot create /.wh.x:"));
     assert_eq!(
         add(&tree("tmp=x"), ". /"),
         "cannot replace to directory /tmp with file"
@@ -249,7 +249,7 @@ fn scripts_with_windows_line_ends_are_named() {
 }
 
 #[test]
-fn of_attributes_only_portable_ones_count_and_no_time() {
+fn the_hash_covers_portable_attributes_but_not_times() {
     let with = |change: &dyn Fn(&mut images::tarball::Entry)| {
         let (mut context, mut node) = (Index::default(), file("f", b"f"));
         change(&mut node.entry);

@@ -1,4 +1,4 @@
-//! Trees of files, in memory or on disk, and the ways through them. Paths are clean and relative; the root's is empty.
+//! File trees in memory or on disk, and path resolution in them. Paths are clean and relative; the root's is empty.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -11,29 +11,29 @@ use rustix::io::Errno;
 use super::disk::Disk;
 use super::spool::Stored;
 
-/// The kernel's bound of a path, in bytes.
+/// The kernel's limit on the length of a path, in bytes.
 const MAX_PATH: usize = 4096;
-/// Bytes of memory that the list of one tree may take: some three million files. A small archive can name many more.
+/// The memory in bytes that one tree's index may use: about three million files. A small archive can list many more.
 const MAX_INDEX: usize = 1 << 30;
-/// Of a directory of which nobody says otherwise.
+/// The default mode of a directory.
 const DIRECTORY_MODE: u32 = 0o755;
 
 /// A user and a group.
 pub(crate) type Owner = (u32, u32);
 
-/// A file, a directory, a link or a device. Never a hard link: its names are nodes with one `inode`.
+/// A file, a directory, a symlink or a device. Hard links are separate nodes with the same `inode`.
 #[derive(Clone)]
 pub(crate) struct Node {
-    /// Its name is the path in the tree, without links on the way.
+    /// The entry's name is its path in the tree, with no symlinks among the parents.
     pub(crate) entry: Entry,
     pub(crate) content: Content,
-    /// The same for all names of a file; may be none if it has only one.
+    /// The same for all names of a file; may be `None` if it has only one.
     pub(crate) inode: Option<(u64, u64)>,
-    /// Of a client's file: see [`crate::Offered::stamp`].
+    /// The stamp of a client's file: see [`crate::Offered::stamp`].
     pub(crate) stamp: u64,
 }
 
-/// Where the bytes of a file are.
+/// Where a file's contents are stored.
 #[derive(Clone)]
 pub(crate) enum Content {
     Text(bytes::Bytes),
@@ -42,7 +42,7 @@ pub(crate) enum Content {
 }
 
 impl Node {
-    /// Without content.
+    /// Creates a node without content.
     pub(crate) fn of(entry: Entry) -> Self {
         Self {
             entry,
@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    /// An empty one of root's, made now.
+    /// Creates an empty node that is owned by root and has the current time.
     pub(crate) fn new(path: &[u8], kind: EntryKind, mode: u32) -> Self {
         Self::of(Entry {
             name: path.to_vec(),
@@ -79,7 +79,7 @@ impl Node {
         self
     }
 
-    /// None leaves the owner as it is.
+    /// `None` leaves the owner unchanged.
     pub(crate) fn owned_by(mut self, owner: Option<Owner>) -> Self {
         if let Some((uid, gid)) = owner {
             (self.entry.uid, self.entry.gid) = (uid.into(), gid.into());
@@ -119,17 +119,17 @@ impl Node {
     }
 }
 
-/// Files that do not change while they are looked at.
+/// Files that do not change while they are read.
 pub(crate) trait Tree {
-    /// What is at `path`, which is not the root. No link is followed.
+    /// Returns the node at `path`, which must not be the root. Does not follow symlinks.
     fn get(&self, path: &[u8]) -> io::Result<Option<Arc<Node>>>;
 
-    /// Where `path` leads for a process whose `/` the root is. Its last parts need not exist.
+    /// Resolves `path` as if the tree's root were `/`. The last components need not exist.
     fn resolve(&self, path: &[u8]) -> io::Result<Vec<u8>> {
         self.trace(path, &mut |_| ())
     }
 
-    /// As [`Tree::resolve`], and tells of all that is on the way.
+    /// Like [`Tree::resolve`], and calls `passed` for each node that it traverses.
     fn trace(&self, path: &[u8], passed: &mut dyn FnMut(&Arc<Node>)) -> io::Result<Vec<u8>> {
         let mut left: Vec<_> = parts(path).rev().map(<[u8]>::to_vec).collect();
         let (mut here, mut links) = (Vec::new(), 0);
@@ -157,7 +157,7 @@ pub(crate) trait Tree {
         Ok(here)
     }
 
-    /// What `path` leads to.
+    /// Returns the node that `path` resolves to.
     fn follow(&self, path: &[u8]) -> io::Result<Option<Arc<Node>>> {
         match self.resolve(path)?.as_slice() {
             b"" => Ok(Some(Arc::new(Node::directory(b"")))),
@@ -168,10 +168,10 @@ pub(crate) trait Tree {
 
 /// A tree whose directories can be read.
 pub(crate) trait Listed: Tree {
-    /// What is in a directory, in the order of the names.
+    /// Returns a directory's entries, sorted by name.
     fn children(&self, directory: &[u8]) -> io::Result<Vec<Arc<Node>>>;
 
-    /// Shows all below `directory`, each directory just before its contents. `visit` says whether to enter it.
+    /// Visits everything below `directory` in pre-order. `visit` returns whether to enter a directory.
     fn walk(
         &self,
         directory: &[u8],
@@ -201,7 +201,8 @@ impl Index {
         self.directories.get(directory)?.get(name)
     }
 
-    /// Puts `node` in the place of what was there; a directory keeps the contents of another. Its own directory is there.
+    /// Inserts `node`, replacing any existing one. A directory that replaces a directory keeps its contents. The parent
+    /// directory must exist.
     pub(crate) fn insert(&mut self, node: Arc<Node>) -> io::Result<()> {
         check_path(node.path())?;
         check_path(&node.entry.link)?;
@@ -216,7 +217,7 @@ impl Index {
             + attributes.sum::<usize>();
         if self.memory > MAX_INDEX {
             return Err(io::Error::other(
-                "there are too many files: leave some out, as with .dockerignore",
+                "there are too many files: exclude some, for example with .dockerignore",
             ));
         }
         if !node.is_directory() {
@@ -253,7 +254,7 @@ impl Index {
         self.directories.values().flat_map(BTreeMap::values)
     }
 
-    /// About how many bytes it takes.
+    /// The approximate memory use in bytes.
     pub(crate) fn memory(&self) -> usize {
         self.memory
     }
@@ -278,14 +279,14 @@ fn check_path(path: &[u8]) -> io::Result<()> {
     }
     if path.contains(&0) {
         return Err(io::Error::other(format!(
-            "{:?} is no possible name",
+            "{:?} is not a valid name",
             shown(path)
         )));
     }
     Ok(())
 }
 
-/// The names that a path is made of.
+/// The components of a path.
 pub(crate) fn parts(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/')
         .filter(|part| !matches!(*part, b"" | b"."))
@@ -296,7 +297,7 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
     rooted::split(path).unwrap_or_default()
 }
 
-/// A path for messages.
+/// Formats a path for messages.
 pub(crate) fn shown(path: &[u8]) -> String {
     format!("/{}", String::from_utf8_lossy(path).trim_start_matches('/'))
 }
@@ -307,10 +308,10 @@ pub(crate) fn seconds(time: SystemTime) -> i64 {
         .map_or(0, |since| since.as_secs().cast_signed())
 }
 
-/// Whether an extended attribute goes with its file. Labels and what the overlay notes belong to one host.
+/// Whether an extended attribute is copied with its file. Labels and overlayfs metadata are specific to one host.
 pub(crate) fn is_portable(attribute: &[u8]) -> bool {
     let kinds: [&[u8]; 3] = [b"user.", b"security.capability", b"system.posix_acl_"];
-    // In a tar the name is a text that ends at the first `=`.
+    // In a tar, the name is a string that ends at the first `=`.
     kinds.iter().any(|kind| attribute.starts_with(kind))
         && str::from_utf8(attribute).is_ok_and(|name| !name.contains('='))
 }

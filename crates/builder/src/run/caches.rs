@@ -1,8 +1,8 @@
 //! The directories of `RUN --mount=type=cache`.
 //!
 //! ```text
-//! mounts/<key><number>/data        what steps see; further numbers are for steps that found the first one taken
-//! mounts/<key><number>/mount.json  written last and removed first: without it the directory goes at the next start
+//! mounts/<key><number>/data        what steps see; higher numbers are for steps that found the first one in use
+//! mounts/<key><number>/mount.json  written last and removed first; without it the next start removes the directory
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,31 +22,31 @@ use crate::progress::Vertex;
 use crate::snapshot::Snapshot;
 use crate::usage::{Record, RecordKind};
 
-/// Of [`DESCRIPTION`].
+/// The format version of [`DESCRIPTION`].
 const FORMAT: u64 = 1;
 const DESCRIPTION: &str = "mount.json";
 const DATA: &str = "data";
-/// Hex digits of a key: with its number, as long as Docker's IDs of records.
+/// The hex digits in a key. With its number, a key is as long as Docker's record IDs.
 const KEY_DIGITS: usize = 24;
-/// What a cache has where nothing else is asked.
+/// The default owner and mode of a cache.
 const USUAL: Access = Access {
     uid: 0,
     gid: 0,
     mode: 0o755,
 };
 
-/// A cache as a step asks for it.
-pub(super) struct Wish {
+/// A step's request for a cache mount.
+pub(super) struct CacheRequest {
     pub(super) id: String,
     pub(super) sharing: Sharing,
-    /// A new one begins as `source` of this.
+    /// A new cache starts as a copy of `source` in this snapshot.
     pub(super) from: Snapshot,
     pub(super) source: String,
     pub(super) access: Access,
 }
 
-impl Wish {
-    /// As in Docker, one that would begin otherwise is another.
+impl CacheRequest {
+    /// As in Docker, caches with different initial contents are distinct.
     fn key(&self) -> String {
         let Access { uid, gid, mode } = self.access;
         let all = serde_json::json!([self.id, self.from.id(), self.source, uid, gid, mode]);
@@ -66,11 +66,11 @@ struct Description {
 struct Cache {
     description: Description,
     users: usize,
-    /// Its user lets no other in.
+    /// Whether the current user has exclusive access.
     exclusive: bool,
-    /// None when it may have changed.
+    /// `None` if the size may have changed.
     size: Option<u64>,
-    /// Held while its directory is made or described.
+    /// Held while the directory is created or its description is written.
     writing: Arc<Mutex<()>>,
 }
 
@@ -90,14 +90,14 @@ impl Cache {
 pub(super) struct Caches {
     images: Images,
     directory: PathBuf,
-    /// By the names of their directories.
+    /// Keyed by directory name.
     all: Mutex<BTreeMap<String, Cache>>,
-    /// Those of a later version, which are left alone.
+    /// Directories from a newer version, which are left alone.
     foreign: BTreeSet<String>,
     freed: Notify,
 }
 
-/// The use of a cache, until this is dropped.
+/// Marks a cache as in use until dropped.
 pub(super) struct Lease {
     caches: Arc<Caches>,
     name: String,
@@ -118,7 +118,7 @@ impl Caches {
             } else if let Ok(description) = serde_json::from_value(json) {
                 all.insert(name, Cache::new(description));
             } else if let Err(error) = rooted::remove_tree(&entry.path()) {
-                tracing::warn!(name, %error, "what is left of a cache mount stays");
+                tracing::warn!(name, %error, "cannot remove an incomplete cache mount");
                 foreign.insert(name);
             }
         }
@@ -135,21 +135,21 @@ impl Caches {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One for each wish. All are taken at once, so no two steps wait for each other.
+    /// Returns a lease for each request. All are acquired atomically, so two steps cannot deadlock.
     pub(super) async fn lease(
         self: &Arc<Self>,
-        wishes: Vec<Wish>,
+        requests: Vec<CacheRequest>,
         vertex: &Vertex,
     ) -> Result<Vec<Lease>> {
-        if wishes.is_empty() {
+        if requests.is_empty() {
             return Ok(Vec::new());
         }
-        let mut told = None;
+        let mut reported = None;
         let leases = loop {
             let freed = self.freed.notified();
-            match self.take(&wishes) {
+            match self.take(&requests) {
                 Ok(leases) => break leases,
-                Err(id) if told.replace(id) != Some(id) => {
+                Err(id) if reported.replace(id) != Some(id) => {
                     vertex.log(true, format!("waiting for the locked cache {id}\n"));
                 }
                 Err(_) => {}
@@ -157,10 +157,10 @@ impl Caches {
             freed.await;
         };
         blocking(move |_| {
-            for (lease, wish) in leases.iter().zip(&wishes) {
-                lease.prepare(wish).map_err(Error::because(format!(
-                    "cannot make the cache mount {}",
-                    wish.id
+            for (lease, request) in leases.iter().zip(&requests) {
+                lease.prepare(request).map_err(Error::because(format!(
+                    "cannot create the cache mount {}",
+                    request.id
                 )))?;
             }
             Ok(leases)
@@ -168,23 +168,24 @@ impl Caches {
         .await
     }
 
-    /// The error is the ID of one that has to be waited for.
-    fn take<'a>(self: &Arc<Self>, wishes: &'a [Wish]) -> Result<Vec<Lease>, &'a str> {
+    /// On failure, returns the ID of a cache to wait for.
+    fn take<'a>(self: &Arc<Self>, requests: &'a [CacheRequest]) -> Result<Vec<Lease>, &'a str> {
         let mut all = self.all();
-        let choose = |wish: &'a Wish| self.choose(&all, wish).ok_or(wish.id.as_str());
-        let names: Vec<String> = wishes.iter().map(choose).collect::<Result<_, _>>()?;
+        let choose =
+            |request: &'a CacheRequest| self.choose(&all, request).ok_or(request.id.as_str());
+        let names: Vec<String> = requests.iter().map(choose).collect::<Result<_, _>>()?;
         let now = SystemTime::now();
-        let lease = |(name, wish): (String, &Wish)| {
+        let lease = |(name, request): (String, &CacheRequest)| {
             let new = Description {
                 format: FORMAT,
-                id: wish.id.clone(),
+                id: request.id.clone(),
                 created: now,
                 last_used: now,
                 uses: 0,
             };
             let cache = all.entry(name.clone()).or_insert_with(|| Cache::new(new));
             cache.users += 1;
-            cache.exclusive |= wish.sharing != Sharing::Shared;
+            cache.exclusive |= request.sharing != Sharing::Shared;
             cache.description.uses += 1;
             cache.description.last_used = now;
             Lease {
@@ -194,15 +195,15 @@ impl Caches {
                 writing: Arc::clone(&cache.writing),
             }
         };
-        Ok(names.into_iter().zip(wishes).map(lease).collect())
+        Ok(names.into_iter().zip(requests).map(lease).collect())
     }
 
-    fn choose(&self, all: &BTreeMap<String, Cache>, wish: &Wish) -> Option<String> {
-        let key = wish.key();
+    fn choose(&self, all: &BTreeMap<String, Cache>, request: &CacheRequest) -> Option<String> {
+        let key = request.key();
         let names = (0..u32::MAX).map(|number| format!("{key}{number}"));
         let mut names = names.filter(|name| !self.foreign.contains(name));
         let is_free = |name: &String| all.get(name).is_none_or(|cache| cache.users == 0);
-        match wish.sharing {
+        match request.sharing {
             Sharing::Shared => {
                 names.find(|name| all.get(name).is_none_or(|cache| !cache.exclusive))
             }
@@ -211,7 +212,7 @@ impl Caches {
         }
     }
 
-    /// Measures those that were used since the last time. Blocks.
+    /// Lists the caches, and measures those that were used since the last call. Blocks.
     pub(super) fn records(&self) -> Vec<Record> {
         let known = |(name, cache): (&String, &Cache)| {
             (
@@ -249,7 +250,7 @@ impl Caches {
         records
     }
 
-    /// Unless it is in use. Blocks.
+    /// Removes a cache unless it is in use. Blocks.
     pub(super) fn remove(&self, name: &str) -> io::Result<bool> {
         match self.all().get_mut(name) {
             Some(cache) if cache.users == 0 => (cache.users, cache.exclusive) = (1, true),
@@ -273,31 +274,32 @@ impl Caches {
 }
 
 impl Lease {
-    /// What the step sees.
+    /// The directory that the step sees.
     pub(super) fn path(&self) -> PathBuf {
         self.caches.directory.join(&self.name).join(DATA)
     }
 
-    /// Makes it if it is new, and notes its use. Blocks.
-    fn prepare(&self, wish: &Wish) -> io::Result<()> {
+    /// Creates the cache if it is new, and records its use. Blocks.
+    fn prepare(&self, request: &CacheRequest) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let data = self.path();
         let description = data.with_file_name(DESCRIPTION);
         if !description.exists() || !data.is_dir() {
             self.caches.clear(&self.name)?;
             fs::create_dir_all(&data)?;
-            let is_copy = wish.from.id().is_some();
+            let is_copy = request.from.id().is_some();
             if is_copy {
                 let copied = engine::step::copy_directory(
                     &self.caches.images,
-                    &wish.from,
-                    &wish.source,
+                    &request.from,
+                    &request.source,
                     &data,
                 );
-                copied.map_err(|error| io::Error::other(format!("{:?}: {error}", wish.source)))?;
+                copied
+                    .map_err(|error| io::Error::other(format!("{:?}: {error}", request.source)))?;
             }
-            if !is_copy || wish.access != USUAL {
-                super::mounts::grant(&data, wish.access)?;
+            if !is_copy || request.access != USUAL {
+                super::mounts::grant(&data, request.access)?;
             }
         }
         let next = description.with_extension("next");

@@ -1,4 +1,4 @@
-//! From a `RUN` and the build's options to the settings of a container.
+//! Derives a container's settings from a `RUN` and the build's options.
 
 use std::net::IpAddr;
 
@@ -8,10 +8,10 @@ use engine::{ContainerConfig, ContainerDefaults, NetworkMode};
 use crate::error::{Error, Result};
 use crate::request::RunOptions;
 
-/// Docker's. One that changed would get into the files that steps make.
+/// Docker's hostname for steps. A varying hostname would end up in the files that steps create.
 const HOSTNAME: &str = "buildkitsandbox";
 
-/// Refuses what a Dockerfile may not take unless the client allows it.
+/// Rejects entitlements that the client has not allowed.
 pub(crate) fn check(op: &Run, options: &RunOptions) -> Result<()> {
     let has_host = options.allow_host_network || options.network == "host";
     let missing = match op.network {
@@ -24,7 +24,7 @@ pub(crate) fn check(op: &Run, options: &RunOptions) -> Result<()> {
     )))
 }
 
-/// Without mounts.
+/// Returns the container's configuration, without mounts.
 pub(super) fn of(
     op: &Run,
     options: &RunOptions,
@@ -41,7 +41,7 @@ pub(super) fn of(
     };
     let mut config = ContainerConfig {
         command: op.args.clone(),
-        // The later of two counts.
+        // The last duplicate wins.
         env: [&op.env[..], &op.proxy_env].concat(),
         working_dir: op.workdir.clone(),
         user: op.user.clone(),
@@ -62,10 +62,10 @@ pub(super) fn of(
     match config.network {
         NetworkMode::Container(_) if !config.extra_hosts.is_empty() => {
             return Err(Error::invalid(
-                "--add-host does not go with the network of a container, whose /etc/hosts the steps get",
+                "--add-host cannot be used with a container's network, because the steps use that container's /etc/hosts",
             ));
         }
-        // Many programs look up their own host.
+        // Many programs resolve their own hostname.
         NetworkMode::Host | NetworkMode::Loopback => {
             config.extra_hosts.push(format!("127.0.0.1 {hostname}"))
         }
@@ -92,7 +92,7 @@ fn hosts_line((name, address): &(String, String)) -> Result<String> {
     let is_address = address == "host-gateway" || address.parse::<IpAddr>().is_ok();
     if !is_address || name.is_empty() || name.contains(char::is_control) {
         return Err(Error::invalid(format!(
-            "invalid --add-host {name:?} with {address:?}: write NAME=ADDRESS or NAME=host-gateway"
+            "invalid --add-host {name:?} with {address:?}: use NAME=ADDRESS or NAME=host-gateway"
         )));
     }
     Ok(format!("{address} {name}"))

@@ -1,4 +1,4 @@
-//! What is told of a command that has failed, and the container that `--keep-failed` leaves of it.
+//! Explains a failed command, and creates the container for `--keep-failed`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,19 +14,19 @@ use crate::cancel::blocking;
 use crate::error::{Error, ErrorKind};
 use crate::snapshot::{Snapshot, view};
 
-/// Words of a command that are looked up as files: each costs some system calls.
+/// The maximum number of words in a command that are looked up as files. Each costs a few system calls.
 const MAX_WORDS: usize = 256;
-/// Bytes of a file that are looked at: as many as the kernel reads of a script's first line.
+/// The number of bytes inspected per file: as many as the kernel reads of a script's first line.
 const BEGINNING: u64 = 256;
-/// What a kept step opens with, the first that it has.
+/// The shells for a kept step. The first that exists is used.
 const SHELLS: [&str; 3] = ["/bin/bash", "/bin/sh", "/busybox/sh"];
-/// `e_machine` of the programs that this host runs.
+/// The `e_machine` values of binaries that this host can run.
 const OWN_MACHINES: &[[u8; 2]] = match cfg!(target_arch = "x86_64") {
     true => &[[62, 0], [3, 0]],
     false => &[[183, 0]],
 };
 
-/// The first line is Docker's, which tools look for. `files` are those to keep.
+/// The message's first line is the same as Docker's, because tools match it. `files` is the snapshot to keep.
 pub(super) async fn explain(
     engine: &Engine,
     step: Step,
@@ -46,10 +46,13 @@ pub(super) async fn explain(
             .find(|shell| files.beginning(Path::new(shell)).is_some());
         Ok((files.hint(), shell))
     });
-    // The failure is told even if no more can be found out.
+    // Report the failure even if the diagnosis fails.
     let (hint, shell) = found.await.unwrap_or_default();
     if state.oom_killed {
-        lines.push("it ran out of memory: give the build more, or run fewer jobs at once".into());
+        lines.push(
+            "the process ran out of memory: give the build more memory, or run fewer jobs at once"
+                .into(),
+        );
     } else if state.error.is_empty() {
         lines.extend(hint);
     } else {
@@ -82,13 +85,13 @@ async fn keep(
             config.attach_stdout,
             config.attach_stderr,
         ) = (true, true, true);
-        // A shell at a terminal does not heed SIGTERM.
+        // An interactive shell ignores SIGTERM.
         config.stop_signal = "SIGHUP".into();
     }
     engine.keep_step(step).await
 }
 
-/// What a step saw when it began.
+/// The files that a step saw when it started.
 struct Files<'a> {
     step: &'a Step,
     root: View,
@@ -105,7 +108,8 @@ impl<'a> Files<'a> {
         })
     }
 
-    /// A shell says "not found" or "syntax error" of a file that it cannot run. So those that the command names are looked at.
+    /// Inspects the files that the command names: a shell reports only "not found" or "syntax error" if it cannot run
+    /// one.
     fn hint(&self) -> Option<String> {
         let config = &self.step.config;
         let search = config
@@ -126,14 +130,14 @@ impl<'a> Files<'a> {
                     .filter(|_| !word.contains('/'))
                     .into_iter()
                     .flat_map(|all| all.split(':'));
-                let mut places = [config.working_dir.as_str()].into_iter().chain(search);
-                let beginning =
-                    places.find_map(|place| self.beginning(&Path::new(place).join(word)))?;
+                let mut directories = [config.working_dir.as_str()].into_iter().chain(search);
+                let beginning = directories
+                    .find_map(|directory| self.beginning(&Path::new(directory).join(word)))?;
                 Some(format!("hint: {word} {}", flaw(word, &beginning)?))
             })
     }
 
-    /// Of a regular file.
+    /// Reads the first bytes of a regular file.
     fn beginning(&self, path: &Path) -> Option<Vec<u8>> {
         let mounted = self
             .step
@@ -162,7 +166,7 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Why a file of this name that begins so does not run.
+/// Returns why a file with this name and these first bytes cannot run.
 fn flaw(name: &str, beginning: &[u8]) -> Option<&'static str> {
     let is_script = name.ends_with(".sh") || beginning.starts_with(b"#!");
     let first_line = beginning.split(|byte| *byte == b'\n').next()?;
@@ -172,14 +176,14 @@ fn flaw(name: &str, beginning: &[u8]) -> Option<&'static str> {
                 .iter()
                 .any(|own| beginning.get(18..20) == Some(&own[..])) =>
         {
-            "is a program for another architecture than this host's: take the one for this host, or install an emulator (binfmt_misc)"
+            "is a binary for a different architecture than this host's: use a binary for this host, or install an emulator (binfmt_misc)"
         }
         [0xef, 0xbb, 0xbf, b'#', b'!', ..] => {
             "has a byte-order mark before its #! line: save it as UTF-8 without one"
         }
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] if is_script => "is saved as UTF-16: save it as UTF-8",
         _ if is_script && first_line.ends_with(b"\r") => {
-            "has Windows line ends (CRLF): save it with Unix line ends (LF)"
+            "has Windows line endings (CRLF): save it with Unix line endings (LF)"
         }
         _ => return None,
     })

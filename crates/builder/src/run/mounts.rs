@@ -1,33 +1,33 @@
-//! `RUN --mount`: gets what each kind needs, from the client or from the disk.
+//! `RUN --mount`: prepares each kind of mount, with data from the client or from disk.
 
 use dockerfile::{Access, Mount};
 use engine::step::{Lent, Step, Tree};
 use engine::{InjectedFile, InjectedVariable, MountConfig, MountKind};
 
-use super::caches::{Lease, Wish};
+use super::caches::{CacheRequest, Lease};
 use super::ssh::Agent;
 use super::{Job, Runner};
 use crate::error::{Error, Result};
 
-/// Bytes of a secret, as in Docker.
+/// The maximum size of a secret in bytes, as in Docker.
 const MAX_SECRET: usize = 500 << 10;
-/// Of a heredoc that is executed.
+/// The owner and mode of a heredoc that is executed.
 const SCRIPT: Access = Access {
     uid: 0,
     gid: 0,
     mode: 0o755,
 };
 
-/// What has to stay while a step runs.
+/// Resources that must stay alive while a step runs.
 pub(super) struct Held {
     _agents: Vec<Agent>,
     _caches: Vec<Lease>,
 }
 
 impl Runner {
-    /// Gives the step the job's mounts. Waits for caches that are locked.
+    /// Adds the job's mounts to the step. Waits for locked caches.
     pub(super) async fn mount(&self, job: &Job<'_>, step: &mut Step) -> Result<Held> {
-        let (mut agents, mut wishes, mut cache_targets) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut agents, mut requests, mut cache_targets) = (Vec::new(), Vec::new(), Vec::new());
         for (number, mount) in job.op.mounts.iter().enumerate() {
             let from = job
                 .sources
@@ -58,7 +58,7 @@ impl Runner {
                     access,
                     ..
                 } => {
-                    wishes.push(Wish {
+                    requests.push(CacheRequest {
                         id,
                         sharing,
                         from,
@@ -108,7 +108,7 @@ impl Runner {
                 }
             }
         }
-        let caches = self.caches.lease(wishes, job.vertex).await?;
+        let caches = self.caches.lease(requests, job.vertex).await?;
         for (lease, (target, read_only)) in caches.iter().zip(cache_targets) {
             step.lent.push(Lent {
                 source: lease.path(),
@@ -141,7 +141,7 @@ fn variable(id: &str, name: String, data: Vec<u8>) -> Result<InjectedVariable> {
     match String::from_utf8(data) {
         Ok(value) if !value.contains('\0') => Ok(InjectedVariable { name, value }),
         _ => Err(Error::invalid(format!(
-            "the secret {id} is no text in UTF-8, so it cannot be the variable {name}: mount it as a file"
+            "the secret {id} is not valid UTF-8 text, so it cannot be used as the variable {name}: mount it as a file"
         ))),
     }
 }
@@ -160,7 +160,7 @@ fn tmpfs(target: String, size: Option<u64>) -> MountConfig {
     MountConfig {
         target: target.into(),
         read_only: false,
-        // Compilers run what they have put there.
+        // Compilers execute files that they write there.
         kind: MountKind::Tmpfs {
             size: size.filter(|bytes| *bytes > 0),
             mode: None,
@@ -170,7 +170,7 @@ fn tmpfs(target: String, size: Option<u64>) -> MountConfig {
     }
 }
 
-/// Gives something that the builder has made its owner and mode.
+/// Sets the owner and mode of a path that the builder has created.
 pub(super) fn grant(path: &std::path::Path, access: Access) -> std::io::Result<()> {
     std::os::unix::fs::chown(path, Some(access.uid), Some(access.gid))?;
     Ok(rustix::fs::chmod(

@@ -1,4 +1,4 @@
-//! A socket in a step that leads to the client's SSH agent.
+//! A socket in a step that forwards to the client's SSH agent.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -12,17 +12,17 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::error::{Error, Result};
 use crate::session::Session;
 
-/// Connections of one step at a time; more wait, so that it cannot use up the daemon's descriptors.
+/// The maximum concurrent connections per step. Further ones wait, so a step cannot exhaust the daemon's descriptors.
 const MAX_CONNECTIONS: usize = 64;
 
-/// The socket, which goes with its connections when this is dropped.
+/// The socket. Dropping this removes it and closes its connections.
 pub(crate) struct Agent {
     pub(crate) path: PathBuf,
     server: JoinHandle<()>,
 }
 
 impl Agent {
-    /// None when the client has no agent `id` and need not.
+    /// Returns `None` if the client has no agent `id` and the agent is not required.
     pub(crate) async fn offer(
         directory: &Path,
         session: &Arc<dyn Session>,
@@ -43,7 +43,7 @@ impl Agent {
             false => return Ok(None),
         }
         let name = NEXT.fetch_add(1, Ordering::Relaxed).to_string();
-        // The whole path may be too long for the address of a socket.
+        // The full path may be too long for a socket address.
         let listener = File::open(directory)
             .and_then(|open| UnixListener::bind(rooted::proc_path(&open, name.as_bytes())));
         let agent = Self {
@@ -62,7 +62,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         self.server.abort();
-        // Else the next daemon removes it.
+        // If this fails, the next daemon removes the socket.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -1,4 +1,4 @@
-//! The images that a build starts from. One that is here wins, so a build needs no registry unless it is told to ask.
+//! Resolves base images. A local image wins, so a build needs no registry unless a pull is requested.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::session::credentials;
 use crate::snapshot::Snapshot;
 use crate::{Error, NamedContext, Result};
 
-/// An image, whose layers stay even if it is removed.
+/// A base image. Its layers are held even if the image is removed.
 #[derive(Clone)]
 pub(crate) struct Base {
     pub(crate) id: Digest,
@@ -96,11 +96,11 @@ impl Build<'_> {
                 (Ok(id), ..) => id,
                 (Err(PullError::Registry(why)), Some(here), _) => {
                     vertex.warn(format!(
-                        "{name} is used as it is here, for its registry does not answer: {why}"
+                        "using the local copy of {name} because its registry does not respond: {why}"
                     ));
                     here.id.clone()
                 }
-                // Nobody has asked for a platform; the planner warns.
+                // No platform was requested; the planner warns.
                 (Err(_), None, Some(here))
                     if self.request.platforms.is_empty() && platform == WantedPlatform::host() =>
                 {
@@ -111,7 +111,7 @@ impl Build<'_> {
         };
         let (images, gone) = (
             images.clone(),
-            format!("{name} was removed just now; build again"),
+            format!("{name} was just removed; build again"),
         );
         blocking(move |_| {
             let snapshot = images.chain_of(&id).map_err(Error::because(&gone))?;
@@ -136,7 +136,7 @@ impl Build<'_> {
         if *platform == WantedPlatform::host() {
             return Ok(images.pull(&name, auth, None, vertex.transfers()).await?.id);
         }
-        // By digest: the tag goes on to mean what runs here.
+        // Pull by digest, so that the tag keeps pointing to the image for this host.
         if !name.contains('@') {
             let digest = images.distribution(&name, auth.clone()).await?.digest;
             name = format!("{name}@{digest}");

@@ -1,10 +1,10 @@
-//! The order of steps. All run inside the build's own future, so dropping it ends them all.
+//! Schedules steps. All run inside the build's own future, so dropping it cancels them all.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use dockerfile::{Input, Plan};
+use dockerfile::{BuildPlan, Input};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{TryFutureExt, TryStreamExt};
 
@@ -17,38 +17,38 @@ use crate::context::Context;
 use crate::progress::Vertex;
 use crate::{Event, Result};
 
-/// Hex digits of a state that the classic stream shows.
+/// The number of hex digits of a state that the classic stream shows.
 const SHORT_STATE: usize = 12;
 
-/// Who has a step.
+/// A cache hit: local or imported.
 #[derive(Clone)]
 pub(super) enum Hit {
-    Here(Arc<Cached>),
+    Local(Arc<Cached>),
     Offered(Box<Offer>),
 }
 
 impl AsRef<Made> for Hit {
     fn as_ref(&self) -> &Made {
         match self {
-            Self::Here(cached) => &cached.made,
+            Self::Local(cached) => &cached.made,
             Self::Offered(offer) => &offer.made,
         }
     }
 }
 
-/// A plan under way. Each list but `offers` has an item for each step.
+/// A plan being executed. Each list except `offers` has one item per step.
 pub(super) struct Graph<'a> {
     pub(super) build: &'a Build<'a>,
     pub(super) file: &'a File,
-    pub(super) plan: &'a Plan,
+    pub(super) plan: &'a BuildPlan,
     pub(super) bases: &'a Bases,
     pub(super) contexts: BTreeMap<Input, Context>,
     pub(super) offers: Vec<Offer>,
-    /// An offer that was relied on could not be fetched.
-    pub(super) let_down: AtomicBool,
+    /// Whether an offer that the build relied on could not be fetched.
+    pub(super) offer_failed: AtomicBool,
     pub(super) nodes: Vec<Node>,
     pub(super) vertexes: Vec<Vertex>,
-    /// What was read for the recipe, where that is all that the step reads.
+    /// The inputs read for the recipe, for steps that read nothing else.
     pub(super) readings: Vec<Mutex<Option<Result<Reading>>>>,
     pub(super) outlooks: Vec<Outlook<Hit>>,
     pub(super) needed: Vec<bool>,
@@ -60,7 +60,7 @@ impl<'a> Graph<'a> {
     pub(super) fn new(
         build: &'a Build<'a>,
         file: &'a File,
-        plan: &'a Plan,
+        plan: &'a BuildPlan,
         bases: &'a Bases,
         contexts: BTreeMap<Input, Context>,
     ) -> Self {
@@ -71,7 +71,7 @@ impl<'a> Graph<'a> {
             bases,
             contexts,
             offers: Vec::new(),
-            let_down: AtomicBool::new(false),
+            offer_failed: AtomicBool::new(false),
             nodes: plan.steps.iter().map(Node::of).collect(),
             vertexes: plan
                 .steps
@@ -86,10 +86,10 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// Decides what is taken from which cache, and says whether they have all that they could have.
-    pub(super) fn foresee(&mut self, offers: Vec<Offer>) -> bool {
+    /// Decides which steps come from which cache, and returns whether all cacheable steps were found.
+    pub(super) fn predict(&mut self, offers: Vec<Offer>) -> bool {
         let with = |offers_first: bool| {
-            outlook::foresee(&self.nodes, |recipe| {
+            outlook::predict(&self.nodes, |recipe| {
                 let offered = offers.iter().filter(|offer| offer.made.recipe == recipe);
                 let mut hits: Vec<_> = offered
                     .map(|offer| Hit::Offered(Box::new(offer.clone())))
@@ -103,7 +103,7 @@ impl<'a> Graph<'a> {
                         } else {
                             0
                         },
-                        Hit::Here(here),
+                        Hit::Local(here),
                     );
                 }
                 hits
@@ -116,7 +116,7 @@ impl<'a> Graph<'a> {
         };
         let mut outlooks = with(false);
         if !offers.is_empty() {
-            // A first step of this host's own would make all that another host has put on its own first step useless.
+            // Preferring a local first step would invalidate all steps that another host built on its own first step.
             outlooks = std::cmp::min_by_key(outlooks, with(true), |outlooks| missing(outlooks));
         }
         let complete = missing(&outlooks) == 0;
@@ -126,18 +126,18 @@ impl<'a> Graph<'a> {
         complete
     }
 
-    /// Whether the build should be tried again without the offers. If so, its steps get new lines.
-    pub(super) fn was_let_down(&mut self) -> bool {
+    /// Whether the build should be retried without the offers. If so, its steps get new progress lines.
+    pub(super) fn should_retry_without_offers(&mut self) -> bool {
         self.vertexes = self
             .plan
             .steps
             .iter()
             .map(|step| self.build.progress.expect(&step.name))
             .collect();
-        self.let_down.load(Ordering::Relaxed)
+        self.offer_failed.load(Ordering::Relaxed)
     }
 
-    /// The result of a step that has had its turn; of none, `scratch`.
+    /// The result of a finished step, or `scratch` for `None`.
     pub(super) fn result(&self, index: Option<usize>) -> Done {
         index
             .and_then(|index| self.done.get(index)?.get().cloned())
@@ -213,7 +213,7 @@ impl<'a> Graph<'a> {
 }
 
 impl Drop for Graph<'_> {
-    /// Also of a build that is cancelled, the steps that are whole serve the next.
+    /// Records the completed steps for the next build, even if this build was cancelled.
     fn drop(&mut self) {
         let done = self
             .done

@@ -1,4 +1,4 @@
-//! What steps read, as hashes for their keys.
+//! Hashes the inputs of steps for their cache keys.
 
 use std::sync::Mutex;
 
@@ -11,18 +11,18 @@ use crate::Result;
 use crate::cache::hash;
 use crate::files::{Prepared, Source};
 
-/// Steps whose files are hashed or downloaded at the same time: as many as a pull has layers under way.
-const READ_AT_ONCE: usize = 6;
+/// The number of steps whose files are hashed or downloaded concurrently: as many as a pull's concurrent layers.
+const CONCURRENT_READS: usize = 6;
 
 /// What a step reads.
 #[derive(Default)]
 pub(super) struct Reading {
     pub(super) hashes: Vec<String>,
-    /// Of a copy.
+    /// Set for a copy step.
     pub(super) prepared: Option<Prepared>,
 }
 
-/// The files that a mount shows, or begins with.
+/// The files that a mount shows or is initialized with.
 pub(super) fn mounted(mount: &Mount) -> Option<(&Input, &str)> {
     match mount {
         Mount::Bind { from, source, .. } | Mount::Cache { from, source, .. }
@@ -42,7 +42,7 @@ impl Graph<'_> {
         }
     }
 
-    /// Without `stages`, only what is there before anything is built.
+    /// Without `stages`, reads only the inputs that exist before anything is built.
     pub(super) async fn read(&self, index: usize, stages: bool) -> Result<Reading> {
         let (files, mut reading) = (&self.build.shared.files, Reading::default());
         let is_there = |input: &Input| stages || step_of(input).is_none();
@@ -74,12 +74,15 @@ impl Graph<'_> {
         Ok(reading)
     }
 
-    /// A file that the context lacks fails the build here, before anything has run in vain.
+    /// A file missing from the context fails the build here, before any step has run.
     pub(super) async fn find_recipes(&mut self) -> Result<()> {
         let reads: Vec<_> = (0..self.nodes.len())
             .map(|index| self.read(index, false))
             .collect();
-        let readings: Vec<_> = stream::iter(reads).buffered(READ_AT_ONCE).collect().await;
+        let readings: Vec<_> = stream::iter(reads)
+            .buffered(CONCURRENT_READS)
+            .collect()
+            .await;
         for (index, (step, reading)) in self.plan.steps.iter().zip(readings).enumerate() {
             let node = &self.nodes[index];
             let recipe = match (&step.op, &reading) {
@@ -92,7 +95,7 @@ impl Graph<'_> {
                     parts.extend(node.sources.iter().map(recipe));
                     hash(&parts)
                 }
-                // A single stream of text tells of it in its place.
+                // Sequential output reports the error when the step is reached.
                 (_, Err(_)) if self.build.request.sequential => String::new(),
                 (_, Err(error)) => {
                     return self.vertexes[index]

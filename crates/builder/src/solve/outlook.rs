@@ -1,19 +1,19 @@
-//! What the caches have of a plan, found before anything is built: a stage whose readers are all cached need not be there.
+//! Predicts cache hits before anything is built. A stage whose readers are all cached need not exist.
 
 use dockerfile::{Input, Op, Step};
 
 use crate::cache::Made;
 
-/// A step, as far as the graph cares.
+/// A step as a node in the graph.
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) parent: Option<usize>,
     /// The other steps that it reads.
     pub(super) sources: Vec<usize>,
-    /// See [`Made::recipe`]; of an image, its state.
+    /// See [`Made::recipe`]. For an image, its state.
     pub(super) recipe: String,
     pub(super) is_image: bool,
-    /// No cache is asked.
+    /// Whether the step bypasses all caches.
     pub(super) forced: bool,
 }
 
@@ -25,7 +25,7 @@ pub(super) fn step_of(input: &Input) -> Option<usize> {
 }
 
 impl Node {
-    /// Without a recipe yet.
+    /// Creates a node that has no recipe yet.
     pub(super) fn of(step: &Step) -> Self {
         Self {
             parent: step_of(&step.parent),
@@ -37,13 +37,13 @@ impl Node {
     }
 }
 
-/// What is foreseen of a step.
+/// The prediction for a step.
 pub(super) enum Outlook<T> {
-    /// Its state, and who has it; nobody for an image.
+    /// The step's state and its cache hit; no hit for an image.
     Known(String, Option<T>),
-    /// No cache has it. What was made of it earlier is still good.
+    /// No cache has the step. Results that were derived from it earlier are still valid.
     Absent,
-    /// It, or something that it needs, is or was done anew. What was made of it earlier must prove itself by content.
+    /// The step or one of its inputs is or was rebuilt. Results derived from it earlier must be validated by content.
     Renewed,
 }
 
@@ -56,8 +56,8 @@ impl<T> Outlook<T> {
     }
 }
 
-/// `candidates` gives the steps of a recipe, the best first.
-pub(super) fn foresee<T: AsRef<Made>>(
+/// `candidates` returns the steps for a recipe, best first.
+pub(super) fn predict<T: AsRef<Made>>(
     nodes: &[Node],
     candidates: impl Fn(&str) -> Vec<T>,
 ) -> Vec<Outlook<T>> {
@@ -95,7 +95,7 @@ pub(super) fn foresee<T: AsRef<Made>>(
     all
 }
 
-/// For each step, whether its files are needed for those of `target`.
+/// Returns for each step whether its files are needed to produce `target`.
 pub(super) fn needed<T>(
     nodes: &[Node],
     outlooks: &[Outlook<T>],
@@ -134,7 +134,7 @@ mod tests {
         }
     }
 
-    /// Which of `fetch`, `compile` on top of it, and a `copy` from there into another stage are done.
+    /// Returns which steps run, out of `fetch`, `compile` on top of it, and a `copy` from there into another stage.
     fn done(cache: &[&Made], forced: bool) -> Vec<String> {
         let node = |recipe: &str| Node {
             recipe: recipe.into(),
@@ -154,7 +154,7 @@ mod tests {
                 ..node("copy")
             },
         ];
-        let outlooks = foresee(&nodes, |recipe| {
+        let outlooks = predict(&nodes, |recipe| {
             cache
                 .iter()
                 .filter(|made| made.recipe == recipe)

@@ -1,10 +1,10 @@
-//! From the request to a plan, and the files that it names.
+//! Turns a request into a plan, and loads the files that the plan needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dockerfile::{
-    Dockerfile, ImageRef, Input, Lines, Need, Network, Op, Options, Patterns, Plan, Planned,
+    BuildPlan, Dockerfile, ImageRef, Input, Lines, Need, Network, Op, Options, Patterns, Planned,
     Platform,
 };
 use futures_util::future::{try_join, try_join_all};
@@ -20,7 +20,7 @@ use crate::{ContextSource, Error, Location, NamedContext, NoCache, Result, Sourc
 
 pub(super) type Bases = BTreeMap<ImageRef, Base>;
 
-/// A Dockerfile, with what came along.
+/// A Dockerfile with its context and options.
 pub(super) struct File {
     pub(super) source: Arc<Source>,
     text: Vec<u8>,
@@ -54,7 +54,7 @@ impl File {
         }
     }
 
-    pub(super) fn warnings(&self, plan: &Plan) -> Vec<Warning> {
+    pub(super) fn warnings(&self, plan: &BuildPlan) -> Vec<Warning> {
         let warning = |found: &dockerfile::Warning| Warning {
             rule: found.rule.to_owned(),
             message: found.message.clone(),
@@ -71,7 +71,7 @@ fn patterns(file: IgnoreFile, vertex: &Vertex) -> Result<Patterns> {
         IgnoreFile::Text(text) => text,
         IgnoreFile::None => Vec::new(),
         IgnoreFile::Elsewhere => {
-            vertex.warn(".dockerignore is a link to no file of the context, so it has no effect here: put a copy in its place");
+            vertex.warn(".dockerignore is a symlink to a file that is not in the context, so it has no effect: replace it with a copy");
             Vec::new()
         }
     };
@@ -124,18 +124,18 @@ impl Build<'_> {
             try_join(definition, ignoring.during(context.ignore_file(&ignoring))).await?;
         options.ignore = patterns(definition.ignore.map_or(ignore, IgnoreFile::Text), &vertex)?;
 
-        let place = match &request.context {
+        let location = match &request.context {
             ContextSource::Directory(name) => self.session.directory(name)?.key(),
             _ => String::new(),
         };
-        let place = if place.is_empty() {
+        let location = if location.is_empty() {
             Digest::of(&definition.text).to_string()
         } else {
-            place
+            location
         };
         Ok(File {
             origin: Origin {
-                place,
+                location,
                 what: hash(&[
                     &definition.name,
                     request.target.as_deref().unwrap_or_default(),
@@ -209,7 +209,7 @@ impl Build<'_> {
         })
     }
 
-    pub(super) async fn plan(&self, file: &File) -> Result<(Plan, Bases)> {
+    pub(super) async fn plan(&self, file: &File) -> Result<(BuildPlan, Bases)> {
         let (text, options) = (file.text.clone(), file.options.clone());
         let parsed = blocking(move |_| Ok(Dockerfile::parse(&text))).await?;
         let given = Arc::new((parsed.map_err(|error| file.refusal(error))?, options));
@@ -247,8 +247,8 @@ impl Build<'_> {
         Ok((need.image, base))
     }
 
-    /// Warns, and refuses what is not allowed before anything runs, whether it is cached or not.
-    pub(super) fn approve(&self, file: &File, plan: &Plan) -> Result<()> {
+    /// Reports warnings, and rejects disallowed steps before anything runs, even if they are cached.
+    pub(super) fn approve(&self, file: &File, plan: &BuildPlan) -> Result<()> {
         for warning in file.warnings(plan) {
             file.vertex.warning(warning);
         }
@@ -270,7 +270,7 @@ impl Build<'_> {
     pub(super) async fn load_contexts(
         &self,
         file: &File,
-        plan: &Plan,
+        plan: &BuildPlan,
     ) -> Result<BTreeMap<Input, Context>> {
         let loads: Vec<_> = plan
             .paths

@@ -1,4 +1,4 @@
-//! One step: taken from a cache, or done.
+//! Resolves one step, from a cache or by running it.
 
 use std::sync::atomic::Ordering;
 
@@ -22,7 +22,7 @@ impl Graph<'_> {
             .ok_or_else(|| Error::failed(format!("the image {} was not looked up", image.name)))
     }
 
-    /// Its inputs have had their turns. Also says whether the work was saved.
+    /// Resolves a step whose inputs have finished. Also returns whether it was cached.
     pub(super) async fn step(&self, index: usize) -> Result<(Done, bool)> {
         if let Op::Image(image) = &self.plan.steps[index].op {
             let (state, snapshot) = (
@@ -39,13 +39,13 @@ impl Graph<'_> {
             ));
         }
         let done = match (&self.outlooks[index], self.needed[index]) {
-            (Outlook::Known(_, Some(Hit::Here(cached))), _) => {
+            (Outlook::Known(_, Some(Hit::Local(cached))), _) => {
                 self.note(index, cached.made.clone(), cached.snapshot.clone())
             }
             (Outlook::Known(_, Some(Hit::Offered(offer))), true) => {
                 let Some(snapshot) = Box::pin(self.fetch(index, offer)).await else {
-                    self.let_down.store(true, Ordering::Relaxed);
-                    return Err(Error::failed("the build begins again without --cache-from"));
+                    self.offer_failed.store(true, Ordering::Relaxed);
+                    return Err(Error::failed("restarting the build without --cache-from"));
                 };
                 self.note(index, offer.made.clone(), snapshot)
             }
@@ -75,12 +75,12 @@ impl Graph<'_> {
             .await;
         fetched
             .inspect_err(|error| {
-                vertex.warn(format!("a layer of --cache-from cannot be used: {error}"))
+                vertex.warn(format!("a layer from --cache-from cannot be used: {error}"))
             })
             .ok()
     }
 
-    /// For a step that was not foreseen: a stage that has changed may still give it the same files.
+    /// Resolves a step with no predicted cache hit. A changed stage may still give it the same files.
     async fn by_content(&self, index: usize) -> Result<(Done, bool)> {
         let (step, node) = (&self.plan.steps[index], &self.nodes[index]);
         let early = lock(&self.readings[index]).take();
@@ -90,7 +90,7 @@ impl Graph<'_> {
         };
         let parent = self.result(node.parent);
         let key = step.key(&parent.state, &reading.hashes);
-        // Whoever comes second finds the result; if the first fails or is cancelled, it tries for itself.
+        // A second build finds the result of the first. If the first fails or is cancelled, the second runs the step.
         let _turn = self.build.shared.cache.turn(&key).await;
         let found = self.find(index, &key, &parent).await?;
         let cached = found.is_some();
@@ -110,13 +110,13 @@ impl Graph<'_> {
             layer: snapshot
                 .diff_ids()
                 .pop()
-                .ok_or_else(|| Error::failed("the step has made no layer"))?,
+                .ok_or_else(|| Error::failed("the step produced no layer"))?,
             created,
         };
         Ok((self.note(index, made, snapshot), cached))
     }
 
-    /// The layer of this key on `parent`, and when it was made.
+    /// Returns the layer for this key on `parent`, and its creation time.
     async fn find(
         &self,
         index: usize,

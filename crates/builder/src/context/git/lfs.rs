@@ -1,15 +1,15 @@
-//! Git LFS is not fetched: a checkout has small texts that point to its files.
+//! Git LFS content is not fetched: a checkout has small pointer files instead.
 
 use std::io::{self, Read};
 
 use crate::files::tree::Index;
 
-/// How a pointer begins.
+/// The prefix of a pointer file.
 const BEGINNING: &[u8] = b"version https://git-lfs.";
-/// Bytes that a pointer stays below, by its specification.
+/// The specification requires a pointer file to be smaller than this many bytes.
 const MAX_POINTER: u64 = 1024;
 
-/// What the user is told if some of these files are pointers. Blocks.
+/// Returns a warning if any of these files are pointers. Blocks.
 pub(super) fn warning(files: &Index) -> io::Result<Option<String>> {
     let (mut pointers, sizes) = (Vec::new(), BEGINNING.len() as u64..MAX_POINTER);
     for node in files.nodes() {

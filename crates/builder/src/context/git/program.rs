@@ -1,4 +1,4 @@
-//! The host's `git`, with nothing of the host's settings and keys: it knows only what the build's client lends it.
+//! Runs the host's `git` without the host's settings and keys. It gets only the credentials of the build's client.
 
 use std::ffi::OsString;
 use std::io;
@@ -17,13 +17,13 @@ use tokio::process::{Child, Command};
 
 use super::GitSource;
 use crate::context::Contexts;
-use crate::context::download::{SILENCE, unescape};
+use crate::context::download::{READ_TIMEOUT, unescape};
 use crate::error::{Error, Result};
-use crate::files::spool::Place;
+use crate::files::spool::TempPath;
 use crate::run::ssh::Agent;
 use crate::session::Session;
 
-/// What git takes from the daemon's environment, in either case.
+/// The variables that git inherits from the daemon's environment, in upper or lower case.
 const INHERITED: [&str; 7] = [
     "PATH",
     "HTTP_PROXY",
@@ -37,7 +37,7 @@ const FIXED: [(&str, &str); 6] = [
     ("LC_ALL", "C"),
     ("GIT_CONFIG_NOSYSTEM", "1"),
     ("GIT_TERMINAL_PROMPT", "0"),
-    // For submodules too. The others read the host's files or start programs.
+    // Also applies to submodules. Other protocols read the host's files or run commands.
     ("GIT_ALLOW_PROTOCOL", "https:http:ssh:git"),
     ("GIT_HTTP_LOW_SPEED_LIMIT", "1"),
     (
@@ -46,17 +46,17 @@ const FIXED: [(&str, &str); 6] = [
          -o StrictHostKeyChecking=accept-new -o \"UserKnownHostsFile=\\\"$KNOWN_HOSTS\\\"\"",
     ),
 ];
-/// Bytes that are kept of what git prints: the server has a say in it.
+/// The maximum number of bytes kept of git's output, which the server can influence.
 const MAX_OUTPUT: u64 = 64 << 10;
-/// The client's SSH agent that Docker uses for repositories.
+/// The ID of the client's SSH agent that Docker uses for repositories.
 const AGENT: &str = "default";
 
-/// Git in a directory of its own, which goes with it.
+/// Runs git in a private directory, which is removed on drop.
 pub(super) struct Git {
     environment: Vec<(OsString, OsString)>,
     /// Relays to the client's SSH agent until it is dropped.
     agent: Option<(Agent, OwnedFd)>,
-    home: Place,
+    home: TempPath,
 }
 
 impl Git {
@@ -73,14 +73,17 @@ impl Git {
         let mut git = Self {
             environment: inherited.collect(),
             agent: None,
-            home: contexts.scratch.place(),
+            home: contexts.scratch.temp_path(),
         };
         tokio::fs::create_dir_all(git.work_tree()).await?;
         git.set("HOME", git.home.0.clone());
         git.set("GIT_CEILING_DIRECTORIES", git.home.0.clone());
         git.set("KNOWN_HOSTS", &contexts.known_hosts);
-        git.set("GIT_HTTP_LOW_SPEED_TIME", SILENCE.as_secs().to_string());
-        // Debian's git has GnuTLS, which does not know OpenSSL's variables.
+        git.set(
+            "GIT_HTTP_LOW_SPEED_TIME",
+            READ_TIMEOUT.as_secs().to_string(),
+        );
+        // Debian's git uses GnuTLS, which ignores OpenSSL's variables.
         for (common, own) in [
             ("SSL_CERT_FILE", "GIT_SSL_CAINFO"),
             ("SSL_CERT_DIR", "GIT_SSL_CAPATH"),
@@ -92,7 +95,7 @@ impl Git {
         if let Some(url) = &source.http
             && let Some(authorization) = authorization(url, session).await?
         {
-            // Not in the address: everybody sees a process's arguments, and `.git` may go into the image.
+            // Not in the URL: all users can see a process's arguments, and `.git` may end up in the image.
             git.set("GIT_CONFIG_COUNT", "1");
             git.set(
                 "GIT_CONFIG_KEY_0",
@@ -111,7 +114,7 @@ impl Git {
         if let Some(agent) =
             Agent::offer(&git.home.0, session, AGENT.to_owned(), false, access).await?
         {
-            // By a descriptor, since a socket's path must be short.
+            // Go through a file descriptor, because a socket's path must be short.
             let socket =
                 rustix::fs::open(&agent.path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
                     .map_err(io::Error::from)?;
@@ -132,7 +135,7 @@ impl Git {
         self.home.0.join("work")
     }
 
-    /// What git prints; when it fails, the error is what it complained of.
+    /// Runs git and returns its stdout. On failure, the error contains its stderr.
     pub(super) async fn run(&self, arguments: &[&str]) -> Result<String> {
         let group = Group::new().map_err(Error::because("cannot start /bin/sh for git"))?;
         let started = Command::new("git")
@@ -157,26 +160,27 @@ impl Git {
             .process_group(Pid::as_raw(group.id()))
             .spawn();
         let mut child = started.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                Error::failed("the daemon's host has no program git: install the package git there")
-            }
+            io::ErrorKind::NotFound => Error::failed(
+                "git is not installed on the daemon's host: install the git package there",
+            ),
             _ => Error::failed(format!("cannot start git: {error}")),
         })?;
-        let (output, complaint) =
+        let (output, stderr_text) =
             tokio::try_join!(text(child.stdout.take()), text(child.stderr.take()))?;
         match child.wait().await? {
             status if status.success() => Ok(output),
-            status if complaint.is_empty() => {
-                Err(Error::failed(format!("git ended with {status}")))
+            status if stderr_text.is_empty() => {
+                Err(Error::failed(format!("git failed with {status}")))
             }
             _ => Err(Error::failed(
-                complaint.split_whitespace().collect::<Vec<_>>().join(" "),
+                stderr_text.split_whitespace().collect::<Vec<_>>().join(" "),
             )),
         }
     }
 }
 
-/// Ends git and its helpers when the build is cancelled. Its leader does so when the daemon is killed, which closes its input.
+/// A process group that kills git and its helpers when the build is cancelled. If the daemon is killed, the group
+/// leader's stdin closes and the leader kills the group.
 struct Group(Child);
 
 impl Group {
@@ -200,7 +204,7 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(leader) = self.id() {
-            // They may have ended just now.
+            // The processes may have just exited.
             let _ = kill_process_group(leader, Signal::KILL);
         }
     }
@@ -215,7 +219,7 @@ async fn text(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
 
-/// From the address, or from the secrets that Docker has for it.
+/// Builds the `Authorization` header from the URL, or from the secrets that Docker defines for this purpose.
 async fn authorization(url: &Url, session: &Arc<dyn Session>) -> Result<Option<String>> {
     let basic = |user: &[u8], password: &[u8]| {
         format!(

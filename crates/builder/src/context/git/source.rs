@@ -1,32 +1,32 @@
-//! The address of a repository with what to take of it: `URL#REF:DIRECTORY`, or `URL?branch=main&subdir=app`.
+//! Parses a repository URL and what to check out: `URL#REF:DIRECTORY`, or `URL?branch=main&subdir=app`.
 
 use reqwest::Url;
 
 use crate::context::download::{shown, unescape};
 use crate::error::{Error, Result};
 
-/// Docker takes an address that begins so for a repository, even without a scheme.
+/// Docker treats an address with this prefix as a repository, even without a scheme.
 const SHORTHAND: &str = "github.com/";
 
-/// What is to be checked out.
+/// What to check out.
 #[derive(Default)]
 pub(crate) struct GitSource {
-    /// Without anything secret.
+    /// The remote's URL without secrets.
     pub(super) remote: String,
-    /// Of a server that speaks HTTP.
+    /// The full URL, if the server uses HTTP.
     pub(super) http: Option<Url>,
-    /// A branch, a tag, a whole reference or a commit; empty for the server's choice.
+    /// A branch, a tag, a full reference or a commit; empty for the server's default.
     pub(super) reference: String,
     pub(super) directory: String,
-    /// How the commit must begin.
+    /// The required prefix of the commit ID.
     pub(super) checksum: Option<String>,
     pub(super) keep_git_dir: bool,
     pub(super) submodules: bool,
 }
 
 impl GitSource {
-    /// Whether the address of a context is that of a repository.
-    pub(crate) fn is_meant(text: &str) -> bool {
+    /// Whether a context's address refers to a git repository.
+    pub(crate) fn is_git_url(text: &str) -> bool {
         let remote = text.split(['#', '?']).next().unwrap_or_default();
         match remote.split_once("://") {
             Some(("http" | "https", _)) => remote.ends_with(".git"),
@@ -56,14 +56,14 @@ impl GitSource {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             self.option(key, decoded(value))?;
         }
-        // Git would take these for an option, or for a rule of what to fetch where.
+        // Git would interpret these as an option or a refspec.
         if self.reference.starts_with(['-', '+'])
             || self
                 .reference
                 .contains(|c: char| c.is_control() || " :*?[\\^~".contains(c))
         {
             return Err(format!(
-                "{:?} is no name of a branch, a tag or a commit",
+                "{:?} is not a valid branch, tag or commit",
                 self.reference
             ));
         }
@@ -71,7 +71,7 @@ impl GitSource {
             checksum.make_ascii_lowercase();
             if checksum.is_empty() || !checksum.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                 return Err(format!(
-                    "the checksum {checksum:?} is not the beginning of a commit's ID"
+                    "the checksum {checksum:?} is not a prefix of a commit ID"
                 ));
             }
         }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_apart_or_refused() {
+    fn addresses_are_parsed_or_refused() {
         for (text, want) in [
             (
                 "https://me:secret@a.test/r.git#v1:app/x",
@@ -170,8 +170,8 @@ mod tests {
             ),
             ("git://a.test/r?tag=a#b", "tag conflicts"),
             ("git://a.test/r?depth=1", "unexpected query \"depth\""),
-            ("git://a.test/r?commit=xyz", "not the beginning of a commit"),
-            ("git://a.test/r#--all", "is no name of a branch"),
+            ("git://a.test/r?commit=xyz", "not a prefix of a commit"),
+            ("git://a.test/r#--all", "is not a valid branch"),
             ("file:///srv/r.git", "file is not supported"),
             ("ext::true", "ext is not supported"),
             ("-v@a.test:r", "invalid git address"),
@@ -185,7 +185,7 @@ mod tests {
             };
             assert!(got.contains(want), "{text}: {got}");
         }
-        assert!(GitSource::is_meant("http://a.test/r.git#main"));
-        assert!(!GitSource::is_meant("http://a.test/r.tar?from=r.git"));
+        assert!(GitSource::is_git_url("http://a.test/r.git#main"));
+        assert!(!GitSource::is_git_url("http://a.test/r.tar?from=r.git"));
     }
 }
