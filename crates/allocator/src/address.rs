@@ -1,4 +1,4 @@
-//! Addresses as numbers: which of a subnet may be given away, and the next one that nobody has.
+//! Address arithmetic: which addresses of a subnet can be allocated, and which free one comes next.
 
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,18 +14,18 @@ fn number(address: IpAddr) -> u128 {
 fn address(number: u128, like: &IpNet) -> IpAddr {
     match like {
         IpNet::V4(_) => {
-            // A number of an IPv4 subnet has 32 bits.
+            // An address in an IPv4 subnet fits in 32 bits.
             Ipv4Addr::from(u32::try_from(number).unwrap_or(u32::MAX)).into()
         }
         IpNet::V6(_) => Ipv6Addr::from(number).into(),
     }
 }
 
-/// Numbers of the first and the last address of `range` that may be given away: neither that of the subnet itself, nor
-/// IPv4's broadcast.
+/// The first and last allocatable addresses of `range`, as numbers. Excludes the network address and the IPv4
+/// broadcast address.
 fn bounds(range: &IpNet, net: &IpNet) -> (u128, u128) {
     let (mut first, mut last) = (number(range.network()), number(range.broadcast()));
-    // The two or one addresses of such a small subnet are all used.
+    // A subnet with only one or two addresses uses all of them.
     let is_tiny = net.max_prefix_len() - net.prefix_len() < 2;
     if !is_tiny && range.network() == net.network() {
         first += 1;
@@ -36,19 +36,19 @@ fn bounds(range: &IpNet, net: &IpNet) -> (u128, u128) {
     (first, last)
 }
 
-/// The first address of a subnet that may be given away.
+/// The first allocatable address of a subnet.
 pub(crate) fn first(net: &IpNet) -> IpAddr {
     address(bounds(net, net).0, net)
 }
 
-/// Whether `net` has this address to give away.
+/// Whether `address` can be allocated from `net`.
 pub(crate) fn is_usable(net: &IpNet, address: IpAddr) -> bool {
     let (first, last) = bounds(net, net);
     net.contains(&address) && (first..=last).contains(&number(address))
 }
 
-/// The next address of `range` behind `after` that is not taken, from the beginning again at its end: what was given back
-/// rests as long as possible, since others may still send to it.
+/// The next free address of `range` after `after`, wrapping around at the end. A released address stays unused for as
+/// long as possible, because peers may still send to it.
 pub(crate) fn next_free(
     range: &IpNet,
     net: &IpNet,
@@ -63,7 +63,7 @@ pub(crate) fn next_free(
     free.map(|number| address(number, net))
 }
 
-/// The subnet of this number when `pool` is cut into subnets of `length` bits.
+/// The subnet with index `at` when `pool` is split into subnets with a prefix of `length` bits.
 pub(crate) fn cut(pool: &IpNet, length: u8, at: u128) -> Option<IpNet> {
     let bits = pool.max_prefix_len() - length;
     let count = 1u128.checked_shl((length - pool.prefix_len()).into())?;
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_given_in_a_ring() {
+    fn addresses_are_allocated_round_robin() {
         let net: IpNet = "10.0.1.0/29".parse().unwrap();
         let next = |after: Option<&str>, taken: &[&str]| {
             let after = after.map(|a| a.parse().unwrap());
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn pools_are_cut() {
+    fn pools_are_split() {
         let pool: IpNet = "10.0.0.0/8".parse().unwrap();
         let subnet = |at| cut(&pool, 24, at).map(|net| net.to_string());
         assert_eq!(subnet(0).unwrap(), "10.0.0.0/24");

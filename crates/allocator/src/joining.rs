@@ -1,4 +1,4 @@
-//! What services and tasks get of the networks that they join.
+//! Allocates addresses and ports to services and tasks on the networks that they join.
 
 use crate::address::next_free;
 use ipnet::IpNet;
@@ -10,33 +10,33 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::Store;
 
-/// What a leader remembers from one decision to the next.
+/// The state that the leader keeps between decisions.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The address of each subnet that was given last: the next one follows it, so that what was given back rests.
+    /// The address last allocated in each subnet. Allocation continues after it, which delays the reuse of addresses.
     last: BTreeMap<(NetworkId, IpNet), IpAddr>,
-    /// Services that did not get all that they asked for, and why.
+    /// Services whose allocation failed, with the reason.
     pub(crate) waiting: BTreeMap<ServiceId, Reason>,
 }
 
-/// What was given away in a decision that is not applied yet, on top of the state.
-pub(crate) struct Giving<'a> {
+/// The allocations of a decision that has not been applied yet, on top of the stored state.
+pub(crate) struct Allocation<'a> {
     view: &'a Store,
     addresses: BTreeSet<(NetworkId, IpAddr)>,
     ports: BTreeSet<(Protocol, u16)>,
-    /// Subnets in which nothing is free: looking at all of their addresses takes time.
+    /// Subnets known to be full, because scanning all of their addresses is slow.
     full: BTreeSet<(NetworkId, IpNet)>,
     memory: &'a mut Memory,
 }
 
-/// Why something waits.
+/// Why an allocation is pending.
 pub(crate) type Reason = String;
 
-impl<'a> Giving<'a> {
-    pub(crate) fn new(view: &'a Store, memory: &'a mut Memory) -> Giving<'a> {
+impl<'a> Allocation<'a> {
+    pub(crate) fn new(view: &'a Store, memory: &'a mut Memory) -> Allocation<'a> {
         let last = &mut memory.last;
         last.retain(|(network, _), _| view.network(network).is_some());
-        Giving {
+        Allocation {
             view,
             addresses: BTreeSet::new(),
             ports: BTreeSet::new(),
@@ -45,12 +45,12 @@ impl<'a> Giving<'a> {
         }
     }
 
-    /// A service is looked at again in the next decision, and its tasks wait with it.
+    /// Retries the service in the next decision. Its tasks wait with it.
     pub(crate) fn wait(&mut self, service: &ServiceId, reason: Reason) {
         self.memory.waiting.insert(service.clone(), reason);
     }
 
-    /// One address of each subnet of a network.
+    /// Allocates one address from each subnet of a network.
     pub(crate) fn attach(&mut self, network: &Network) -> Result<Attachment, Reason> {
         let mut addresses = Vec::new();
         for subnet in &network.subnets {
@@ -70,15 +70,15 @@ impl<'a> Giving<'a> {
             };
             let Some(free) = free else {
                 self.full.insert(key);
-                self.give_back(&network.id, &addresses);
+                self.release(&network.id, &addresses);
                 return Err(format!(
-                    "no free address on network {} ({}): make it anew with a larger subnet",
+                    "no free address on network {} ({}): recreate it with a larger subnet",
                     network.spec.name, subnet.range
                 ));
             };
             self.memory.last.insert(key, free);
             self.addresses.insert((network.id.clone(), free));
-            // The length is that of the subnet, which has it.
+            // The prefix length comes from the subnet, so it is valid.
             addresses.extend(IpNet::new(free, subnet.net.prefix_len()));
         }
         Ok(Attachment {
@@ -87,14 +87,14 @@ impl<'a> Giving<'a> {
         })
     }
 
-    /// Somebody else may have them in this decision.
-    fn give_back(&mut self, network: &NetworkId, addresses: &[IpNet]) {
+    /// Releases the addresses for reuse within this decision.
+    fn release(&mut self, network: &NetworkId, addresses: &[IpNet]) {
         for address in addresses {
             self.addresses.remove(&(network.clone(), address.addr()));
         }
     }
 
-    /// What a task gets: all, or nothing.
+    /// Allocates all of a task's addresses, or none.
     pub(crate) fn task(&mut self, task: &Task) -> Result<Vec<Attachment>, Reason> {
         if let Some(reason) = self.memory.waiting.get(&task.service) {
             return Err(reason.clone());
@@ -106,7 +106,7 @@ impl<'a> Giving<'a> {
                 Ok(attachment) => attachments.push(attachment),
                 Err(reason) => {
                     for Attachment { network, addresses } in &attachments {
-                        self.give_back(network, addresses);
+                        self.release(network, addresses);
                     }
                     return Err(reason);
                 }
@@ -115,7 +115,7 @@ impl<'a> Giving<'a> {
         Ok(attachments)
     }
 
-    /// How a service is to be reached. What it has already, it keeps.
+    /// Allocates a service's endpoint. The service keeps the ports and addresses that it already has.
     pub(crate) fn service(&mut self, service: &Service) -> Result<Endpoint, Reason> {
         let serving = service.serving_spec();
         let spec = serving.endpoint.clone().unwrap_or_default();
@@ -152,14 +152,14 @@ impl<'a> Giving<'a> {
         Ok(Endpoint { ports, addresses })
     }
 
-    /// The addresses of hosts on a network, when they are not as they should be.
+    /// The new host endpoint addresses on a network, if they need to change.
     pub(crate) fn hosts(&mut self, network: &Network) -> Option<Vec<HostPlace>> {
         let view = self.view;
         let mut hosts: Vec<HostPlace> = network.hosts.clone();
-        hosts.retain(|place| view.node(&place.node).is_some());
-        let known: BTreeSet<NodeId> = hosts.iter().map(|place| place.node.clone()).collect();
+        hosts.retain(|host| view.node(&host.node).is_some());
+        let known: BTreeSet<NodeId> = hosts.iter().map(|host| host.node.clone()).collect();
         for node in view.nodes().filter(|node| !known.contains(&node.id)) {
-            // Without an address the host does not pass on what comes to it; others do.
+            // A host without an address does not forward incoming connections; the other hosts still do.
             if let Ok(attachment) = self.attach(network) {
                 hosts.push(HostPlace {
                     node: node.id.clone(),
@@ -170,7 +170,7 @@ impl<'a> Giving<'a> {
         (hosts != network.hosts).then_some(hosts)
     }
 
-    /// An update that was rolled back may want a port that another service has got meanwhile.
+    /// Reserves a port. A rolled-back update may need a port that another service has taken in the meantime.
     fn take_port(&mut self, service: &Service, port: &Port) -> Result<(), Reason> {
         let publisher = self.view.publisher(port.protocol, port.published);
         let is_ours = publisher.is_none_or(|publisher| *publisher == service.id);
@@ -199,7 +199,7 @@ impl<'a> Giving<'a> {
     }
 }
 
-/// The networks that tasks join, in their order: first that of published ports.
+/// The networks that tasks join, in order, starting with the ingress network.
 fn joined(
     view: &Store,
     endpoint: Option<&EndpointSpec>,

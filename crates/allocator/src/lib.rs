@@ -1,4 +1,4 @@
-//! What services and tasks may use of networks: subnets, addresses, published ports. Pure.
+//! Allocates subnets, addresses and published ports to networks, services and tasks. Pure.
 #![forbid(unsafe_code)]
 
 mod address;
@@ -11,16 +11,16 @@ pub use standalone_containers::standalone_container_addresses;
 
 pub use joining::Memory;
 
-use joining::Giving;
+use joining::Allocation;
 use model::task::PENDING_MESSAGE;
 use model::{Change, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp};
 use store::{Dirty, Store};
 
-/// Bounds of the allocator.
+/// The allocator's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Changes in one decision, so that one entry of the log stays well below the largest message between
-    /// managers (4 MiB at about 150 bytes a change). What is left over is decided next.
+    /// The maximum number of changes in one decision. It keeps a log entry well below the largest message between
+    /// managers (4 MiB, at about 150 bytes per change). The rest is left for the next decision.
     pub changes_per_decision: usize,
 }
 
@@ -32,34 +32,34 @@ impl Default for Limits {
     }
 }
 
-/// What a decision is made with, besides the state.
+/// The inputs of a decision, other than the state.
 pub struct Context<'a> {
     /// The leader's clock.
     pub now: Timestamp,
-    /// Kept from one decision to the next. It may be made anew at any time, when everything is dirty.
+    /// State kept between decisions. It can be reset at any time, provided that everything is marked dirty.
     pub memory: &'a mut Memory,
-    /// Bounds.
+    /// The limits that apply.
     pub limits: &'a Limits,
 }
 
-/// What has to change.
+/// The changes that the allocator proposes.
 #[derive(Debug, Default)]
 pub struct Decision {
-    /// In the order of application; they belong together.
+    /// The changes, to be applied together and in this order.
     pub changes: Vec<Change>,
-    /// Services that were not looked at because the decision was full: still dirty.
+    /// Services that were skipped because the decision was full. They remain dirty.
     pub postponed: Vec<ServiceId>,
 }
 
-/// Gives services their addresses and ports, and new tasks what they need before they go on to the scheduler.
+/// Allocates addresses and ports to services, and addresses to new tasks so that they can be scheduled.
 pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
     let mut decision = Decision::default();
     let waiting = std::mem::take(&mut ctx.memory.waiting);
-    let mut giving = Giving::new(view, ctx.memory);
+    let mut allocation = Allocation::new(view, ctx.memory);
     let services: Vec<&Service> = match dirty.everything {
         true => view.services().map(AsRef::as_ref).collect(),
         false => {
-            // What somebody lacked may have become free by any change.
+            // Any change may have freed what a waiting service needs.
             let others = waiting.keys().filter(|id| !dirty.services.contains(*id));
             let services = dirty.services.iter().chain(others);
             let services = services.filter_map(|id| view.service(id));
@@ -71,7 +71,7 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
             decision.postponed.push(service.id.clone());
             continue;
         }
-        match giving.service(service) {
+        match allocation.service(service) {
             Ok(endpoint) if endpoint != service.endpoint => {
                 decision.changes.push(Change::SetEndpoint {
                     id: service.id.clone(),
@@ -80,13 +80,13 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
                 });
             }
             Ok(_) => {}
-            Err(reason) => giving.wait(&service.id, reason),
+            Err(reason) => allocation.wait(&service.id, reason),
         }
     }
     for network in view.networks().filter(|network| network.spec.ingress) {
         let is_new = network.hosts.is_empty();
         if (is_new || dirty.everything || !dirty.nodes.is_empty())
-            && let Some(hosts) = giving.hosts(network)
+            && let Some(hosts) = allocation.hosts(network)
         {
             decision.changes.push(Change::SetNetworkHosts {
                 id: network.id.clone(),
@@ -94,22 +94,24 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
             });
         }
     }
-    // The queue of new tasks tells all: nothing here depends on what is dirty.
+    // The queue of new tasks is complete, so this does not depend on what is dirty.
     for task in view.new_tasks() {
         if decision.changes.len() >= ctx.limits.changes_per_decision {
             break;
         }
-        decision.changes.extend(place(ctx.now, &mut giving, task));
+        decision
+            .changes
+            .extend(attach_task(ctx.now, &mut allocation, task));
     }
     decision
 }
 
-/// What a new task needs to go on, or why it waits, if that is news.
-fn place(now: Timestamp, giving: &mut Giving<'_>, task: &Task) -> Option<Change> {
+/// The change that attaches a new task to its networks, or that records a new reason why it must wait.
+fn attach_task(now: Timestamp, allocation: &mut Allocation<'_>, task: &Task) -> Option<Change> {
     let id = task.id.clone();
     let pending = TaskStatus::new(TaskState::Pending, now, PENDING_MESSAGE);
-    match giving.task(task) {
-        // Managers of 0.1.0 understand it.
+    match allocation.task(task) {
+        // Managers running 0.1.0 understand this change.
         Ok(attachments) if attachments.is_empty() => Some(Change::SetTaskStatus {
             id,
             status: pending,

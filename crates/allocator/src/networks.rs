@@ -1,4 +1,4 @@
-//! Subnets and numbers of new networks.
+//! Allocates subnets and VXLAN IDs (VNIs) to new networks.
 
 use crate::address::{cut, first, overlap};
 use ipnet::{IpNet, Ipv4Net};
@@ -9,48 +9,50 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use store::Store;
 
-/// The size of the network of published ports, where the pool is larger: every host has an address there, and every task that
-/// publishes one. It is cut from the end of the last pool, where it is least in the way.
+/// The prefix length of the ingress network if the pool is larger. Every host and every task that publishes a port has
+/// an address on it. It is taken from the end of the last pool, where it is least likely to conflict.
 const INGRESS: u8 = 16;
-/// Bits of a subnet of IPv6, as everywhere.
+/// The standard prefix length of an IPv6 subnet.
 const V6_SUBNET: u8 = 64;
-/// Docker's first number of a network. Lower ones are left to others on the same wires.
+/// Docker's first VNI. Lower ones are left to other users of the same physical network.
 const FIRST_VNI: u32 = 4096;
-/// Numbers have 24 bits.
+/// A VNI has 24 bits.
 const LAST_VNI: u32 = (1 << 24) - 1;
-/// Docker's option that asks for a number.
+/// Docker's option for requesting a specific VNI.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-/// Where each host has the way of its containers to the outside, unless it has other uses for it.
+/// The subnet that each host uses for its containers' outbound traffic, unless it is already in use there.
 const OUTSIDE: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(172, 18, 0, 0), 16));
 
-/// Why a network cannot be made. The texts are Docker's where it has one.
+/// Why a network cannot be created. The messages are Docker's where Docker has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
-    /// Another network has some of its addresses.
+    /// The subnet overlaps another network.
     #[error("invalid pool request: Pool overlaps with other one on this address space")]
     Overlap,
-    /// Containers there would not reach that host.
-    #[error("the subnet {0} has the host {1} in it: name one that none of your hosts is in")]
-    Host(IpNet, IpAddr),
-    /// Containers there would take one another for others.
+    /// The subnet contains a host's address, so containers on it could not reach that host.
     #[error(
-        "the subnet {0} has addresses that each host uses itself, in {OUTSIDE}: name another one"
+        "the subnet {0} contains the host {1}: choose a subnet that contains none of your hosts"
+    )]
+    Host(IpNet, IpAddr),
+    /// The subnet overlaps the one for outbound traffic, so containers would have ambiguous addresses.
+    #[error(
+        "the subnet {0} overlaps {OUTSIDE}, which each host uses internally: choose another subnet"
     )]
     Outside(IpNet),
     /// There is no subnet left.
     #[error(
-        "all predefined address pools have been fully subnetted: remove networks, or name a subnet of your own"
+        "all predefined address pools have been fully subnetted: remove networks, or specify a subnet"
     )]
     Exhausted,
-    /// The number that was asked for makes no sense or is taken.
+    /// The requested VNI is invalid or in use.
     #[error(
-        "invalid value {0:?} of {VNI_OPTION}: give one number from {FIRST_VNI} to {LAST_VNI} that no network has"
+        "invalid value {0:?} of {VNI_OPTION}: specify one unused number from {FIRST_VNI} to {LAST_VNI}"
     )]
     Vni(String),
 }
 
-/// Makes a network of what was asked for: with subnets and a number that no other one has.
+/// Builds a network from its spec, with subnets and a VNI that no other network has.
 pub fn network(
     view: &Store,
     id: NetworkId,
@@ -79,7 +81,7 @@ pub fn network(
         let subnet = match spec.ingress {
             true => {
                 let cuts = pools.iter().rev().flat_map(|pool| {
-                    // A quarter of a small pool, so that others get something, too.
+                    // Take only a quarter of a small pool, to leave room for other networks.
                     let size = INGRESS.max(pool.prefix_len() + 2).min(size);
                     let count = 1u128 << (size - pool.prefix_len());
                     (0..count).rev().map_while(move |at| cut(pool, size, at))
@@ -88,7 +90,7 @@ pub fn network(
             }
             false => {
                 let cuts = pools.iter().flat_map(|pool| {
-                    // The first one of Docker's own pool is the network of published ports there.
+                    // Docker uses the first subnet of its default pool for the ingress network.
                     let from = u128::from(defaults.pools.is_empty());
                     (from..).map_while(move |at| cut(pool, size, at))
                 });
@@ -126,16 +128,16 @@ fn is_taken(view: &Store, net: &IpNet) -> bool {
     taken.any(|subnet| overlap(&subnet.net, net))
 }
 
-/// Where nodes are.
+/// The addresses of the nodes.
 fn hosts(view: &Store) -> impl Iterator<Item = IpAddr> {
     let hosts = view.nodes().map(|node| node.status.addr.parse::<IpAddr>());
-    // A cluster of one host may only know itself by its loopback address.
+    // A single-host cluster may know only its loopback address.
     hosts
         .filter_map(Result::ok)
         .filter(|host| !host.is_loopback())
 }
 
-/// The first one that overlaps no network, and in which no host is.
+/// The first candidate subnet that overlaps no network and contains no host address.
 fn free(view: &Store, mut cuts: impl Iterator<Item = IpNet>) -> Result<Subnet, NetworkError> {
     let hosts: Vec<IpAddr> = hosts(view).collect();
     let has_host = |net: &IpNet| hosts.iter().any(|host| net.contains(host));
@@ -150,7 +152,7 @@ fn free(view: &Store, mut cuts: impl Iterator<Item = IpNet>) -> Result<Subnet, N
     })
 }
 
-/// Local addresses of IPv6 (RFC 4193): 40 bits that other clusters hardly have, from this one's id.
+/// A pool of IPv6 unique local addresses (RFC 4193). Its 40-bit global ID is derived from the cluster ID.
 fn local_pool(view: &Store) -> IpNet {
     let id = view.cluster().map(|cluster| cluster.id.as_str());
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;

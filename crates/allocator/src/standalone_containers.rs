@@ -1,16 +1,16 @@
-//! Addresses for containers that are no tasks.
+//! Allocates addresses to standalone containers.
 
 use crate::address::is_usable;
-use crate::joining::{Giving, Memory};
+use crate::joining::{Allocation, Memory};
 use ipnet::IpNet;
 use model::Network;
 use std::net::IpAddr;
 use store::{Holder, Store};
 
-/// One address of each subnet for `container`: the one that its user has `chosen`, the one that it has, or a free one.
+/// One address from each subnet for `container`: the one the user has `chosen`, its current one, or a free one.
 ///
 /// # Errors
-/// In words for the user, when a chosen one cannot be had or none is free.
+/// Returns a message for the user if a chosen address is unavailable or no address is free.
 pub fn standalone_container_addresses(
     view: &Store,
     memory: &mut Memory,
@@ -23,7 +23,7 @@ pub fn standalone_container_addresses(
         let mut subnets = network.subnets.iter();
         let Some(subnet) = subnets.find(|subnet| is_usable(&subnet.net, *address)) else {
             return Err(format!(
-                "no subnet of network {name} has the address {address} to give"
+                "no subnet of network {name} can allocate the address {address}"
             ));
         };
         let holder = view.holder_of(&network.id, *address);
@@ -46,7 +46,7 @@ pub fn standalone_container_addresses(
         addresses.extend(fixed.and_then(|a| IpNet::new(*a, subnet.net.prefix_len()).ok()));
         fixed.is_none()
     });
-    addresses.extend(Giving::new(view, memory).attach(&rest)?.addresses);
+    addresses.extend(Allocation::new(view, memory).attach(&rest)?.addresses);
     addresses.sort();
     Ok(addresses)
 }

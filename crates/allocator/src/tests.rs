@@ -101,7 +101,7 @@ fn new_tasks_become_pending_as_many_as_a_decision_takes() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
     #[test]
-    fn whatever_is_new_and_wanted_goes_on_and_nothing_else(
+    fn only_new_and_wanted_tasks_become_pending(
         slots in prop::collection::vec((any::<bool>(), 0..TaskState::ALL.len(), 0..4u8), 1..20),
         most in 1..6usize,
     ) {
@@ -113,7 +113,7 @@ proptest! {
             let slot = if *is_global && number < 2 { 0 } else { number as u64 + 1 };
             changes.push(task(&id, if slot == 0 { "g" } else { "s" }, slot));
             let state = TaskState::ALL[*state];
-            // A task that was never placed is waiting or over.
+            // A task that was never scheduled is either waiting or in a terminal state.
             let may_be = state < TaskState::Assigned || state.is_terminal();
             if may_be && state != TaskState::New {
                 changes.push(Change::SetTaskStatus {
@@ -143,7 +143,7 @@ proptest! {
                 prop_assert_eq!(status.state, TaskState::Pending);
                 prop_assert!(moved.insert(id.clone()), "{} goes on twice", id);
             }
-            // It fails when a guard of the store refuses anything.
+            // This fails if the store rejects any change.
             apply(&mut store, changes);
         }
         prop_assert_eq!(moved, expected);
@@ -174,7 +174,7 @@ fn with_subnet(net: &str, gateway: &str) -> Store {
     store
 }
 
-/// A service on `shop` that publishes a port of the allocator's choice, unless it is on the network alone.
+/// A service on `shop` that publishes `ports`, for which the allocator picks the numbers.
 fn on_network(id: &str, ports: Vec<Port>) -> Change {
     let attachment = NetworkAttachment {
         target: "shop".into(),
@@ -218,7 +218,7 @@ fn addresses(attachments: &[Attachment]) -> Vec<String> {
     all.map(ToString::to_string).collect()
 }
 
-/// Makes a service with so many tasks on `shop`, which get what they can.
+/// Creates a service with this many tasks on `shop`, and allocates as many addresses as possible.
 fn fill(store: &mut Store, tasks: u64) {
     apply(store, vec![on_network("web", vec![])]);
     let version = store.service(&"web".into()).unwrap().spec_version;
@@ -260,7 +260,7 @@ fn services_and_tasks_get_addresses_until_there_are_none() {
         "{}",
         waits.error
     );
-    // What ends gives its address to who waits.
+    // A task that ends releases its address to a waiting task.
     let failed = TaskStatus::new(TaskState::Failed, NOW, "failed");
     let change = Change::SetTaskStatus {
         id: "t2".into(),
@@ -346,7 +346,7 @@ fn an_update_that_waits_leaves_the_endpoint_as_it_is() {
 }
 
 #[test]
-fn networks_are_apart() {
+fn networks_do_not_overlap() {
     let store = with_network();
     let make = |subnet: Option<&str>, ipv6| {
         let subnets = subnet.map(|net| SubnetSpec {
