@@ -1,10 +1,11 @@
 //! Placements per second on one core: `cargo run --release -p scheduler --example bench [nodes…] [one|preferences|distinct…]`.
 //!
-//! `one`: one spec with many tasks; `preferences`: the same, spread over two labels; `distinct`: each task a service of its own, with
-//! constraints and preferences. Each begins with an empty cluster and goes on until it has 300,000 tasks. Measured is the scheduler alone with
-//! decisions of its usual size, one after the other on the state that they led to, in processor time of its thread, since other work on the
-//! host should not count; the first and the last tenth of them tell whether it gets slower. Then a decision
-//! for one more task, and the same when a node has changed before. What a scheduler needs that knows no nodes yet comes first.
+//! `one`: one spec with many tasks. `preferences`: the same, spread over two labels. `distinct`: one service per task,
+//! with constraints and preferences. Each case starts with an empty cluster and runs until it has 300,000 tasks.
+//!
+//! Only the scheduler is measured, with consecutive decisions of the usual size, in thread CPU time so that other load
+//! on the host does not count. The first and last tenth of the decisions show whether it slows down. Then a decision
+//! for one more task is measured, with and without a preceding node change. The cost of a cold start is printed first.
 
 use model::node::{NodeDescription, NodeSpec, NodeState, NodeStatus};
 use model::service::ServiceSpec;
@@ -18,15 +19,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use store::{Dirty, Store};
 
-/// Tasks that wait at once.
+/// The number of tasks that are pending at the same time.
 const TASKS: u64 = 100_000;
-/// How often so many tasks come.
+/// The number of batches of that size.
 const ROUNDS: u32 = 3;
-/// Decisions of one task that are measured, at most.
+/// The maximum number of single-task decisions measured.
 const SINGLES: usize = 1_000;
-/// First decisions of a scheduler that are measured.
+/// The number of cold starts measured.
 const STARTS: u32 = 5;
-/// Time in decisions of one task after which no more are measured.
+/// The time budget for measuring single-task decisions.
 const ENOUGH: Duration = Duration::from_secs(1);
 
 fn apply(store: &mut Store, changes: Vec<Change>) {
@@ -49,7 +50,7 @@ struct Clock {
 /// How long something took.
 #[derive(Clone, Copy)]
 struct Spent {
-    /// Of this thread: other work on the host does not count.
+    /// This thread's CPU time, which excludes other load on the host.
     processor: Duration,
     wall: Duration,
 }
@@ -63,7 +64,7 @@ impl Clock {
     }
 
     fn elapsed(&self) -> Spent {
-        // First, since it takes some microseconds to read the other.
+        // Read this first, because reading the CPU time takes a few microseconds.
         let wall = self.wall.elapsed();
         Spent {
             processor: processor_time() - self.processor,
@@ -80,7 +81,7 @@ fn processor_time() -> Duration {
     Duration::from_nanos(nanoseconds.expect("a number"))
 }
 
-/// Text that looks like an id: the same number gives the same one.
+/// A deterministic ID-like string for a number.
 fn id(kind: u64, number: u64) -> String {
     let mut state = (kind << 56) ^ number;
     let mut next = || {
@@ -93,7 +94,7 @@ fn id(kind: u64, number: u64) -> String {
     format!("{:016x}{:09x}", next(), next() >> 28)
 }
 
-/// Three zones of four racks, two kinds of disk, two platforms, and a label that each node has for itself.
+/// Three zones of four racks, two kinds of disk, two platforms, and a label that is unique to each node.
 fn node(n: u64) -> Change {
     let label = |key: &str, value: String| (key.to_owned(), value);
     let labels = Labels::from([
@@ -151,7 +152,7 @@ fn placement(constraints: &[&str], preferences: &[&str], platform: Option<&str>)
     }
 }
 
-/// The placement of the nth service of its own.
+/// The placement of the nth service in the `distinct` case.
 fn distinct(n: u64) -> Placement {
     let zone = format!("node.labels.zone!=z{}", n % 3);
     let both = ["node.labels.zone", "node.labels.rack"];
@@ -208,7 +209,7 @@ fn pending(service: &ServiceId, spec_version: u64, number: u64, slot: u64) -> [C
     [create, Change::SetTaskStatus { id: task, status }]
 }
 
-/// A cluster with a scheduler, and numbers that were not used yet.
+/// A cluster with a scheduler, and the next unused number.
 struct Cluster {
     store: Store,
     scheduler: Scheduler,
@@ -221,7 +222,7 @@ struct Cluster {
 enum Kind {
     /// All tasks of one service.
     One(&'static [&'static str]),
-    /// Each task of its own service.
+    /// One service per task.
     Distinct,
 }
 
@@ -237,7 +238,7 @@ impl Cluster {
         }
     }
 
-    /// Makes tasks that wait.
+    /// Creates pending tasks.
     fn wait(&mut self, kind: Kind, tasks: u64) {
         let first = self.number;
         self.number += tasks;
@@ -279,7 +280,7 @@ impl Cluster {
         decision.changes
     }
 
-    /// Places all that waits; how long each decision took, and how many tasks it placed.
+    /// Schedules all pending tasks. Returns each decision's number of tasks and its duration.
     fn place(&mut self) -> Vec<(usize, Spent)> {
         let mut decisions = Vec::new();
         while self.store.pending_groups().next().is_some() {
@@ -291,8 +292,8 @@ impl Cluster {
         decisions
     }
 
-    /// The usual time of a decision for what waits, which is not applied and so can be made again and again.
-    /// `before` happens before each, and is not measured.
+    /// The median time of a decision for the pending tasks. The decision is not applied, so it can be repeated.
+    /// `before` runs before each one and is not measured.
     fn single(&mut self, mut before: impl FnMut(&mut Store, u64)) -> Duration {
         self.decide();
         let mut times = Vec::new();
@@ -306,14 +307,14 @@ impl Cluster {
     }
 }
 
-/// Processor time is counted too coarsely for what takes microseconds; of many times by the wall clock, the one in the
-/// middle was not disturbed by other work.
+/// CPU time is too coarse for operations that take microseconds. The median of many wall-clock times is unaffected by
+/// other load.
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
     times[times.len() / 2]
 }
 
-/// A node changes its state to and fro.
+/// Toggles a node between down and ready.
 fn change_node(store: &mut Store, nodes: u64, round: u64) {
     let id = id(1, round / 2 * 7919 % nodes);
     let state = if round.is_multiple_of(2) {
@@ -333,14 +334,14 @@ fn change_node(store: &mut Store, nodes: u64, round: u64) {
     );
 }
 
-/// Bytes of memory that this process has now.
+/// The resident memory of this process, in bytes.
 fn resident() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").expect("a Linux host");
     let pages = text.split(' ').nth(1).and_then(|n| n.parse::<u64>().ok());
     pages.expect("a number") * 4096
 }
 
-/// What a scheduler costs that knows no nodes yet: time until its first decision, and memory.
+/// Measures a cold start: the time of the first decision, and the memory used.
 fn measure_start(nodes: u64) {
     let mut cluster = Cluster::new(nodes);
     cluster.wait(Kind::Distinct, 4);

@@ -1,24 +1,24 @@
-//! Hosts by where the text of their id is: ids that are copied share their text, so that most need not be read.
-//! An open table: nothing ever depends on the order in it, so addresses decide nothing.
+//! Finds hosts by the memory address of their ID. Cloned IDs share their text, so most lookups need not read it.
+//! This is an open-addressing hash table. It is never iterated, so memory addresses cannot affect decisions.
 
 use crate::class::HostNo;
 use model::NodeId;
 
-/// Slots of the smallest table.
+/// The minimum table size.
 const MIN_SLOTS: usize = 16;
-/// 2^64 divided by the golden ratio: spreads numbers that lie close together.
+/// 2^64 divided by the golden ratio, which spreads nearby numbers apart.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Hosts by the address of their id's text. Whoever adds one keeps the id, so that nothing else can come to lie
-/// at its address.
+/// Hosts by the memory address of their ID. The caller must keep an inserted ID alive, so that its address is not
+/// reused.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Addresses {
-    /// A power of two of them, at most half in use; 0 is no address.
+    /// The length is a power of two, and at most half are in use. Address 0 marks an empty slot.
     slots: Vec<(usize, HostNo)>,
     used: usize,
 }
 
-/// Where the text of this id is.
+/// The memory address of this ID's text.
 pub(crate) fn address(id: &NodeId) -> usize {
     id.as_str().as_ptr().addr()
 }
@@ -48,7 +48,7 @@ impl Addresses {
         let mut gap = self.slot_of(address);
         self.slots[gap] = (0, 0);
         self.used -= 1;
-        // What comes after it without a free slot between may have been pushed here: each is put back anew.
+        // The entries up to the next empty slot may have been displaced by this one, so reinsert each of them.
         loop {
             gap = (gap + 1) & (self.slots.len() - 1);
             let (address, no) = std::mem::take(&mut self.slots[gap]);
@@ -60,7 +60,7 @@ impl Addresses {
         }
     }
 
-    /// Its slot, or the free one where it would be.
+    /// The slot that holds `address`, or the empty one where it would be inserted.
     fn slot_of(&self, address: usize) -> usize {
         let mask = self.slots.len() - 1;
         let spread = (address as u64).wrapping_mul(SPREAD);
@@ -88,7 +88,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     proptest! {
-        /// Few addresses, so that they meet often.
+        /// Uses few addresses, so that they collide often.
         #[test]
         fn it_is_a_map(steps in prop::collection::vec((any::<bool>(), 1..60usize, any::<HostNo>()), 1..300)) {
             let (mut table, mut map) = (Addresses::default(), BTreeMap::new());

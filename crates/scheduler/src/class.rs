@@ -1,21 +1,21 @@
-//! Classes of nodes: nodes that no filter tells apart but by what is placed there, in the order of their load.
+//! Node classes. The nodes of a class differ for the filters only in their tasks, and are ordered by load.
 
 use crate::labels::{LabelKey, push_part};
 use model::task::Platform;
 use model::{Node, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of a host in the index. It says nothing about any order.
+/// A host's number in the index. It implies no order.
 pub(crate) type HostNo = u32;
-/// Number of a class in the index.
+/// A class's number in the index.
 pub(crate) type ClassNo = u32;
 
-/// Where a node stands among those of its class: least loaded first, then by id.
+/// A node's position within its class: least loaded first, then by ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    /// Active tasks.
+pub(crate) struct ClassPosition {
+    /// The number of active tasks.
     pub(crate) in_all: u32,
-    /// In the order of ids.
+    /// A number that sorts like the node's ID.
     pub(crate) order: u64,
     pub(crate) host: HostNo,
 }
@@ -23,9 +23,9 @@ pub(crate) struct Place {
 /// What the nodes of a class share, besides role, platform and policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Traits {
-    /// Kinds of generic resources.
+    /// The kinds of generic resources.
     pub(crate) kinds: Vec<String>,
-    /// Values of the labels that services ask about, in the order of the index's keys.
+    /// The values of the labels that services refer to, in the order of the index's keys.
     pub(crate) labels: Vec<String>,
 }
 
@@ -38,7 +38,7 @@ impl Traits {
     }
 }
 
-/// Kinds of generic resources that it has, in order.
+/// The node's kinds of generic resources, sorted.
 fn kinds(node: &Node) -> Vec<&str> {
     let generic = node.description.iter().flat_map(|d| &d.generic);
     let mut kinds: Vec<&str> = generic.map(|g| g.kind.as_str()).collect();
@@ -47,7 +47,7 @@ fn kinds(node: &Node) -> Vec<&str> {
     kinds
 }
 
-/// Writes all that nodes of a class share.
+/// Serializes everything that the nodes of a class share.
 pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
     let description = node.description.as_ref();
     let platform = |part: fn(&Platform) -> &String| description.map_or("", |d| part(&d.platform));
@@ -72,22 +72,22 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
     kinds(node).into_iter().for_each(add);
 }
 
-/// One class. It has members.
+/// A non-empty class of nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
     pub(crate) traits: Traits,
-    /// As [`write_traits`] writes them.
+    /// The output of [`write_traits`].
     text: String,
-    /// Nodes that take tasks.
-    pub(crate) open: BTreeSet<Place>,
-    /// Nodes that take none now.
+    /// The nodes that accept tasks.
+    pub(crate) open: BTreeSet<ClassPosition>,
+    /// The nodes that currently accept no tasks.
     closed: BTreeSet<HostNo>,
 }
 
 impl Class {
     /// Any of its nodes.
     pub(crate) fn sample(&self) -> Option<HostNo> {
-        let open = self.open.first().map(|place| place.host);
+        let open = self.open.first().map(|position| position.host);
         open.or_else(|| self.closed.first().copied())
     }
 }
@@ -96,13 +96,13 @@ impl Class {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Classes {
     all: Vec<Option<Class>>,
-    /// The least loaded open node of each, kept close together.
-    firsts: Vec<Option<Place>>,
+    /// The least loaded open node of each class, stored contiguously.
+    firsts: Vec<Option<ClassPosition>>,
     by_traits: BTreeMap<String, ClassNo>,
-    /// By position among the keys, and value in lower case.
+    /// The classes by label position and lower-case label value.
     by_value: BTreeMap<(usize, String), BTreeSet<ClassNo>>,
     free: Vec<ClassNo>,
-    /// Counts how often a class began or ended.
+    /// Incremented whenever a class is created or removed.
     generation: u64,
 }
 
@@ -111,12 +111,12 @@ impl Classes {
         self.all.get(no as usize)?.as_ref()
     }
 
-    /// The least loaded node that takes tasks.
-    pub(crate) fn first_of(&self, no: ClassNo) -> Option<Place> {
+    /// The least loaded node of a class that accepts tasks.
+    pub(crate) fn first_of(&self, no: ClassNo) -> Option<ClassPosition> {
         *self.firsts.get(no as usize)?
     }
 
-    /// In order.
+    /// The numbers of all classes, in ascending order.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = ClassNo> {
         let numbered = (0..).zip(&self.all);
         numbered.filter_map(|(no, class)| class.as_ref().map(|_| no))
@@ -126,12 +126,12 @@ impl Classes {
         self.generation
     }
 
-    /// Classes in which the label at this position has this value, without case.
+    /// The classes in which the label at this position has this value, ignoring case.
     pub(crate) fn with_value(&self, label: usize, value: String) -> Option<&BTreeSet<ClassNo>> {
         self.by_value.get(&(label, value))
     }
 
-    /// The class for a node, made if need be; `text` are its traits.
+    /// The class of a node, created if necessary. `text` has its serialized traits.
     pub(crate) fn class_for(&mut self, node: &Node, keys: &[LabelKey], text: &str) -> ClassNo {
         match self.by_traits.get(text) {
             Some(no) => *no,
@@ -139,38 +139,38 @@ impl Classes {
         }
     }
 
-    pub(crate) fn add_to(&mut self, no: ClassNo, place: Place, is_open: bool) {
+    pub(crate) fn add_to(&mut self, no: ClassNo, position: ClassPosition, is_open: bool) {
         let Some(class) = &mut self.all[no as usize] else {
             return;
         };
         if !is_open {
-            class.closed.insert(place.host);
+            class.closed.insert(position.host);
             return;
         }
-        class.open.insert(place);
+        class.open.insert(position);
         let first = &mut self.firsts[no as usize];
-        if first.is_none_or(|first| place < first) {
-            *first = Some(place);
+        if first.is_none_or(|first| position < first) {
+            *first = Some(position);
         }
     }
 
-    /// Takes a node out of its class; the class stays, also without members.
-    pub(crate) fn take_from(&mut self, no: ClassNo, place: Place, is_open: bool) {
+    /// Removes a node from its class. The class is kept even if it becomes empty.
+    pub(crate) fn take_from(&mut self, no: ClassNo, position: ClassPosition, is_open: bool) {
         let Some(class) = &mut self.all[no as usize] else {
             return;
         };
         if !is_open {
-            class.closed.remove(&place.host);
+            class.closed.remove(&position.host);
             return;
         }
-        class.open.remove(&place);
+        class.open.remove(&position);
         let first = &mut self.firsts[no as usize];
-        if *first == Some(place) {
+        if *first == Some(position) {
             *first = class.open.first().copied();
         }
     }
 
-    /// Forgets a class that has no members any more.
+    /// Removes a class if it has no members.
     pub(crate) fn end_if_empty(&mut self, no: ClassNo) {
         let slot = &mut self.all[no as usize];
         let Some(class) = slot.take_if(|c| c.open.is_empty() && c.closed.is_empty()) else {

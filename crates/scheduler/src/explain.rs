@@ -1,4 +1,4 @@
-//! Why no node was found, in Docker's words.
+//! Explains why no node was found, with Docker's messages.
 
 use crate::class::HostNo;
 use crate::filter::{Demand, Filter, Lack, Seen};
@@ -9,11 +9,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use store::Store;
 
-/// How many nodes each filter refused.
+/// How many nodes each filter rejected.
 #[derive(Default)]
 pub(crate) struct Tally<'a> {
     refused: [u64; Filter::ALL.len()],
-    /// What kept nodes away, and how many.
+    /// Each unmet requirement, and the number of nodes that it excluded.
     lacks: Vec<(Lack<'a>, u64)>,
 }
 
@@ -28,8 +28,8 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// `no suitable node (scheduling constraints not satisfied on 2 nodes; 1 node not available for new tasks): needs
-    /// node.labels.disk==ssd`: what refused most comes first. The needs are not in Docker's text.
+    /// For example, `no suitable node (scheduling constraints not satisfied on 2 nodes; 1 node not available for new
+    /// tasks): needs node.labels.disk==ssd`. The most frequent reason comes first. Docker's text has no "needs" part.
     pub(crate) fn explain(&self) -> String {
         let mut counts: Vec<(Filter, u64)> = Filter::ALL
             .into_iter()
@@ -81,7 +81,7 @@ fn lack(lack: &Lack<'_>) -> String {
     }
 }
 
-/// `512MiB`, as Docker writes sizes of memory.
+/// Formats a memory size as Docker does: `512MiB`.
 fn size(bytes: i64) -> String {
     let units = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut size = bytes as f64;
@@ -93,14 +93,14 @@ fn size(bytes: i64) -> String {
     format!("{}{}", (size * 100.0).round() / 100.0, units[unit])
 }
 
-/// Why the only node that a task can go to does not take it.
+/// Explains why the only node that a task can run on rejects it.
 pub(crate) fn refusal(filter: Filter, demand: &Demand<'_>, seen: &Seen<'_>) -> String {
     let lacks = demand.lacks(filter, seen).into_iter();
     let lacks: Vec<(Lack<'_>, u64)> = lacks.map(|lack| (lack, 1)).collect();
     piece(filter, 1) + &needs(&lacks)
 }
 
-/// How many nodes a filter refused, in words. A task that can only go to one node is told no more.
+/// Describes how many nodes a filter rejected. This is the whole message for a task that is bound to one node.
 pub(crate) fn piece(filter: Filter, count: u64) -> String {
     let nodes = if count == 1 {
         "1 node".into()
@@ -119,23 +119,23 @@ pub(crate) fn piece(filter: Filter, count: u64) -> String {
     }
 }
 
-/// Explanations that still hold. Looking at all nodes takes time, and when the cluster is full many services are told
-/// the same, again and again.
+/// A cache of explanations. Checking all nodes is slow, and in a full cluster many services get the same explanation
+/// repeatedly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reasons {
-    told: BTreeMap<Question, String>,
-    /// What room there was when they were made.
+    cached: BTreeMap<Question, String>,
+    /// The journal's capacity counter at the time the explanations were computed.
     room: u64,
 }
 
-/// Explanations that are kept: more than a decision makes, at about 200 bytes each.
+/// The cache size: more explanations than one decision produces, at about 200 bytes each.
 const MAX_REASONS: usize = 16_384;
 
-/// All of a demand that matters as long as no node changes: number of the wishes, processors, memory, generic
-/// resources.
+/// The parts of a demand that matter while no node changes: the number of its placement rules, CPUs, memory and
+/// generic resources.
 type Question = (u64, i64, i64, Vec<(String, Amount)>);
 
-/// How much of a generic resource is asked for: a number, or by name.
+/// The requested amount of a generic resource: a count, or a name.
 type Amount = (i64, Option<String>);
 
 fn question(demand: &Demand<'_>) -> Question {
@@ -153,26 +153,26 @@ fn question(demand: &Demand<'_>) -> Question {
     (demand.number(), nano_cpus, memory_bytes, generic.collect())
 }
 
-/// Whether others that ask the same are refused for the same reasons, whatever service they are of.
+/// Whether equal demands are rejected for the same reasons, regardless of their service.
 fn is_general(demand: &Demand<'_>) -> bool {
     demand.max_replicas == 0 && demand.ports.is_empty()
 }
 
 impl Reasons {
-    /// What was said to others that demand the same and found no node, if it still holds.
+    /// The cached explanation for an equal demand, if it is still valid.
     pub(crate) fn known(&mut self, index: &Index, demand: &Demand<'_>) -> Option<&str> {
         let room = index.journal().room();
         if self.room != room {
-            self.told.clear();
+            self.cached.clear();
             self.room = room;
         }
-        if self.told.is_empty() || !is_general(demand) {
+        if self.cached.is_empty() || !is_general(demand) {
             return None;
         }
-        self.told.get(&question(demand)).map(String::as_str)
+        self.cached.get(&question(demand)).map(String::as_str)
     }
 
-    /// Why no node takes a task that demands `demand`, of a service with `of_service` active tasks on each.
+    /// Explains why no node accepts `demand`. `of_service` gives the service's active tasks on each node.
     pub(crate) fn explain(
         &mut self,
         view: &Store,
@@ -184,8 +184,8 @@ impl Reasons {
             return known.into();
         }
         let text = tally(view, index, demand, of_service).explain();
-        if is_general(demand) && self.told.len() < MAX_REASONS {
-            self.told.insert(question(demand), text.clone());
+        if is_general(demand) && self.cached.len() < MAX_REASONS {
+            self.cached.insert(question(demand), text.clone());
         }
         text
     }

@@ -1,4 +1,4 @@
-//! Filters: whether a node can take a task of a group. The first one that says no is the reason.
+//! The filters that decide whether a node can accept a task. The first one that rejects it is reported as the reason.
 
 use crate::labels::LabelKey;
 use crate::ports::{self, HostPort};
@@ -10,7 +10,7 @@ use model::task::{GenericResource, Platform, Resources, TaskSpec};
 use std::sync::Arc;
 use store::GenericUse;
 
-/// Filters in the order in which they are asked, which is Docker's; the policy is ours.
+/// The filters, in Docker's order of evaluation. `Policy` is specific to Starling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Filter {
     Ready,
@@ -36,39 +36,39 @@ impl Filter {
     ];
 }
 
-/// What a group asks of a node.
+/// What a group of tasks requires of a node.
 #[derive(Debug)]
 pub(crate) struct Demand<'a> {
     pub(crate) asked: Resources,
     pub(crate) generic: &'a [GenericResource],
-    wishes: Arc<Wishes>,
+    rules: Arc<PlacementRules>,
     platforms: &'a [Platform],
-    /// It asks for devices or all rights, which a node has to allow.
+    /// Whether it needs devices or privileged mode, which a node must allow.
     needs_privileges: bool,
-    /// Nodes of 0.1.0 cannot run it.
+    /// Whether it cannot run on 0.1.0 nodes.
     pub(crate) needs_newer_node: bool,
-    /// Ports that it wants to have on its node alone.
+    /// The host-mode ports, which it needs exclusively on its node.
     pub(crate) ports: Vec<HostPort>,
-    /// 0 is no bound.
+    /// 0 means no limit.
     pub(crate) max_replicas: u64,
 }
 
-/// Constraints and preferences, read once for all services that have the same.
+/// Constraints and preferences, parsed once and shared by all services that have the same ones.
 #[derive(Debug)]
-pub(crate) struct Wishes {
-    /// Stands for all that decides which classes of nodes suit, and how they are spread over.
+pub(crate) struct PlacementRules {
+    /// Identifies everything that determines which node classes are suitable, and how tasks are spread over them.
     number: u64,
-    /// Absent when they cannot be read: then no node satisfies them.
+    /// `None` if the constraints cannot be parsed, in which case no node satisfies them.
     constraints: Option<Constraints>,
-    /// Labels that it spreads over, outer to inner.
+    /// The labels to spread over, outermost first.
     pub(crate) preferred: Vec<LabelKey>,
-    /// Labels that its constraints look at.
+    /// The labels that the constraints refer to.
     labels: Vec<LabelKey>,
 }
 
-impl Wishes {
-    /// Only specs that agree in all that `number` stands for may have the same.
-    pub(crate) fn new(spec: &TaskSpec, number: u64) -> Wishes {
+impl PlacementRules {
+    /// Two specs may share a `number` only if they agree in everything that it identifies.
+    pub(crate) fn new(spec: &TaskSpec, number: u64) -> PlacementRules {
         let placement = spec.placement.as_ref();
         let constraints = placement.map_or(&[][..], |p| &p.constraints);
         let constraints = constraint::parse_all(constraints).ok().map(|all| {
@@ -81,7 +81,7 @@ impl Wishes {
             Constraints { shared, own }
         });
         let shared = constraints.iter().flat_map(|c| &c.shared);
-        Wishes {
+        PlacementRules {
             number,
             labels: shared
                 .filter_map(|c| LabelKey::of_constraint(c.key()))
@@ -95,54 +95,54 @@ impl Wishes {
         self.number
     }
 
-    /// All labels that it asks about.
+    /// All labels in the constraints and preferences.
     pub(crate) fn labels(&self) -> impl Iterator<Item = &LabelKey> + Clone {
         self.labels.iter().chain(&self.preferred)
     }
 }
 
-/// Constraints by what can tell whether they hold.
+/// Constraints, split by whether a node's class determines the result.
 #[derive(Debug, Default)]
 struct Constraints {
-    /// Of roles, platforms and labels, which many nodes share.
+    /// Constraints on roles, platforms and labels, which many nodes share.
     shared: Vec<Constraint>,
-    /// Of ids, host names and addresses.
+    /// Constraints on IDs, host names and addresses.
     own: Vec<Constraint>,
 }
 
-/// A node with what is placed there.
+/// A node with its current usage.
 pub(crate) struct Seen<'a> {
     pub(crate) node: &'a Node,
     pub(crate) reserved: Resources,
     pub(crate) generic: Option<&'a GenericUse>,
-    /// Active tasks of the service.
+    /// The number of the service's active tasks on the node.
     pub(crate) of_service: u64,
-    /// Another task has one of the ports that are asked for.
+    /// Whether another task has one of the requested ports.
     pub(crate) ports_taken: bool,
 }
 
 impl<'a> Demand<'a> {
-    /// A demand that nothing is remembered for.
+    /// Builds a demand without using any cache.
     pub(crate) fn new(spec: &'a TaskSpec, endpoint: Option<&EndpointSpec>) -> Demand<'a> {
-        Demand::with(spec, endpoint, Arc::new(Wishes::new(spec, 0)))
+        Demand::with(spec, endpoint, Arc::new(PlacementRules::new(spec, 0)))
     }
 
-    /// The number of its wishes.
+    /// The number of its placement rules.
     pub(crate) fn number(&self) -> u64 {
-        self.wishes.number()
+        self.rules.number()
     }
 
-    /// `wishes` are those of `spec`.
+    /// `rules` must have been built from `spec`.
     pub(crate) fn with(
         spec: &'a TaskSpec,
         endpoint: Option<&EndpointSpec>,
-        wishes: Arc<Wishes>,
+        rules: Arc<PlacementRules>,
     ) -> Demand<'a> {
         let placement = spec.placement.as_ref();
         Demand {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
-            wishes,
+            rules,
             platforms: placement.map_or(&[], |p| &p.platforms),
             needs_privileges: needs_privileges(spec),
             needs_newer_node: needs_newer_node(spec, endpoint),
@@ -151,7 +151,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// The filter that refuses it.
+    /// The first filter that rejects the node, if any.
     pub(crate) fn refused_by(&self, seen: &Seen<'_>) -> Option<Filter> {
         Filter::ALL
             .into_iter()
@@ -165,7 +165,7 @@ impl<'a> Demand<'a> {
             Filter::Resources => {
                 store::fits(node, seen.reserved, self.asked) && self.gets_generic(seen)
             }
-            Filter::Constraint => self.wishes.constraints.as_ref().is_some_and(|c| {
+            Filter::Constraint => self.rules.constraints.as_ref().is_some_and(|c| {
                 let all = c.shared.iter().chain(&c.own);
                 all.into_iter().all(|c| c.matches(node))
             }),
@@ -173,15 +173,15 @@ impl<'a> Demand<'a> {
             Filter::Policy => self.is_allowed_on(node),
             Filter::Version => self.is_new_enough(node),
             Filter::HostPorts => !seen.ports_taken,
-            Filter::MaxReplicas => self.leaves_place(seen.of_service),
+            Filter::MaxReplicas => self.allows_another(seen.of_service),
         }
     }
 
-    /// What a node lacks that `filter` refuses.
+    /// The requirements that a node rejected by `filter` does not meet.
     pub(crate) fn lacks(&self, filter: Filter, seen: &Seen<'_>) -> Vec<Lack<'_>> {
         match filter {
             Filter::Constraint => {
-                let all = self.wishes.constraints.iter();
+                let all = self.rules.constraints.iter();
                 let all = all.flat_map(|c| c.shared.iter().chain(&c.own));
                 let unmet = all.filter(|constraint| !constraint.matches(seen.node));
                 unmet.map(Lack::Constraint).collect()
@@ -226,7 +226,7 @@ impl<'a> Demand<'a> {
         self.generic.is_empty() || self.claim(seen.node, seen.generic).is_some()
     }
 
-    /// The generic resources that a task gets on `node`, beside what is in use.
+    /// The generic resources that a task would get on `node`, given those in use.
     pub(crate) fn claim(
         &self,
         node: &Node,
@@ -239,10 +239,10 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// Whether `node` passes by what it shares with others of its class; `kinds` are the generic resources that
-    /// it has at all.
+    /// Whether `node` passes the checks that are the same for its whole class. `kinds` lists the generic resources
+    /// that it has, whether free or not.
     pub(crate) fn suits_class_of(&self, node: &Node, kinds: &[String]) -> bool {
-        let constraints = self.wishes.constraints.as_ref();
+        let constraints = self.rules.constraints.as_ref();
         let has_kind = |g: &GenericResource| kinds.contains(&g.kind);
         constraints.is_some_and(|c| c.shared.iter().all(|c| c.matches(node)))
             && self.runs_on(node)
@@ -251,19 +251,19 @@ impl<'a> Demand<'a> {
             && self.generic.iter().all(|g| is_nothing(g) || has_kind(g))
     }
 
-    /// Whether `node` passes by what is its own alone.
+    /// Whether `node` passes the node-specific constraints.
     pub(crate) fn suits_itself(&self, node: &Node) -> bool {
-        let constraints = self.wishes.constraints.as_ref();
+        let constraints = self.rules.constraints.as_ref();
         constraints.is_some_and(|c| c.own.iter().all(|c| c.matches(node)))
     }
 
-    /// Whether there is something to ask in [`Demand::suits_itself`].
+    /// Whether [`Demand::suits_itself`] has anything to check.
     pub(crate) fn asks_for_own(&self) -> bool {
-        let constraints = self.wishes.constraints.as_ref();
+        let constraints = self.rules.constraints.as_ref();
         constraints.is_none_or(|c| !c.own.is_empty())
     }
 
-    /// Whether `node` passes all filters but those of what is placed there.
+    /// Whether `node` passes all filters that do not depend on its tasks.
     pub(crate) fn suits(&self, node: &Node) -> bool {
         [
             Filter::Constraint,
@@ -284,14 +284,14 @@ impl<'a> Demand<'a> {
         })
     }
 
-    /// A service with `of_service` active tasks on a node may have one more there.
-    pub(crate) fn leaves_place(&self, of_service: u64) -> bool {
+    /// Whether a service with `of_service` active tasks on a node may have one more there.
+    pub(crate) fn allows_another(&self, of_service: u64) -> bool {
         self.max_replicas == 0 || of_service < self.max_replicas
     }
 
-    /// The id, or else the host name, of the only nodes that can pass.
+    /// The ID, or else the host name, that a constraint restricts the task to.
     pub(crate) fn names_node(&self) -> Option<Named<'_>> {
-        let own = self.wishes.constraints.as_ref().map_or(&[][..], |c| &c.own);
+        let own = self.rules.constraints.as_ref().map_or(&[][..], |c| &c.own);
         let wanted = |key: &str| {
             let with_key = own.iter().filter(|c| c.key().eq_ignore_ascii_case(key));
             with_key.filter_map(|c| c.wanted()).next()
@@ -300,15 +300,15 @@ impl<'a> Demand<'a> {
         id.or_else(|| wanted("node.hostname").map(Named::Host))
     }
 
-    /// Labels that it spreads over, outer to inner.
+    /// The labels to spread over, outermost first.
     pub(crate) fn preferred(&self) -> &[LabelKey] {
-        &self.wishes.preferred
+        &self.rules.preferred
     }
 
-    /// Labels that have to have a value, without case.
+    /// The labels that must have a specific value, in lower case.
     pub(crate) fn label_values(&self) -> impl Iterator<Item = (LabelKey, String)> {
         let shared = self
-            .wishes
+            .rules
             .constraints
             .as_ref()
             .map_or(&[][..], |c| &c.shared);
@@ -324,7 +324,7 @@ impl<'a> Demand<'a> {
         self.platforms.is_empty() || self.platforms.iter().any(suits)
     }
 
-    /// Nodes of 0.1.0 know no networks.
+    /// Nodes running 0.1.0 do not support networks.
     fn is_new_enough(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
         !self.needs_newer_node || description.is_some_and(|d| d.has_networks)
@@ -340,7 +340,7 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// Something that a demand asks for and a node has not.
+/// A requirement that a node does not meet.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Lack<'a> {
     Constraint(&'a Constraint),
@@ -352,24 +352,24 @@ pub(crate) enum Lack<'a> {
     Platform(&'a Platform),
 }
 
-/// How a constraint names a node; compared without case.
+/// The node that a constraint names. The comparison ignores case.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Named<'a> {
     Id(&'a str),
     Host(&'a str),
 }
 
-/// Whether it takes new tasks at all.
+/// Whether a node accepts new tasks at all.
 pub(crate) fn takes_tasks(node: &Node) -> bool {
     node.status.state == NodeState::Ready && node.spec.availability == Availability::Active
 }
 
-/// It asks for devices or all rights.
+/// Whether a spec needs devices or privileged mode.
 pub(crate) fn needs_privileges(spec: &TaskSpec) -> bool {
     spec.container.privileged || !spec.container.devices.is_empty()
 }
 
-/// It asks for what nodes of 0.1.0 cannot do.
+/// Whether a spec uses features that 0.1.0 nodes lack.
 pub(crate) fn needs_newer_node(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> bool {
     let publishes = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty());
     publishes || spec.newer_than_0_1().is_some()

@@ -1,9 +1,9 @@
-//! All nodes as the next decision needs them: by class and load. It follows the store, and can be made from it at
-//! any time; what is decided is counted here until the decision ends.
+//! An index of all nodes by class and load. It tracks the store and can be rebuilt from it at any time. The current
+//! decision's placements are also counted here until the decision ends.
 
 use crate::addresses::{Addresses, address};
-use crate::class::{Class, ClassNo, Classes, HostNo, Place, write_traits};
-use crate::filter::{Demand, Named, Wishes, takes_tasks};
+use crate::class::{Class, ClassNo, ClassPosition, Classes, HostNo, write_traits};
+use crate::filter::{Demand, Named, PlacementRules, takes_tasks};
 use crate::journal::Journal;
 use crate::labels::LabelKey;
 use crate::order;
@@ -15,25 +15,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{GenericUse, Store, Usage};
 
-/// One node with what is placed there, in the view and by this decision.
+/// A node with its usage, including the placements of this decision.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
     pub(crate) node: Arc<Node>,
-    /// What it has, kept beside the usage so that most checks need not look at the node.
+    /// The node's resources, stored next to the usage so that most checks need not read the node.
     pub(crate) has: Resources,
     pub(crate) usage: Usage,
-    /// The usage before the last decision changed it. That is expected to be applied: then the store says the same
-    /// as is counted here already.
+    /// The usage before the last decision. That decision is normally applied, after which the store agrees with what
+    /// is already counted here.
     before: Option<Usage>,
-    /// Where it stands in its class.
-    pub(crate) place: Place,
+    /// The host's position within its class.
+    pub(crate) position: ClassPosition,
     pub(crate) class: ClassNo,
     pub(crate) is_open: bool,
 }
 
 impl Host {
-    /// `in_all` of the place is set here.
-    fn new(view: &Store, node: &Arc<Node>, class: ClassNo, place: Place) -> Host {
+    /// Overwrites the task count in `position`.
+    fn new(view: &Store, node: &Arc<Node>, class: ClassNo, position: ClassPosition) -> Host {
         let description = node.description.as_ref();
         let usage = view.node_usage(&node.id);
         Host {
@@ -41,9 +41,9 @@ impl Host {
             node: node.clone(),
             usage,
             before: None,
-            place: Place {
+            position: ClassPosition {
                 in_all: count(usage.active),
-                ..place
+                ..position
             },
             class,
             is_open: takes_tasks(node),
@@ -56,65 +56,65 @@ impl Host {
     }
 }
 
-/// Trees that are kept: one for each set of constraints and preferences in use, each about a hundred bytes per class.
+/// The tree cache size. There is one per set of constraints and preferences in use, at about 100 bytes per class.
 const MAX_SHAPES: usize = 4_096;
 
-/// Labels from which on only those that are asked about just now tell classes apart: each may make more of them.
+/// Above this many labels, only those currently in use define classes, because each label can add classes.
 const MAX_KEYS: usize = 64;
 
 /// All nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index {
-    /// Index of the log that it shows; absent before it was made.
+    /// The log index that this reflects, or `None` before the first build.
     seen: Option<u64>,
-    /// Labels that tell classes apart, in order.
+    /// The labels that define classes, sorted.
     keys: Vec<LabelKey>,
-    /// Numbers of wishes whose labels are all among them.
+    /// The numbers of the placement rules whose labels are all in `keys`.
     known: BTreeSet<u64>,
     hosts: Vec<Option<Host>>,
     free: Vec<HostNo>,
     by_id: BTreeMap<NodeId, HostNo>,
     by_address: Addresses,
-    /// By host name in lower case; absent until a constraint names one.
+    /// By lower-case host name. `None` until a constraint names a host.
     by_name: Option<BTreeMap<String, BTreeSet<HostNo>>>,
     classes: Classes,
-    /// Trees by the number of the wishes that they are for, as long as the classes stay.
+    /// The cached trees by placement rules number, valid as long as the classes do not change.
     shapes: BTreeMap<u64, Arc<Shape>>,
-    /// The generation of the classes that they are of.
+    /// The class generation that `shapes` belongs to.
     shapes_of: u64,
     /// Hosts that the last decision has changed.
     changed: Vec<HostNo>,
-    /// Generic resources in use, of hosts where this decision gave some.
+    /// The generic resources in use on the hosts where this decision assigned some.
     generic: BTreeMap<HostNo, GenericUse>,
-    /// Ports of hosts that this decision gave away.
+    /// The host ports that this decision assigned.
     ports: BTreeSet<(HostNo, HostPort)>,
     journal: Journal,
-    /// The traits of one node, kept for its memory.
+    /// A reusable buffer for one node's traits.
     text: String,
 }
 
 impl Index {
-    /// Makes it show `view`, with classes that differ in all labels of `wishes`.
+    /// Updates the index to `view`, with classes that distinguish all labels in `rules`.
     pub(crate) fn follow<'w>(
         &mut self,
         view: &Store,
-        wishes: impl Iterator<Item = &'w Arc<Wishes>> + Clone,
+        rules: impl Iterator<Item = &'w Arc<PlacementRules>> + Clone,
     ) {
-        let knows_all = wishes.clone().all(|wishes| self.knows(wishes));
+        let knows_all = rules.clone().all(|rules| self.knows(rules));
         let seen = self.seen.filter(|_| knows_all);
         if seen.is_none_or(|seen| self.follow_from(view, seen).is_none()) {
-            let labels = wishes.flat_map(|wishes| wishes.labels());
+            let labels = rules.flat_map(|rules| rules.labels());
             self.rebuild(view, labels.cloned().collect());
         }
         self.seen = Some(view.index());
     }
 
-    /// Absent when all has to be made anew.
+    /// Updates the index incrementally. Returns `None` if it must be rebuilt.
     fn follow_from(&mut self, view: &Store, seen: u64) -> Option<()> {
         let (mut known, mut new) = (Vec::new(), Vec::new());
         for (id, itself) in view.nodes_touched_since(seen)? {
             match self.find(id) {
-                // What it takes is read again in any case.
+                // The usage is read again in either case.
                 Some(no) => known.push((no, !itself)),
                 None => new.push(id),
             }
@@ -126,7 +126,7 @@ impl Index {
         }
         self.forget_decision();
         for id in new {
-            // It may be a node by now, or have been noted twice.
+            // It may have become a node since, or be listed twice.
             if let Some(node) = view.node(id).filter(|_| self.find(id).is_none()) {
                 self.insert(view, node)?;
             }
@@ -139,7 +139,7 @@ impl Index {
             keys.extend(std::mem::take(&mut self.keys));
         }
         let mut journal = std::mem::take(&mut self.journal);
-        journal.begin_anew();
+        journal.invalidate();
         *self = Index {
             keys: keys.into_iter().collect(),
             journal,
@@ -151,12 +151,12 @@ impl Index {
             let order = last.expect("millions of nodes are numbered upwards");
             self.put(view, node, order);
         }
-        // They got numbers in the same order.
+        // The hosts were numbered in the same order.
         let ids = view.nodes().map(|node| node.id.clone());
         self.by_id = ids.zip(0..).collect();
     }
 
-    /// `is_same` when only what is placed on it has changed.
+    /// `is_same` means that only the node's tasks have changed.
     fn refresh(&mut self, view: &Store, no: HostNo, is_same: bool) {
         let Some(host) = &mut self.hosts[no as usize] else {
             return;
@@ -166,7 +166,7 @@ impl Index {
         let id = &host.node.id;
         if is_same {
             let usage = view.node_usage(id);
-            // Who has tasks there may have changed, whatever they take together.
+            // The services on the node may have changed even if their total usage has not.
             self.journal.note(no);
             if has_generic {
                 self.journal.note_room();
@@ -179,13 +179,13 @@ impl Index {
         }
     }
 
-    /// Absent when there is no number left between those of its neighbours.
+    /// Returns `None` if no order number is left between those of its neighbours.
     fn insert(&mut self, view: &Store, node: &Arc<Node>) -> Option<()> {
         let before = self.by_id.range::<NodeId, _>(..&node.id).next_back();
         let after = self.by_id.range::<NodeId, _>(&node.id..).next();
         let [before, after] = [before, after].map(|neighbour| {
             let host = neighbour.and_then(|(_, no)| self.host(*no));
-            host.map(|host| host.place.order)
+            host.map(|host| host.position.order)
         });
         let order = order::between(before, after)?;
         let no = self.put(view, node, order);
@@ -193,20 +193,20 @@ impl Index {
         Some(())
     }
 
-    /// Makes a host, but for its id.
+    /// Creates a host, without adding it to `by_id`.
     fn put(&mut self, view: &Store, node: &Arc<Node>, order: u64) -> HostNo {
         let no = self.free.pop().unwrap_or_else(|| {
             self.hosts.push(None);
             HostNo::try_from(self.hosts.len() - 1).expect("fewer nodes than 2^32")
         });
         let class = self.class_for(node);
-        let place = Place {
+        let position = ClassPosition {
             in_all: 0,
             order,
             host: no,
         };
-        let host = Host::new(view, node, class, place);
-        self.classes.add_to(class, host.place, host.is_open);
+        let host = Host::new(view, node, class, position);
+        self.classes.add_to(class, host.position, host.is_open);
         self.hosts[no as usize] = Some(host);
         self.by_address.insert(address(&node.id), no);
         self.add_name(node, no);
@@ -221,23 +221,23 @@ impl Index {
         let generation = self.classes.generation();
         let class = self.classes.class_for(node, &self.keys, &self.text);
         if self.classes.generation() != generation {
-            self.journal.begin_anew();
+            self.journal.invalidate();
         }
         class
     }
 
-    /// The node of a host is another one now.
+    /// Replaces a host's node with a new version.
     fn update(&mut self, view: &Store, no: HostNo, node: &Arc<Node>) {
         let Some(old) = self.hosts[no as usize].take() else {
             return;
         };
         let class = self.class_for(node);
-        let host = Host::new(view, node, class, old.place);
-        self.classes.take_from(old.class, old.place, old.is_open);
-        self.classes.add_to(class, host.place, host.is_open);
+        let host = Host::new(view, node, class, old.position);
+        self.classes.take_from(old.class, old.position, old.is_open);
+        self.classes.add_to(class, host.position, host.is_open);
         if class != old.class {
             self.classes.end_if_empty(old.class);
-            self.journal.begin_anew();
+            self.journal.invalidate();
         }
         self.by_address.remove(address(&old.node.id));
         self.by_address.insert(address(&node.id), no);
@@ -254,13 +254,14 @@ impl Index {
         let Some(host) = self.hosts[no as usize].take() else {
             return;
         };
-        self.classes.take_from(host.class, host.place, host.is_open);
+        self.classes
+            .take_from(host.class, host.position, host.is_open);
         self.classes.end_if_empty(host.class);
         self.by_id.remove(&host.node.id);
         self.by_address.remove(address(&host.node.id));
         self.remove_name(&host.node, no);
         self.free.push(no);
-        self.journal.begin_anew();
+        self.journal.invalidate();
     }
 
     fn add_name(&mut self, node: &Node, no: HostNo) {
@@ -288,7 +289,7 @@ impl Index {
         }
     }
 
-    /// Reads the names of all hosts, unless it has been done.
+    /// Builds the index of host names, unless it exists.
     fn know_names(&mut self) {
         if self.by_name.is_some() {
             return;
@@ -311,15 +312,15 @@ impl Index {
         self.journal.note(no);
         self.journal.note_room();
         let in_all = count(usage.active);
-        if in_all != host.place.in_all {
+        if in_all != host.position.in_all {
             let (class, is_open) = (host.class, host.is_open);
-            self.classes.take_from(class, host.place, is_open);
-            host.place.in_all = in_all;
-            self.classes.add_to(class, host.place, is_open);
+            self.classes.take_from(class, host.position, is_open);
+            host.position.in_all = in_all;
+            self.classes.add_to(class, host.position, is_open);
         }
     }
 
-    /// Counts `tasks` more tasks that ask for `asked` on a host.
+    /// Adds `tasks` tasks that each reserve `asked` to a host's usage.
     pub(crate) fn take(&mut self, no: HostNo, asked: Resources, tasks: u64) {
         let Some(host) = &mut self.hosts[no as usize] else {
             return;
@@ -365,7 +366,7 @@ impl Index {
             || host.is_some_and(|host| ports::taken(view, &host.node.id, asked))
     }
 
-    /// Takes back what the last decision has counted and the store does not know of.
+    /// Reverts the usage that the last decision counted but that never reached the store.
     fn forget_decision(&mut self) {
         self.ports.clear();
         if !self.generic.is_empty() {
@@ -401,7 +402,7 @@ impl Index {
     pub(crate) fn class(&self, no: ClassNo) -> Option<&Class> {
         self.classes.get(no)
     }
-    /// What changed.
+    /// The journal of changes.
     pub(crate) fn journal(&self) -> &Journal {
         &self.journal
     }
@@ -413,10 +414,10 @@ impl Index {
             .or_else(|| view.generic_use(&self.host(no)?.node.id))
     }
 
-    /// The hosts that a constraint names, compared without case.
+    /// The hosts that a constraint names, ignoring case.
     pub(crate) fn named(&self, name: Named<'_>) -> Vec<HostNo> {
         match name {
-            // Ids are made in lower case; one that is not is found by looking at all.
+            // Generated IDs are in lower case. Any other ID needs a full scan.
             Named::Id(id) => match self.by_id.get(id.to_ascii_lowercase().as_str()) {
                 Some(no) => vec![*no],
                 None => {
@@ -433,8 +434,8 @@ impl Index {
         }
     }
 
-    /// The tree for `demand`, as long as no class begins or ends. What else it takes to find hosts for it is made
-    /// ready.
+    /// The tree for `demand`, valid until a class is created or removed. Also prepares any other index that the search
+    /// needs.
     pub(crate) fn shape(&mut self, demand: &Demand<'_>) -> Arc<Shape> {
         if let Some(Named::Host(_)) = demand.names_node() {
             self.know_names();
@@ -465,8 +466,8 @@ impl Index {
         Shape::new(labels.clone(), classes)
     }
 
-    /// Classes that may satisfy the labels that `demand` asks for: all, or the fewest that one label leaves. In
-    /// the order of their numbers.
+    /// The classes that may satisfy the label constraints of `demand`: all of them, or those that match the most
+    /// selective label. Sorted by number.
     fn classes_for(&self, demand: &Demand<'_>) -> Vec<ClassNo> {
         let mut fewest: Option<Option<&BTreeSet<ClassNo>>> = None;
         for (key, value) in demand.label_values() {
@@ -485,30 +486,30 @@ impl Index {
         }
     }
 
-    /// Positions of labels among those that tell classes apart.
+    /// The positions of `labels` in `keys`.
     fn positions(&self, labels: &[LabelKey]) -> Vec<usize> {
         let positions = labels.iter().map(|l| self.keys.binary_search(l).ok());
         positions.flatten().collect()
     }
 
-    /// Whether classes differ in all labels of `wishes`.
-    fn knows(&mut self, wishes: &Wishes) -> bool {
-        if self.known.contains(&wishes.number()) {
+    /// Whether the classes distinguish all labels in `rules`.
+    fn knows(&mut self, rules: &PlacementRules) -> bool {
+        if self.known.contains(&rules.number()) {
             return true;
         }
         let has = |label: &LabelKey| self.keys.binary_search(label).is_ok();
-        let knows = wishes.labels().all(has);
+        let knows = rules.labels().all(has);
         if knows {
             if self.known.len() >= MAX_SHAPES {
                 self.known.clear();
             }
-            self.known.insert(wishes.number());
+            self.known.insert(rules.number());
         }
         knows
     }
 }
 
-/// Tasks as a place counts them.
+/// Converts a task count to `u32`, saturating.
 pub(crate) fn count(tasks: u64) -> u32 {
     u32::try_from(tasks).unwrap_or(u32::MAX)
 }

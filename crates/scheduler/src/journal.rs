@@ -1,23 +1,23 @@
-//! What changed in the index, for those who remember more about hosts than it does.
+//! A log of index changes, for caches that keep additional data about hosts.
 
 use crate::class::HostNo;
 
-/// Changes that are kept at least: those of some decisions. After more of them it is quicker to look at all hosts.
+/// The minimum number of changes kept, enough for several decisions. Beyond that, scanning all hosts is faster.
 const KEPT: usize = 65_536;
 
-/// Changes of hosts, oldest first.
+/// The changed hosts, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     hosts: Vec<HostNo>,
-    /// Changes that are not kept any more.
+    /// The number of changes that were discarded.
     dropped: u64,
-    /// How often hosts went or moved to another class, or a class began.
+    /// Incremented when a host is removed or changes class, or a class is created.
     era: u64,
-    /// How often room may have changed on any host.
+    /// Incremented when the free capacity of any host may have changed.
     room: u64,
 }
 
-/// How much of a journal somebody has seen.
+/// A reader's position in a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bookmark {
     changes: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Bookmark {
 }
 
 impl Journal {
-    /// A host is new, or it or its load, or whose tasks it has, may have changed.
+    /// Records that a host is new, or that its node, load or tasks may have changed.
     pub(crate) fn note(&mut self, no: HostNo) {
         if self.hosts.len() >= 2 * KEPT {
             self.hosts.drain(..KEPT);
@@ -34,23 +34,23 @@ impl Journal {
         self.hosts.push(no);
     }
 
-    /// A host that could not take a task may be able to, or the other way round.
+    /// Records that a host may have become able or unable to accept a task.
     pub(crate) fn note_room(&mut self) {
         self.room += 1;
     }
 
-    /// A host went, or belongs to another class, or a class is new.
-    pub(crate) fn begin_anew(&mut self) {
+    /// Invalidates all bookmarks, because a host was removed or changed class, or a class was created.
+    pub(crate) fn invalidate(&mut self) {
         self.era += 1;
         self.room += 1;
     }
 
-    /// The same as long as each host can take what it could take before.
+    /// A counter that stays the same as long as no host's free capacity changes.
     pub(crate) fn room(&self) -> u64 {
         self.room
     }
 
-    /// All that was noted.
+    /// The position after the last change.
     pub(crate) fn end(&self) -> Bookmark {
         Bookmark {
             changes: self.dropped + self.hosts.len() as u64,
@@ -58,7 +58,7 @@ impl Journal {
         }
     }
 
-    /// Hosts of which something was noted since. Absent when that is not known any more, or hosts went.
+    /// The hosts changed since `seen`. `None` if those changes were discarded or the bookmark was invalidated.
     pub(crate) fn since(&self, seen: Bookmark) -> Option<&[HostNo]> {
         let begin = usize::try_from(seen.changes.checked_sub(self.dropped)?).ok()?;
         self.hosts.get(begin..).filter(|_| seen.era == self.era)
@@ -90,11 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn after_a_host_went_nothing_older_counts() {
+    fn removing_a_host_invalidates_bookmarks() {
         let mut journal = Journal::default();
         let begin = journal.end();
         journal.note(7);
-        journal.begin_anew();
+        journal.invalidate();
         assert_eq!(journal.since(begin), None);
         assert_eq!(journal.since(journal.end()), Some(&[][..]));
     }

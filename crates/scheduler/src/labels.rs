@@ -1,9 +1,9 @@
-//! Labels that services ask about, in constraints and preferences.
+//! The labels that services refer to in constraints and preferences.
 
 use model::Node;
 use model::task::Placement;
 
-/// One label of nodes: the operator's, or the daemon's.
+/// A node label or an engine label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LabelKey {
     of_engine: bool,
@@ -14,7 +14,7 @@ const NODE: &str = "node.labels.";
 const ENGINE: &str = "engine.labels.";
 
 impl LabelKey {
-    /// The label that a constraint with this key looks at.
+    /// The label that a constraint with this key refers to.
     pub(crate) fn of_constraint(key: &str) -> Option<LabelKey> {
         let (of_engine, name) = match key.strip_prefix(NODE) {
             Some(name) => (false, name),
@@ -26,7 +26,7 @@ impl LabelKey {
         })
     }
 
-    /// The label that a preference spreads over; others than labels are ignored, as in Docker.
+    /// The label that a preference spreads over. As in Docker, preferences for anything else are ignored.
     pub(crate) fn of_preference(text: &str) -> Option<LabelKey> {
         let after = |prefix: &str| {
             let begin = text.get(..prefix.len())?;
@@ -44,14 +44,14 @@ impl LabelKey {
         })
     }
 
-    /// Labels that `placement` spreads over, outer to inner.
+    /// The labels that `placement` spreads over, outermost first.
     pub(crate) fn preferred(placement: Option<&Placement>) -> Vec<LabelKey> {
         let preferences = placement.map_or(&[][..], |p| &p.preferences);
         let labels = preferences.iter();
         labels.filter_map(|p| LabelKey::of_preference(p)).collect()
     }
 
-    /// The value on `node`; a label that is missing is empty.
+    /// The value on `node`, or an empty string if the label is missing.
     pub(crate) fn value<'n>(&self, node: &'n Node) -> &'n str {
         let labels = if self.of_engine {
             node.description.as_ref().map(|d| &d.engine_labels)
@@ -64,8 +64,7 @@ impl LabelKey {
     }
 }
 
-/// Adds a part to a text that stands for several of them. The length before each keeps them apart, whatever they are
-/// made of.
+/// Appends a part to a composite key. A length prefix keeps the parts distinct, whatever they contain.
 pub(crate) fn push_part(text: &mut String, part: &str) {
     let mut digits = [0; 20];
     let mut at = digits.len();

@@ -1,13 +1,13 @@
-//! Which node for each pending task, or the reason there is none. Pure.
+//! Assigns each pending task to a node, or explains why none is suitable. Pure.
 //!
-//! Tasks are taken in groups of one service and spec version. The order of nodes is Docker's: along the tree of
-//! spread preferences the branch with the fewest tasks of the service, then nodes where this version did not just
-//! fail again and again, then those with fewer tasks of the service, then those with fewer tasks at all, then by id.
-//! Tasks that run are never moved; [`rebalance`] only says which ones would have to be.
-//! A task with a claimed volume goes to that volume's node or waits; its first placement makes the claim.
+//! Tasks are scheduled in groups of one service and spec version. Nodes are ranked as in Docker: first the branch of
+//! the spread preferences with the fewest tasks of the service, then nodes without repeated recent failures of this
+//! version, then nodes with fewer tasks of the service, then nodes with fewer tasks in total, then by ID.
+//! Running tasks are never moved; [`rebalance`] only reports which ones should be.
+//! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
 //!
-//! [`reconcile`] looks at all nodes once per decision. A [`Scheduler`] keeps them in order from one decision to the
-//! next and decides the same.
+//! [`reconcile`] scans all nodes for each decision. A [`Scheduler`] keeps them indexed between decisions and gives the
+//! same results.
 #![forbid(unsafe_code)]
 
 mod addresses;
@@ -30,7 +30,7 @@ mod tree;
 pub use place::next_chance;
 pub use rebalance::rebalance;
 
-use filter::Wishes;
+use filter::PlacementRules;
 use index::Index;
 use labels::push_part;
 use model::service::EndpointSpec;
@@ -43,10 +43,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Dirty, Store};
 
-/// What the user reads of a task that has just got a node. Docker's text.
+/// The status message of a task that was just assigned to a node. The text is Docker's.
 pub const ASSIGNED_MESSAGE: &str = "scheduler assigned task to node";
 
-/// Failures of a service version on one node within [`FAILURE_WINDOW`] from which on other nodes are preferred, as in Docker.
+/// A node is avoided after this many failures of a service version within [`FAILURE_WINDOW`], as in Docker.
 pub const MAX_FAILURES: usize = 5;
 const _: () = assert!(
     MAX_FAILURES <= store::MAX_FAILURES_PER_NODE,
@@ -56,11 +56,11 @@ const _: () = assert!(
 /// How long a failure counts against a node, as in Docker.
 pub const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 
-/// Bounds of the scheduler.
+/// The scheduler's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Changes in one decision, so that one entry of the log stays well below the largest message between
-    /// managers (4 MiB at about 250 bytes a change). What is left over is decided next.
+    /// The maximum number of changes in one decision. It keeps a log entry well below the largest message between
+    /// managers (4 MiB, at about 250 bytes per change). The rest is left for the next decision.
     pub changes_per_decision: usize,
 }
 
@@ -72,55 +72,55 @@ impl Default for Limits {
     }
 }
 
-/// What a decision is made with, besides the state.
+/// The inputs of a decision, other than the state.
 pub struct Context<'a> {
     /// The leader's clock.
     pub now: Timestamp,
-    /// Bounds.
+    /// The limits that apply.
     pub limits: &'a Limits,
 }
 
-/// What has to change.
+/// The changes that the scheduler proposes.
 #[derive(Debug, Default)]
 pub struct Decision {
-    /// In the order of application; they belong together.
+    /// The changes, to be applied together and in this order.
     pub changes: Vec<Change>,
-    /// Services that were not looked at, or not to the end, because the decision was full: still dirty.
+    /// Services that were skipped, wholly or partly, because the decision was full. They remain dirty.
     pub postponed: Vec<ServiceId>,
 }
 
-/// The scheduler with what it remembers of the nodes. It may be made anew at any time: what it remembers is only
-/// faster to have. One of them sees one store, or what that one became.
+/// A scheduler with cached node data. It can be recreated at any time, because the caches only affect speed. Use each
+/// instance with a single store and its later versions.
 #[derive(Clone, Debug, Default)]
 pub struct Scheduler {
     index: Index,
     memory: Memory,
-    wishes: KnownWishes,
+    rules: RulesCache,
 }
 
-/// Constraints and preferences that were read.
+/// A cache of parsed constraints and preferences.
 #[derive(Clone, Debug, Default)]
-struct KnownWishes {
-    /// By what [`write_key`] writes.
-    all: BTreeMap<String, Arc<Wishes>>,
-    /// How many there ever were.
+struct RulesCache {
+    /// By the key from [`write_key`].
+    all: BTreeMap<String, Arc<PlacementRules>>,
+    /// The number of entries ever created.
     numbers: u64,
-    /// The key of one spec, kept for its memory.
+    /// A reusable buffer for one spec's key.
     key: String,
 }
 
-/// Sets of constraints and preferences that are remembered: those in use, and some that were.
-const MAX_WISHES: usize = 4_096;
+/// The number of cached sets of constraints and preferences: enough for those in use, and some older ones.
+const MAX_CACHED_RULES: usize = 4_096;
 
-/// Places the pending tasks that may have a node now, and tells the others why they have none.
+/// Assigns pending tasks to nodes where possible, and sets an explanation on the others.
 ///
-/// A task that found no node is looked at again when a node changed or a task somewhere gave up its place.
+/// A task without a suitable node is retried when a node changes or another task releases its resources.
 pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
     Scheduler::default().reconcile(ctx, view, dirty)
 }
 
 impl Scheduler {
-    /// As the function [`reconcile`], which it always agrees with.
+    /// Like the function [`reconcile`], and always with the same result.
     pub fn reconcile(&mut self, ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
         let mut decision = Decision::default();
         let mut tasks = Vec::new();
@@ -128,15 +128,15 @@ impl Scheduler {
         if groups.is_empty() {
             return decision;
         }
-        let wishes = groups.iter().map(|(_, _, wishes, _)| wishes);
-        self.index.follow(view, wishes);
+        let rules = groups.iter().map(|(_, _, rules, _)| rules);
+        self.index.follow(view, rules);
         let mut placer = Placer::new(view, &mut self.index, &mut self.memory, ctx.now);
         placer.changes.reserve(tasks.len());
-        for (service, spec_version, wishes, of_group) in groups {
+        for (service, spec_version, rules, of_group) in groups {
             placer.place(&Group {
                 service,
                 spec_version,
-                wishes,
+                rules,
                 tasks: &tasks[of_group],
             });
         }
@@ -144,7 +144,7 @@ impl Scheduler {
         decision
     }
 
-    /// One that keeps rankings which others make anew each time.
+    /// A scheduler that also caches the rankings that are normally rebuilt each time.
     #[cfg(test)]
     fn that_keeps_all_rankings() -> Scheduler {
         let mut scheduler = Scheduler::default();
@@ -152,8 +152,8 @@ impl Scheduler {
         scheduler
     }
 
-    /// The groups to look at, as many as one decision takes, each with the place of its tasks among `all_tasks`. A
-    /// task makes one change at most, besides its claims.
+    /// The groups to schedule, up to the limit of one decision, each with the range of its tasks in `all_tasks`. A task
+    /// causes at most one change, apart from its claims.
     fn groups<'a>(
         &mut self,
         ctx: &Context<'_>,
@@ -161,7 +161,7 @@ impl Scheduler {
         dirty: &Dirty,
         all_tasks: &mut Vec<&'a Arc<Task>>,
         postponed: &mut Vec<ServiceId>,
-    ) -> Vec<(&'a ServiceId, u64, Arc<Wishes>, Range<usize>)> {
+    ) -> Vec<(&'a ServiceId, u64, Arc<PlacementRules>, Range<usize>)> {
         let all = dirty.everything || dirty.cluster || dirty.room || !dirty.nodes.is_empty();
         let limit = ctx.limits.changes_per_decision;
         let mut groups = Vec::new();
@@ -176,32 +176,32 @@ impl Scheduler {
             }
             all_tasks.extend(tasks.take(room));
             if let Some(first) = all_tasks.get(begin) {
-                let wishes = self.wishes.of(&first.spec, first.endpoint.as_ref());
-                groups.push((service, spec_version, wishes, begin..all_tasks.len()));
+                let rules = self.rules.of(&first.spec, first.endpoint.as_ref());
+                groups.push((service, spec_version, rules, begin..all_tasks.len()));
             }
         }
         groups
     }
 }
 
-impl KnownWishes {
-    fn of(&mut self, spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> Arc<Wishes> {
+impl RulesCache {
+    fn of(&mut self, spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> Arc<PlacementRules> {
         self.key.clear();
         write_key(spec, endpoint, &mut self.key);
-        if let Some(wishes) = self.all.get(&self.key) {
-            return wishes.clone();
+        if let Some(rules) = self.all.get(&self.key) {
+            return rules.clone();
         }
-        if self.all.len() >= MAX_WISHES {
+        if self.all.len() >= MAX_CACHED_RULES {
             self.all.clear();
         }
         self.numbers += 1;
-        let wishes = Arc::new(Wishes::new(spec, self.numbers));
-        self.all.insert(self.key.clone(), wishes.clone());
-        wishes
+        let rules = Arc::new(PlacementRules::new(spec, self.numbers));
+        self.all.insert(self.key.clone(), rules.clone());
+        rules
     }
 }
 
-/// Writes what stands for all that decides which classes of nodes suit, and how they are spread over.
+/// Writes a key for everything that determines which node classes are suitable, and how tasks are spread over them.
 fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String) {
     let mut add = |mark: char, parts: &[&str]| {
         key.push(mark);

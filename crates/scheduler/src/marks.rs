@@ -1,21 +1,20 @@
-//! What a group has to do with single hosts: found by number without a search, and forgotten without looking at all.
+//! A group's per-host state, with constant-time lookup by host number and clearing that skips unmarked hosts.
 
 use crate::class::HostNo;
 
-/// What a group has to do with a host.
+/// A group's state on one host.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Own {
     pub(crate) of_service: u32,
     pub(crate) keeps_failing: bool,
-    /// Tasks that the search placed there.
+    /// The number of tasks that the current search placed on the host.
     pub(crate) taken: u32,
 }
 
-/// The hosts that a group has something to do with. It is used again for the next group: a place for each host
-/// is kept.
+/// The hosts on which a group has state. It is reused for the next group, and keeps its slot for each host.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Marks {
-    /// By number of the host: one more than the position in the list, or 0.
+    /// By host number: the position in `list` plus one, or 0 if the host is unmarked.
     at: Vec<u32>,
     list: Vec<(HostNo, Own)>,
 }
@@ -38,17 +37,17 @@ impl Marks {
         &mut self.list[self.at[slot] as usize - 1].1
     }
 
-    /// In no order.
+    /// Iterates in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (HostNo, &Own)> {
         self.list.iter().map(|(no, own)| (*no, own))
     }
 
-    /// How many they are.
+    /// The number of marked hosts.
     pub(crate) fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Forgets all.
+    /// Removes all marks.
     pub(crate) fn clear(&mut self) {
         for (no, _) in &self.list {
             self.at[*no as usize] = 0;
@@ -62,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cleared_is_gone_and_may_come_again() {
+    fn cleared_marks_can_be_set_again() {
         let mut marks = Marks::default();
         marks.entry(7).of_service = 2;
         marks.entry(3).keeps_failing = true;

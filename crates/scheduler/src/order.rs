@@ -1,11 +1,11 @@
-//! Numbers that stand for the order of ids: comparing them needs no text, and one more fits between any two until
-//! a gap is used up.
+//! Numbers that sort like IDs, so that comparisons need no strings. A new number fits between any two until their gap
+//! is used up.
 
-/// Distance of two neighbours to begin with: 40 ids fit in the worst case between two; 16 million ids fit in all.
+/// The initial gap between neighbours. At worst 40 IDs fit in one gap, and 16 million fit in total.
 const STEP: u64 = 1 << 40;
 
-/// A number between those of the neighbours; without one before it there is room down to 0, without one after it
-/// a whole step. Absent when there is none: then all have to be numbered anew.
+/// A number between those of the neighbours. A missing `before` counts as 0, and a missing `after` gives a full step.
+/// Returns `None` if there is no such number, in which case all IDs must be renumbered.
 pub(crate) fn between(before: Option<u64>, after: Option<u64>) -> Option<u64> {
     let low = before.unwrap_or(0);
     let Some(high) = after else {

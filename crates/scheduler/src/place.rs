@@ -1,10 +1,10 @@
-//! Placing one group of tasks after the other.
+//! Places the groups of tasks one at a time.
 
 mod tied;
 
 use crate::class::HostNo;
 use crate::explain::{Reasons, piece, refusal};
-use crate::filter::{Demand, Filter, Seen, Wishes};
+use crate::filter::{Demand, Filter, PlacementRules, Seen};
 use crate::index::Index;
 use crate::ranking::Ranking;
 use crate::search::{Others, Search};
@@ -19,34 +19,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Store;
 
-/// Tasks of one service and spec version: they ask for the same.
+/// Tasks of one service and spec version, which all have the same requirements.
 pub(crate) struct Group<'a> {
     pub(crate) service: &'a ServiceId,
     pub(crate) spec_version: u64,
-    pub(crate) wishes: Arc<Wishes>,
-    /// By slot.
+    pub(crate) rules: Arc<PlacementRules>,
+    /// Sorted by slot.
     pub(crate) tasks: &'a [&'a Arc<Task>],
 }
 
-/// What is remembered from one decision to the next, besides the index.
+/// The caches kept between decisions, other than the index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) standings: Standings,
     reasons: Reasons,
-    /// Used again for each group that has no standing.
+    /// Reused for each group that has no cached ranking.
     scratch: Ranking,
 }
 
-/// One decision in the making.
+/// A decision in progress.
 pub(crate) struct Placer<'a> {
     view: &'a Store,
     index: &'a mut Index,
     memory: &'a mut Memory,
     now: Timestamp,
-    /// The service of the last group, and where this decision has placed its tasks: another version of it may be next.
+    /// The last group's service, and where this decision placed its tasks. Another version of it may come next.
     last: Option<&'a ServiceId>,
     placed: BTreeMap<HostNo, u32>,
-    /// Claims that this decision makes, by volume.
+    /// The claims that this decision creates, by volume.
     claimed: BTreeMap<String, Claim>,
     pub(crate) changes: Vec<Change>,
 }
@@ -70,7 +70,7 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// Places the tasks as long as there is room; the rest is told why.
+    /// Places as many tasks as fit, and sets an explanation on the rest.
     pub(crate) fn place(&mut self, group: &Group<'a>) {
         let Some(first) = group.tasks.first() else {
             return;
@@ -78,7 +78,7 @@ impl<'a> Placer<'a> {
         if self.last.replace(group.service) != Some(group.service) {
             self.placed.clear();
         }
-        let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.wishes.clone());
+        let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.rules.clone());
         let (mut tied, mut free) = (Vec::new(), Vec::new());
         for &task in group.tasks {
             match self.ties(task) {
@@ -90,7 +90,7 @@ impl<'a> Placer<'a> {
         if !free.is_empty() {
             self.place_free(group, &demand, &free);
         }
-        // Last: the claims that these make were not known when the others were found to be free.
+        // Place these last, because the claims that they create were unknown when the others were classified as free.
         if !tied.is_empty() {
             self.place_tied(group, &demand, &tied);
         }
@@ -100,7 +100,7 @@ impl<'a> Placer<'a> {
         let mut left = tasks.iter();
         if let Some(text) = self.memory.reasons.known(self.index, demand) {
             let text = text.to_owned();
-            return left.for_each(|task| self.say(task, &text));
+            return left.for_each(|task| self.set_error(task, &text));
         }
         let shape = self.index.shape(demand);
         let past = Past {
@@ -114,26 +114,26 @@ impl<'a> Placer<'a> {
         let (ranking, others) = rank(memory, self.index, &shape, demand, &past, version);
         let mut search = Search::new(self.view, self.index, demand, &shape, ranking, others);
         let mut given_to = Vec::new();
-        let mut homeless = None;
+        let mut unplaced = None;
         for task in left.by_ref() {
             let Some((host, given)) = search.next() else {
-                homeless = Some(task);
+                unplaced = Some(task);
                 break;
             };
             if !given.is_empty() {
-                given_to.push((host.place.host, given.clone()));
+                given_to.push((host.position.host, given.clone()));
             }
             let change = assign(task, &host.node, given, self.now);
             self.changes.push(change);
         }
         let taken = search.into_taken();
         self.count(demand, &taken, &given_to);
-        if let Some(first) = homeless {
+        if let Some(first) = unplaced {
             self.explain(group, demand, std::iter::once(first).chain(left));
         }
     }
 
-    /// Counts what was taken.
+    /// Adds the placements to the index.
     fn count(
         &mut self,
         demand: &Demand<'_>,
@@ -150,11 +150,11 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// A task that can only go to one node: the number of replicas there is not asked, since its predecessor counts.
+    /// Places a task that is bound to one node. The replica limit is skipped, because its predecessor would count.
     fn place_bound(&mut self, task: &Task, demand: &Demand<'_>) {
         let no = task.node.as_ref().and_then(|id| self.index.find(id));
         let Some((no, host)) = no.and_then(|no| Some((no, self.index.host(no)?))) else {
-            return self.say(task, &piece(Filter::Ready, 1));
+            return self.set_error(task, &piece(Filter::Ready, 1));
         };
         let in_use = self.index.generic_use(self.view, no);
         let seen = Seen {
@@ -165,7 +165,7 @@ impl<'a> Placer<'a> {
             ports_taken: self.index.ports_taken(self.view, no, &demand.ports),
         };
         if let Some(filter) = demand.refused_by(&seen) {
-            return self.say(task, &refusal(filter, demand, &seen));
+            return self.set_error(task, &refusal(filter, demand, &seen));
         }
         let given = demand.claim(&host.node, in_use).unwrap_or_default();
         let change = assign(task, &host.node, given.clone(), self.now);
@@ -173,7 +173,7 @@ impl<'a> Placer<'a> {
         self.count(demand, &[(no, 1)], &[(no, given)]);
     }
 
-    /// In order.
+    /// The hosts on which the group keeps failing, sorted.
     fn failing_hosts(&self, group: &Group<'a>) -> Vec<HostNo> {
         let failing = failing_nodes(self.view, group.service, group.spec_version, self.now);
         let mut hosts: Vec<HostNo> = failing.filter_map(|id| self.index.find(id)).collect();
@@ -195,12 +195,12 @@ impl<'a> Placer<'a> {
         let reasons = &mut self.memory.reasons;
         let text = reasons.explain(view, self.index, demand, of_service);
         for task in tasks {
-            self.say(task, &text);
+            self.set_error(task, &text);
         }
     }
 
-    /// Says why, unless the task says so already.
-    fn say(&mut self, task: &Task, text: &str) {
+    /// Sets the task's error to `text`, unless it already has that error.
+    fn set_error(&mut self, task: &Task, text: &str) {
         if task.status.error == text {
             return;
         }
@@ -215,7 +215,7 @@ impl<'a> Placer<'a> {
     }
 }
 
-/// The hosts of a group in their order, and which ones a search has to look at besides.
+/// The ranking of a group's hosts, and which other hosts the search must consider.
 fn rank<'m>(
     memory: &'m mut Memory,
     index: &Index,
@@ -261,7 +261,7 @@ fn assign(task: &Task, node: &Node, generic: Vec<GenericResource>, now: Timestam
     }
 }
 
-/// Nodes where this version of the service failed so often of late that others are preferred.
+/// The nodes to avoid because this version of the service recently failed there too often.
 pub(crate) fn failing_nodes<'a>(
     view: &'a Store,
     service: &ServiceId,
@@ -273,13 +273,13 @@ pub(crate) fn failing_nodes<'a>(
     failing.map(|(id, _)| id)
 }
 
-/// Failures of one version of a service on one node, oldest first: until when others are preferred to it.
+/// The time until which a node is avoided, given one service version's failures on it, oldest first.
 fn failing_until(times: &[Timestamp]) -> Option<Timestamp> {
     let first_that_counts = times.len().checked_sub(MAX_FAILURES)?;
     Some(times[first_that_counts] + FAILURE_WINDOW)
 }
 
-/// When the next of the nodes that are avoided, because the service kept failing there, gets another chance.
+/// The next time at which a node that is avoided for the service's failures becomes eligible again.
 pub fn next_chance(view: &Store, service: &Service, now: Timestamp) -> Option<Timestamp> {
     let failures = view.failures_of(&service.id, service.spec_version);
     let ends = failures.filter_map(|(_, times)| failing_until(times));

@@ -1,4 +1,4 @@
-//! Ports that a task has on its node alone: two tasks that want the same one cannot be on the same node.
+//! Host-mode ports. Two tasks that need the same port cannot run on the same node.
 
 use model::network::{Protocol, PublishMode};
 use model::service::EndpointSpec;
@@ -8,14 +8,14 @@ use store::Store;
 /// A port of a node.
 pub(crate) type HostPort = (Protocol, u16);
 
-/// Those that a task asks for. One that its node may choose is in nobody's way.
+/// The host-mode ports that a task requests. Ports that the node assigns automatically never conflict.
 pub(crate) fn wanted(endpoint: Option<&EndpointSpec>) -> impl Iterator<Item = HostPort> {
     let ports = endpoint.into_iter().flat_map(|endpoint| &endpoint.ports);
     let own = ports.filter(|port| port.mode == PublishMode::Host && port.published != 0);
     own.map(|port| (port.protocol, port.published))
 }
 
-/// Whether a task on the node has one of them.
+/// Whether a task on the node has one of these ports.
 pub(crate) fn taken(view: &Store, node: &NodeId, ports: &[HostPort]) -> bool {
     let has_one = |task: &Task| {
         let mut own = wanted(task.endpoint.as_ref());

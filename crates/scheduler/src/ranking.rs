@@ -1,6 +1,6 @@
 //! Hosts in the order in which a group prefers them.
 
-use crate::class::{ClassNo, HostNo, Place};
+use crate::class::{ClassNo, ClassPosition, HostNo};
 use crate::filter::Demand;
 use crate::index::{Host, Index};
 use crate::marks::{Marks, Own};
@@ -8,8 +8,8 @@ use crate::tree::{PoolNo, Rank, Shape, Tree};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// Hosts of a group that are ranked one by one, in pools of one class each. Of what is in a pool only that counts
-/// which is still true: a host that changed is put in again.
+/// A group's individually ranked hosts, in one pool per class. A host that changes is added again, and its stale
+/// entries are ignored.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ranking {
     pub(crate) own: Marks,
@@ -17,19 +17,19 @@ pub(crate) struct Ranking {
     pools: Vec<BinaryHeap<Reverse<Rank>>>,
 }
 
-/// What a host is worth to the group now.
+/// A host's current rank for the group.
 pub(crate) fn rank_of(host: &Host, own: Own) -> Rank {
     Rank {
         keeps_failing: own.keeps_failing,
         of_service: own.of_service,
-        place: Place {
-            in_all: host.place.in_all + own.taken,
-            ..host.place
+        position: ClassPosition {
+            in_all: host.position.in_all + own.taken,
+            ..host.position
         },
     }
 }
 
-/// The pool of a host that may take tasks of the group, and what it is worth.
+/// The pool and rank of a host, if it can accept the group's tasks.
 fn pool_for(
     index: &Index,
     shape: &Shape,
@@ -44,14 +44,14 @@ fn pool_for(
 }
 
 impl Ranking {
-    /// Begins with empty pools.
+    /// Resets the ranking to empty pools.
     pub(crate) fn begin(&mut self, shape: &Shape) {
         self.pools.iter_mut().for_each(BinaryHeap::clear);
         self.pools.resize_with(shape.pools.len(), BinaryHeap::new);
         self.tree.begin(shape);
     }
 
-    /// Puts a host into its pool, if it may take tasks at all.
+    /// Adds a host to its pool, if it can accept tasks at all.
     pub(crate) fn add(&mut self, index: &Index, shape: &Shape, demand: &Demand<'_>, no: HostNo) {
         let own = self.own.get(no).copied().unwrap_or_default();
         if let Some((pool, rank)) = pool_for(index, shape, demand, no, own) {
@@ -59,7 +59,7 @@ impl Ranking {
         }
     }
 
-    /// Puts the hosts that the group has to do with into their pools.
+    /// Adds the group's marked hosts to their pools.
     pub(crate) fn add_own(&mut self, index: &Index, shape: &Shape, demand: &Demand<'_>) {
         let Ranking { own, pools, .. } = self;
         for (no, own) in own.iter() {
@@ -69,7 +69,7 @@ impl Ranking {
         }
     }
 
-    /// Puts all hosts into their pools.
+    /// Adds all hosts to their pools.
     pub(crate) fn add_all(&mut self, index: &Index, shape: &Shape, demand: &Demand<'_>) {
         for (pool, (class, _)) in shape.pools.iter().enumerate() {
             let open = index.class(*class).into_iter().flat_map(|c| &c.open);
@@ -78,13 +78,13 @@ impl Ranking {
                 host.is_some_and(|host| demand.suits_itself(&host.node))
             };
             let all_suit = !demand.asks_for_own();
-            let open = open.filter(|place| all_suit || suits(place.host));
-            let ranks = open.map(|place| {
-                let own = self.own.get(place.host).copied().unwrap_or_default();
+            let open = open.filter(|position| all_suit || suits(position.host));
+            let ranks = open.map(|position| {
+                let own = self.own.get(position.host).copied().unwrap_or_default();
                 Reverse(Rank {
                     keeps_failing: own.keeps_failing,
                     of_service: own.of_service,
-                    place: *place,
+                    position: *position,
                 })
             });
             self.pools[pool] = ranks.collect::<Vec<_>>().into();
@@ -107,7 +107,7 @@ impl Ranking {
         }
     }
 
-    /// Counts tasks on hosts of a class: `after` where there were `before`.
+    /// Changes the task count of a class from `before` to `after`.
     pub(crate) fn count(
         &mut self,
         index: &Index,
@@ -123,7 +123,7 @@ impl Ranking {
         }
     }
 
-    /// What the best host of a pool is worth at best.
+    /// An optimistic bound on the rank of a pool's best host.
     pub(crate) fn bound(&self, pool: PoolNo) -> Option<Rank> {
         self.pools[pool].peek().map(|rank| rank.0)
     }
@@ -132,12 +132,12 @@ impl Ranking {
         self.pools[pool].push(Reverse(rank));
     }
 
-    /// Leaves the best host of a pool behind.
+    /// Removes the best host from a pool.
     pub(crate) fn pass(&mut self, pool: PoolNo) {
         self.pools[pool].pop();
     }
 
-    /// Makes the tree know what the best host of each pool is worth at best; `better` is one that is not ranked.
+    /// Initializes the tree with each pool's bound. `better` gives the rank of a better, unranked host, if any.
     pub(crate) fn settle(&mut self, shape: &Shape, better: impl Fn(PoolNo) -> Option<Rank>) {
         let Ranking { pools, tree, .. } = self;
         let bounds = pools.iter().enumerate().map(|(no, pool)| {
@@ -147,7 +147,7 @@ impl Ranking {
         tree.settle(shape, bounds);
     }
 
-    /// How many hosts are in the pools, counted as often as they were put there.
+    /// The number of entries in the pools, including stale ones.
     pub(crate) fn len(&self) -> usize {
         self.pools.iter().map(BinaryHeap::len).sum()
     }

@@ -1,4 +1,4 @@
-//! Which running tasks would have to move so that each service is spread as if it were placed now.
+//! Finds the running tasks to move so that each service is spread as if it were scheduled now.
 
 use crate::filter::{Demand, Seen, takes_tasks};
 use crate::labels::LabelKey;
@@ -10,31 +10,31 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use store::{Store, Usage};
 
-/// Difference of two neighbouring branches or nodes from which on a move makes them more equal.
+/// The smallest difference in task count between sibling branches or nodes that a move can reduce.
 const UNEVEN: u64 = 2;
 
 /// A host as a service sees it.
 struct Host<'a> {
     node: &'a Node,
-    /// Values of the labels that the service spreads over, outer to inner.
+    /// The values of the labels that the service spreads over, outermost first.
     path: Vec<&'a str>,
     of_service: u64,
     in_all: u64,
-    /// Tasks that may move away, the first one first. Empty where tasks have to stay.
+    /// The tasks that may move away, in the order to move them. Empty if the tasks must stay.
     movable: VecDeque<&'a Arc<Task>>,
-    /// It can take a task of the service.
+    /// Whether the host can accept a task of the service.
     takes: bool,
 }
 
-/// Tasks that decided moves bring to nodes, over all services.
+/// The resources and tasks that the moves chosen so far add to each node, across all services.
 type Coming<'a> = BTreeMap<&'a NodeId, (Resources, u64)>;
 
-/// Moves that even out the tasks of each of `services` over the nodes that can have them, at most `limit` in all:
-/// task, from where, to where. Afterwards neighbouring branches of the preferences, and nodes of a branch, differ
-/// by one task at most as far as filters and room allow, and no move could be left out. Only running tasks of
-/// replicated services move, and none that has a claim or is marked to be replaced already. A node has to have room for what
-/// comes before anything has left. Nodes where the service fails again and again get nothing: the scheduler would put
-/// the task elsewhere, and the next look would find the same move again.
+/// Returns at most `limit` moves, as (task, source, destination), that spread each of `services` evenly over its
+/// eligible nodes. Afterwards, sibling preference branches and the nodes of a branch differ by at most one task, as far
+/// as filters and capacity allow, and no move is redundant. Only running tasks of replicated services move, except
+/// those that have a claim or are already marked for replacement. A node must have room for incoming tasks before any
+/// task leaves it. Nodes where the service keeps failing get no tasks: the scheduler would place the task elsewhere,
+/// and the next call would propose the same move again.
 pub fn rebalance(
     view: &Store,
     services: &[ServiceId],
@@ -62,7 +62,7 @@ fn rebalance_one<'a>(
     moves: &mut Vec<(TaskId, NodeId, NodeId)>,
 ) {
     let labels = LabelKey::preferred(service.spec.task.placement.as_ref());
-    // A service that is held would be placed by a template that its tasks do not have yet.
+    // A held service would be placed by a template that its tasks do not have yet.
     let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && service.hold.is_none();
     if !movable || is_even(view, service, &labels) {
         return;
@@ -94,7 +94,7 @@ fn rebalance_one<'a>(
     }
 }
 
-/// Whether no node has two tasks of it, so that there is nothing to even out over nodes.
+/// Whether the service has no preferences and no node has two of its tasks, so that there is nothing to even out.
 fn is_even(view: &Store, service: &Service, labels: &[LabelKey]) -> bool {
     labels.is_empty() && view.active_nodes(&service.id).all(|(_, n)| n < UNEVEN)
 }
@@ -133,7 +133,7 @@ fn hosts<'a>(
         let Some(host) = host.filter(|_| task.is_wanted() && task.may_run()) else {
             continue;
         };
-        // What is on its way somewhere else is left alone, and what has to stay where it is as well.
+        // Skip tasks that are already moving, and those that must stay.
         let node = hosts[*host].node;
         if task.status.state == TaskState::Running
             && task.replace.is_none()
@@ -158,7 +158,7 @@ fn hosts<'a>(
     hosts
 }
 
-/// Counts tasks that are to be replaced where the scheduler would put them.
+/// Counts the tasks marked for replacement on the hosts where the scheduler would place them.
 fn settle_leaving(hosts: &mut [Host<'_>], leaving: &[usize]) {
     for from in leaving {
         hosts[*from].of_service = hosts[*from].of_service.saturating_sub(1);
@@ -168,7 +168,7 @@ fn settle_leaving(hosts: &mut [Host<'_>], leaving: &[usize]) {
     }
 }
 
-/// Of hosts without a task of the service only the best ones of each branch matter: as many as there are tasks.
+/// Of the hosts without a task of the service, keeps only the best `tasks` in each branch.
 fn keep_best_empty(hosts: &mut Vec<Host<'_>>, tasks: usize) {
     let empty = |h: &Host<'_>| h.of_service == 0;
     let mut order: Vec<usize> = (0..hosts.len()).filter(|i| empty(&hosts[*i])).collect();
@@ -197,11 +197,11 @@ fn takes(view: &Store, demand: &Demand<'_>, host: &Host<'_>, coming: &Coming<'_>
         of_service: host.of_service,
         ports_taken: ports::taken(view, id, &demand.ports),
     };
-    // Which generic resources a task gets is only known when it is placed: one that comes is enough.
+    // A task's generic resources are only known once it is placed, so allow only one incoming task.
     demand.refused_by(&seen).is_none() && (demand.generic.is_empty() || tasks == 0)
 }
 
-/// The move that is needed most, among hosts that share the values of the first `level` labels.
+/// The most useful move among hosts that share the values of the first `level` labels.
 fn find(hosts: &[Host<'_>], among: &[usize], level: usize, depth: usize) -> Option<(usize, usize)> {
     if level == depth {
         let from = fullest(hosts, among, level)?;
@@ -239,7 +239,7 @@ fn tasks_of(hosts: &[Host<'_>], among: &[usize]) -> u64 {
     among.iter().map(|i| hosts[*i].of_service).sum()
 }
 
-/// The host to move a task away from: down the fullest branches.
+/// The host to move a task away from, found by descending the fullest branches.
 fn fullest(hosts: &[Host<'_>], among: &[usize], level: usize) -> Option<usize> {
     let movable = |i: &&usize| !hosts[**i].movable.is_empty();
     if hosts.first()?.path.len() > level {
@@ -258,7 +258,7 @@ fn fullest(hosts: &[Host<'_>], among: &[usize], level: usize) -> Option<usize> {
     among.iter().filter(movable).max_by_key(rank).copied()
 }
 
-/// The host that the scheduler would take: down the emptiest branches.
+/// The host that the scheduler would choose, found by descending the emptiest branches.
 fn emptiest(hosts: &[Host<'_>], among: &[usize], level: usize) -> Option<usize> {
     if hosts.first()?.path.len() > level {
         let branches = branches(hosts, among, level);

@@ -1,11 +1,11 @@
-//! The best node for each next task of a group, without looking at all nodes.
+//! Finds the best node for each task of a group without scanning all nodes.
 //!
-//! Nodes come in classes that are ordered by load. On most nodes the service has no task, and there the order of
-//! the class is the order of preference: these are walked from the least loaded on, and each at most once per
-//! group. The others, where it has tasks or keeps failing, are few, and ranked one by one. For a service that is
-//! on many nodes all of them are ranked, and stay so for the next decision (see `standing`).
+//! Nodes are grouped into classes and ordered by load. On most nodes the service has no task, so the class order is
+//! also the order of preference: these nodes are visited from the least loaded up, each at most once per group. The few
+//! others, where the service has tasks or keeps failing, are ranked individually. For a service that is on many nodes,
+//! all nodes are ranked, and the ranking is kept for the next decision (see `standing`).
 
-use crate::class::{HostNo, Place};
+use crate::class::{ClassPosition, HostNo};
 use crate::filter::Demand;
 use crate::index::{Host, Index};
 use crate::ranking::{Ranking, rank_of};
@@ -15,38 +15,38 @@ use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::ops::Bound;
 use store::{GenericUse, Store};
 
-/// A search for the tasks of one group. The index stays as it is until the search has ended.
+/// A search for the tasks of one group. The index does not change during the search.
 pub(crate) struct Search<'a> {
     view: &'a Store,
     index: &'a Index,
     demand: &'a Demand<'a>,
     shape: &'a Shape,
     ranking: &'a mut Ranking,
-    /// By number of the pool; none when all hosts are ranked one by one.
+    /// By pool number. Empty if all hosts are ranked individually.
     walks: Vec<Walk<'a>>,
-    /// Generic resources in use, of hosts where this search gave some.
+    /// The generic resources in use on the hosts where this search assigned some.
     generic: BTreeMap<HostNo, GenericUse>,
-    /// The last placement: its pool goes on to the next host only when that is asked for.
+    /// The last placement. Its pool advances only when the next host is requested.
     last: Option<(PoolNo, Rank)>,
     /// Hosts that got tasks.
     took: Vec<HostNo>,
 }
 
-/// The hosts of a class, least loaded first; those that are ranked one by one are among them, and passed over.
+/// An iterator over the hosts of a class, least loaded first. It includes individually ranked hosts, which are skipped.
 struct Walk<'a> {
-    /// The next one.
-    next: Option<Place>,
-    /// Those after it. Most walks end with the first, and need none.
-    rest: Option<Box<btree_set::Range<'a, Place>>>,
+    /// The next host.
+    next: Option<ClassPosition>,
+    /// The remaining hosts. Created lazily, because most walks end at the first host.
+    rest: Option<Box<btree_set::Range<'a, ClassPosition>>>,
 }
 
 impl<'a> Walk<'a> {
-    fn advance(&mut self, open: impl FnOnce() -> Option<&'a BTreeSet<Place>>) {
-        let Some(place) = self.next.take() else {
+    fn advance(&mut self, open: impl FnOnce() -> Option<&'a BTreeSet<ClassPosition>>) {
+        let Some(position) = self.next.take() else {
             return;
         };
         if self.rest.is_none() {
-            let after = (Bound::Excluded(place), Bound::Unbounded);
+            let after = (Bound::Excluded(position), Bound::Unbounded);
             self.rest = open().map(|open| Box::new(open.range(after)));
         }
         let rest = self.rest.as_mut();
@@ -54,16 +54,16 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// Hosts that a search looks at besides those that are ranked already.
+/// The hosts that a search considers in addition to those already ranked.
 pub(crate) enum Others {
-    /// All of the classes that suit.
+    /// All hosts of the suitable classes.
     All,
-    /// None.
+    /// No other hosts.
     None,
 }
 
 impl<'a> Search<'a> {
-    /// `ranking` has its hosts and counts; its tree is settled here.
+    /// `ranking` must already have its hosts and counts. Its tree is initialized here.
     pub(crate) fn new(
         view: &'a Store,
         index: &'a Index,
@@ -83,7 +83,7 @@ impl<'a> Search<'a> {
                 firsts.map(|next| Walk { next, rest: None }).collect()
             }
         };
-        // Most pools are never asked for a host: what the first one is worth at best is enough to begin with.
+        // Most pools are never used, so an optimistic bound from the first host is enough to start with.
         let walked = |pool: PoolNo| walks.get(pool)?.next.map(plain);
         ranking.settle(shape, walked);
         Search {
@@ -99,18 +99,18 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The next host of a pool that is not ranked. They come before the ranked ones.
-    fn walked(&self, pool: PoolNo) -> Option<Place> {
+    /// The next unranked host of a pool. Unranked hosts come before ranked ones.
+    fn walked(&self, pool: PoolNo) -> Option<ClassPosition> {
         self.walks.get(pool)?.next
     }
 
-    /// What the first host of a pool is worth, whether it can take a task or not.
+    /// The rank of a pool's first host, whether or not it can accept a task.
     fn bound(&self, pool: PoolNo) -> Option<Rank> {
         let walked = self.walked(pool).map(plain);
         walked.or_else(|| self.ranking.bound(pool))
     }
 
-    /// Leaves the first host of a pool behind.
+    /// Skips the first host of a pool.
     fn pass(&mut self, pool: PoolNo) {
         if self.walked(pool).is_some() {
             let (index, class) = (self.index, self.shape.pools[pool].0);
@@ -120,12 +120,12 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The best host of a pool that can take a task now. What cannot is passed over for good: within a search
-    /// hosts only get fuller, and when they change later they are ranked again.
+    /// The best host of a pool that can accept a task now. The others are skipped permanently: hosts only get fuller
+    /// during a search, and are ranked again if they change later.
     fn best_of(&mut self, pool: PoolNo) -> Option<Rank> {
         loop {
             let rank = self.bound(pool)?;
-            let host = self.index.host(rank.place.host);
+            let host = self.index.host(rank.position.host);
             if host.is_some_and(|host| self.takes(pool, rank, host)) {
                 return Some(rank);
             }
@@ -134,10 +134,10 @@ impl<'a> Search<'a> {
     }
 
     fn takes(&self, pool: PoolNo, rank: Rank, host: &Host) -> bool {
-        let no = rank.place.host;
+        let no = rank.position.host;
         let own = self.ranking.own.get(no).copied();
         if self.walked(pool).is_some() {
-            // A host that the group has to do with is among the ranked ones as well.
+            // A marked host is also among the ranked ones.
             return own.is_none()
                 && self.has_room(no, host, 0)
                 && self.demand.suits_itself(&host.node);
@@ -145,7 +145,7 @@ impl<'a> Search<'a> {
         let own = own.unwrap_or_default();
         host.is_open
             && rank == rank_of(host, own)
-            && self.demand.leaves_place(u64::from(own.of_service))
+            && self.demand.allows_another(u64::from(own.of_service))
             && self.has_room(no, host, own.taken)
     }
 
@@ -157,7 +157,7 @@ impl<'a> Search<'a> {
             memory_bytes: host.usage.reserved.memory_bytes + taken.memory_bytes,
         };
         let ports = &self.demand.ports;
-        // What a task has alone, a second one of the group cannot have beside it.
+        // A second task of the group cannot use the same host-mode ports.
         (ports.is_empty() || tasks == 0 && !self.index.ports_taken(self.view, no, ports))
             && store::leaves_room(host.has, reserved, self.demand.asked)
             && (self.demand.generic.is_empty() || self.claim(no, host).is_some())
@@ -180,7 +180,7 @@ impl<'a> Search<'a> {
             }
             self.ranking.tree.set_best(self.shape, pool, best, 0);
         };
-        let no = rank.place.host;
+        let no = rank.position.host;
         let host = self.index.host(no)?;
         let given = self.give(no, host);
         let own = self.ranking.own.entry(no);
@@ -193,7 +193,7 @@ impl<'a> Search<'a> {
         Some((host, given))
     }
 
-    /// Ranks the host of the last placement anew.
+    /// Ranks the host of the last placement again.
     fn leave_last(&mut self) {
         let Some((pool, rank)) = self.last.take() else {
             return;
@@ -201,9 +201,9 @@ impl<'a> Search<'a> {
         self.pass(pool);
         let again = Rank {
             of_service: rank.of_service + 1,
-            place: Place {
-                in_all: rank.place.in_all + 1,
-                ..rank.place
+            position: ClassPosition {
+                in_all: rank.position.in_all + 1,
+                ..rank.position
             },
             ..rank
         };
@@ -225,7 +225,7 @@ impl<'a> Search<'a> {
         given
     }
 
-    /// How many tasks it has placed on each host.
+    /// The number of tasks placed on each host.
     pub(crate) fn into_taken(mut self) -> Vec<(HostNo, u32)> {
         self.leave_last();
         let own = &mut self.ranking.own;
@@ -236,12 +236,12 @@ impl<'a> Search<'a> {
     }
 }
 
-/// What a host is worth that the group has nothing to do with.
-fn plain(place: Place) -> Rank {
+/// The rank of an unmarked host.
+fn plain(position: ClassPosition) -> Rank {
     Rank {
         keeps_failing: false,
         of_service: 0,
-        place,
+        position,
     }
 }
 

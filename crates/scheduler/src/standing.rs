@@ -1,5 +1,5 @@
-//! Services that are on many nodes: their ranking is kept from one decision to the next, and follows the index
-//! host by host. A decision for one of their tasks costs what has changed, not what they have.
+//! Cached rankings for services on many nodes. A ranking is kept between decisions and updated host by host, so the
+//! cost of a decision depends on what changed, not on the size of the service.
 
 use crate::class::HostNo;
 use crate::filter::Demand;
@@ -13,28 +13,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Store;
 
-/// Hosts of a service from which on its ranking is kept. For fewer it is made in microseconds.
+/// The minimum number of hosts for caching a service's ranking. A smaller one is built in microseconds.
 const MIN_HOSTS: usize = 64;
-/// The part of all hosts that it has to be on, as a divisor: keeping a ranking takes memory for each host there is.
+/// The service must also be on 1/`SHARE` of all hosts, because a cached ranking uses memory for every host.
 const SHARE: usize = 8;
-/// Hosts in kept rankings together, at about 50 bytes each. One ranking is kept in any case.
+/// The maximum total of hosts in cached rankings, at about 50 bytes each. One ranking is always allowed.
 const MAX_RANKED: usize = 1 << 19;
-/// Changed hosts per host of the service, as a divisor, from which on a ranking is made anew: looking up one host
-/// takes as long as reading some in order.
+/// A ranking is rebuilt if more than about 1/`WORTH_FOLLOWING` of the service's hosts changed, because looking up one
+/// host costs as much as reading several in order.
 const WORTH_FOLLOWING: usize = 8;
 
-/// What a group brings along, besides its demand.
+/// A group's existing placements and failures.
 pub(crate) struct Past<'a> {
     pub(crate) view: &'a Store,
     pub(crate) service: &'a ServiceId,
-    /// Hosts where this decision has placed tasks of the service already, and how many.
+    /// The number of the service's tasks that this decision has already placed on each host.
     pub(crate) placed: &'a BTreeMap<HostNo, u32>,
-    /// Hosts where it keeps failing, in order.
+    /// The hosts on which the service keeps failing, sorted.
     pub(crate) failing: Vec<HostNo>,
 }
 
 impl Past<'_> {
-    /// Marks all hosts that the group has to do with.
+    /// Marks all hosts on which the group has tasks or keeps failing.
     pub(crate) fn mark(&self, index: &Index, own: &mut Marks) {
         own.clear();
         for (id, of_service) in self.view.active_nodes(self.service) {
@@ -63,17 +63,17 @@ impl Past<'_> {
 pub(crate) struct Standing {
     pub(crate) ranking: Ranking,
     shape: Arc<Shape>,
-    /// What of the index it shows.
+    /// The journal position that the ranking reflects.
     seen: Bookmark,
     failing: Vec<HostNo>,
-    /// Hosts in the ranking when it was made.
+    /// The number of hosts in the ranking when it was built.
     made_with: usize,
     /// The last use, on the clock of [`Standings`].
     used: u64,
 }
 
 impl Standing {
-    /// Ranks all hosts; `own` are those that the group has to do with.
+    /// Ranks all hosts. `own` has the group's marked hosts.
     fn renew(
         &mut self,
         index: &Index,
@@ -92,7 +92,7 @@ impl Standing {
         self.failing = failing;
     }
 
-    /// Looks at the hosts that changed. False when it has to be made anew.
+    /// Updates the hosts that changed. Returns false if the ranking must be rebuilt.
     fn follow(
         &mut self,
         index: &Index,
@@ -104,7 +104,7 @@ impl Standing {
             return false;
         };
         let too_many = MIN_HOSTS + self.ranking.own.len() / WORTH_FOLLOWING;
-        // What is not true any more stays in the ranking until it comes first.
+        // Stale entries stay in the ranking until they reach the top.
         let too_long = 2 * self.made_with + too_many;
         if !Arc::ptr_eq(&self.shape, shape)
             || changed.len() > too_many
@@ -138,7 +138,7 @@ impl Standing {
     }
 }
 
-/// Rankings that are kept, by service and spec version.
+/// The cached rankings, by service and spec version.
 #[derive(Clone, Debug)]
 pub(crate) struct Standings {
     all: BTreeMap<(ServiceId, u64), Standing>,
@@ -157,7 +157,7 @@ impl Default for Standings {
 }
 
 impl Standings {
-    /// Keeps the ranking of each service that is on a few nodes.
+    /// Caches rankings even for services on only a few nodes.
     #[cfg(test)]
     pub(crate) fn of_all() -> Standings {
         Standings {
@@ -166,7 +166,7 @@ impl Standings {
         }
     }
 
-    /// Makes the ranking of a group show what is true now. False when it is not kept, or not worth it any more.
+    /// Updates a group's cached ranking. Returns false if there is none, or if it is no longer worth keeping.
     pub(crate) fn follow(
         &mut self,
         index: &Index,
@@ -197,7 +197,7 @@ impl Standings {
         is_kept
     }
 
-    /// Begins to keep the ranking of a group if it has to do with many hosts, those of `own`, and then takes them.
+    /// Starts caching a group's ranking if `own` has enough hosts, and takes `own` in that case.
     pub(crate) fn begin(
         &mut self,
         index: &Index,
@@ -226,14 +226,14 @@ impl Standings {
         true
     }
 
-    /// The ranking of a group, which has to be there.
+    /// A group's cached ranking, which must exist.
     pub(crate) fn ranking(&mut self, (past, spec_version): (&Past<'_>, u64)) -> &mut Ranking {
         let key = (past.service.clone(), spec_version);
         let standing = self.all.get_mut(&key);
         &mut standing.expect("a ranking that is kept").ranking
     }
 
-    /// Forgets those that were not used for the longest time, so that with one more there are at most `limit`.
+    /// Evicts the least recently used rankings, so that one more fits within `limit`.
     fn make_room(&mut self, limit: usize) {
         while self.all.len() >= limit.max(1) {
             let oldest = self.all.iter().min_by_key(|(_, standing)| standing.used);
@@ -251,7 +251,7 @@ fn is_worth_it(min_hosts: usize, index: &Index, own: &Marks) -> bool {
 
 #[cfg(test)]
 impl Standings {
-    /// How many are kept.
+    /// The number of cached rankings.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
@@ -263,7 +263,7 @@ mod tests {
     use crate::journal::Journal;
 
     #[test]
-    fn those_that_were_not_used_for_the_longest_time_make_room() {
+    fn least_recently_used_rankings_are_evicted() {
         let mut standings = Standings::default();
         for (used, service) in [(3, "a"), (1, "b"), (4, "c"), (2, "d")] {
             let standing = Standing {

@@ -1,19 +1,19 @@
-//! The decision tree of spread preferences: one level per label, a branch per value. A task goes to the branch with
-//! the fewest tasks of its service, level by level; equal ones are told apart by the best host that they have.
+//! The decision tree of spread preferences: one level per label, and one branch per value. At each level, a task goes
+//! to the branch with the fewest tasks of its service. Ties are broken by the best host in each branch.
 
-use crate::class::{ClassNo, Place};
+use crate::class::{ClassNo, ClassPosition};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// How good a host is for the next task; the least is taken.
+/// A host's rank for the next task. The lowest wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub(crate) keeps_failing: bool,
     pub(crate) of_service: u32,
-    pub(crate) place: Place,
+    pub(crate) position: ClassPosition,
 }
 
-/// Number of a pool: hosts of one class, of which only the best is known here.
+/// The number of a pool. A pool has the hosts of one class, and the tree knows only the best of them.
 pub(crate) type PoolNo = usize;
 
 const ROOT: usize = 0;
@@ -24,18 +24,18 @@ const ROOT: usize = 0;
 pub(crate) struct Shape {
     parents: Vec<Option<usize>>,
     children: Vec<Vec<usize>>,
-    /// Pools of each leaf.
+    /// The pools of each leaf.
     pools_of: Vec<Vec<PoolNo>>,
     by_value: BTreeMap<(usize, String), usize>,
-    /// Positions of the preferred labels among those that tell classes apart, outer to inner.
+    /// The positions of the preferred labels in the index's keys, outermost first.
     pub(crate) labels: Vec<usize>,
     /// The class and the leaf of each pool.
     pub(crate) pools: Vec<(ClassNo, usize)>,
 }
 
 impl Shape {
-    /// The shape for these classes, each with its values of the preferred labels, outer to inner; `labels` are the
-    /// positions of these.
+    /// Builds the shape for these classes, each with its values of the preferred labels, outermost first. `labels` has
+    /// the positions of those labels.
     pub(crate) fn new<'a, V: Iterator<Item = &'a str>>(
         labels: Vec<usize>,
         classes: impl Iterator<Item = (ClassNo, V)>,
@@ -75,19 +75,19 @@ impl Shape {
     }
 }
 
-/// The tree of one group. Its functions all take the same shape.
+/// The tree of one group. All of its methods must be given the same shape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tree {
-    /// Active tasks of the service per branch, on whatever node of the branch.
+    /// The service's active tasks in each branch, across all nodes of the branch.
     counts: Vec<u64>,
-    /// Per branch the child to go to next, or in a leaf the pool.
+    /// For each branch, the child to descend into; for a leaf, the pool.
     best: Vec<Option<usize>>,
-    /// Per pool the best host that it may have: none is better.
+    /// For each pool, an optimistic bound on the rank of its best host.
     bounds: Vec<Option<Rank>>,
 }
 
 impl Tree {
-    /// Begins with nothing counted and no hosts.
+    /// Resets the tree to zero counts and no hosts.
     pub(crate) fn begin(&mut self, shape: &Shape) {
         self.counts.clear();
         self.counts.resize(shape.parents.len(), 0);
@@ -96,7 +96,7 @@ impl Tree {
         self.bounds.clear();
     }
 
-    /// Counts tasks in the branches of these values, as far as there are any: `after` where there were `before`.
+    /// Changes the task count from `before` to `after` in those branches for `values` that exist.
     pub(crate) fn count<'v>(
         &mut self,
         shape: &Shape,
@@ -114,7 +114,7 @@ impl Tree {
         }
     }
 
-    /// Settles all ways, once counts are there; `bounds` are the best hosts of the pools.
+    /// Computes the best child of every branch, once the counts are set. `bounds` has each pool's best rank.
     pub(crate) fn settle(&mut self, shape: &Shape, bounds: impl Iterator<Item = Option<Rank>>) {
         self.bounds.clear();
         self.bounds.extend(bounds);
@@ -123,7 +123,7 @@ impl Tree {
         }
     }
 
-    /// The pool that may have the best host of all, and how good that is.
+    /// The pool that may have the best host overall, and that host's rank.
     pub(crate) fn best(&self, shape: &Shape) -> Option<(PoolNo, Rank)> {
         let mut at = ROOT;
         while !shape.children[at].is_empty() {
@@ -133,7 +133,7 @@ impl Tree {
         Some((pool, self.bounds[pool]?))
     }
 
-    /// The best host of a pool is another one now, or none. `placed` tasks more are in its branches.
+    /// Updates a pool's best host, and adds `placed` tasks to the branches above it.
     pub(crate) fn set_best(
         &mut self,
         shape: &Shape,
@@ -144,7 +144,7 @@ impl Tree {
         self.bounds[pool] = best;
         let mut at = Some(shape.pools[pool].1);
         while let Some(branch) = at {
-            // The root counts nothing: there is only one.
+            // The root needs no count, because it has no siblings.
             self.counts[branch] += if branch == ROOT { 0 } else { placed };
             self.choose(shape, branch);
             at = shape.parents[branch];
@@ -163,7 +163,7 @@ impl Tree {
         };
     }
 
-    /// Both have hosts, and are at the same depth.
+    /// Compares two branches at the same depth. Both must have hosts.
     fn compare(&self, shape: &Shape, a: usize, b: usize) -> Ordering {
         self.counts[a].cmp(&self.counts[b]).then_with(|| {
             let (Some(one), Some(other)) = (self.best[a], self.best[b]) else {

@@ -1,5 +1,5 @@
-//! Tasks whose place depends on more than their template: on a volume claim, or on a predecessor that still runs.
-//! They are placed one by one, by a look at each node that they may go to.
+//! Tasks whose placement depends on more than their template: on a volume claim, or on a predecessor that still runs.
+//! They are placed one by one, by checking each candidate node.
 
 use super::{Group, Placer, assign};
 use crate::class::HostNo;
@@ -13,22 +13,22 @@ use model::{Availability, Change, Claim, ClaimState, DesiredState, Node, NodeId,
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What ties a task.
+/// The volumes and the predecessor that constrain a task.
 pub(super) struct Ties<'a> {
     task: &'a Task,
     predecessor: Option<&'a Task>,
-    /// Those that it claims or follows.
+    /// The volumes that it claims, or that are already claimed.
     volumes: Vec<LocalVolume>,
 }
 
-/// Tasks of a service as they will be once predecessors have made room: by node, and by branch of the spread preferences.
+/// A service's task counts once predecessors have stopped, by node and by branch of the spread preferences.
 #[derive(Default)]
 struct Spread {
     nodes: BTreeMap<NodeId, u64>,
     branches: BTreeMap<Vec<String>, u64>,
 }
 
-/// The branches that a node is in, outer to inner.
+/// The branches that a node is in, outermost first.
 fn branches(demand: &Demand<'_>, node: &Node) -> Vec<Vec<String>> {
     let labels = demand.preferred().iter();
     let path: Vec<String> = labels.map(|label| label.value(node).into()).collect();
@@ -53,11 +53,11 @@ impl Spread {
     }
 }
 
-/// Where a task goes, with the generic resources that it gets there; or why it waits.
+/// The chosen node with the generic resources that the task gets there, or the reason why the task waits.
 type Choice = Result<(HostNo, Arc<Node>, Vec<GenericResource>), String>;
 
 impl<'a> Placer<'a> {
-    /// None for a task that goes wherever the others of its group go.
+    /// Returns `None` for a task that can be placed like the rest of its group.
     pub(super) fn ties(&self, task: &'a Task) -> Option<Ties<'a>> {
         let mut volumes = Vec::new();
         if self.view.claims_are_on() {
@@ -76,7 +76,7 @@ impl<'a> Placer<'a> {
         })
     }
 
-    /// As of this decision.
+    /// The claim on a volume, including those created in this decision.
     fn claim(&self, volume: &str) -> Option<&Claim> {
         let known = self.view.claim(volume).map(AsRef::as_ref);
         known.or_else(|| self.claimed.get(volume))
@@ -95,7 +95,7 @@ impl<'a> Placer<'a> {
             let (no, node, given) = match choice {
                 Ok(choice) => choice,
                 Err(why) => {
-                    self.say(ties.task, &why);
+                    self.set_error(ties.task, &why);
                     continue;
                 }
             };
@@ -131,8 +131,8 @@ impl<'a> Placer<'a> {
         spread
     }
 
-    /// The best node in the order of [`crate`]. Of those that spread the service equally well the predecessor's comes first:
-    /// it has most of the image, and whatever the task has kept there.
+    /// The best node by the ranking described in [`crate`]. Among nodes with equal spread, the predecessor's wins,
+    /// because it has most of the image and any data that the task left there.
     fn choose(
         &self,
         ties: &Ties<'_>,
@@ -170,7 +170,7 @@ impl<'a> Placer<'a> {
             .ok_or_else(|| tally.explain())
     }
 
-    /// The node that has the task's claimed volumes, of which there is at least one.
+    /// Chooses the node that has the task's claimed volumes. `claims` must not be empty.
     fn follow(
         &self,
         ties: &Ties<'_>,
@@ -215,8 +215,8 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// A task of a removed service or slot that may still write to one of the volumes. Within a slot, the orchestrator keeps
-    /// writers apart.
+    /// A task of a removed service or slot that may still write to one of the volumes. Within a slot, the orchestrator
+    /// prevents concurrent writers.
     fn leftover(&self, node: &Node, claims: &[&Claim]) -> Option<&'a Arc<Task>> {
         let is_ours = |v: &LocalVolume| v.writable && claims.iter().any(|c| c.volume == v.name);
         self.view.tasks_on_node(&node.id).find(|task| {
@@ -232,7 +232,7 @@ impl<'a> Placer<'a> {
         Some((no, self.index.host(no)?))
     }
 
-    /// The generic resources that the task gets on a host, or what `refused` makes of the filter that keeps it away.
+    /// The generic resources that the task gets on a host, or the result of `refused` for the filter that rejects it.
     fn try_host<E>(
         &self,
         ties: &Ties<'_>,

@@ -1,4 +1,4 @@
-//! Nodes and services as small texts.
+//! A fixture that describes nodes and services as short texts.
 
 use crate::{Context, Decision, Limits, Scheduler, reconcile};
 use model::network::{Port, Protocol, PublishMode};
@@ -94,7 +94,7 @@ pub(super) fn node(line: &str) -> Node {
     node
 }
 
-/// `port=80`: each task has it on its node alone.
+/// `port=80` gives each task that host-mode port.
 fn endpoint(text: &str) -> Option<EndpointSpec> {
     let ports = text.split_whitespace().filter_map(|word| {
         let published = word.strip_prefix("port=")?.parse().expect("port");
@@ -130,7 +130,7 @@ fn task_spec(text: &str) -> TaskSpec {
                 asked_generic.push(generic(kind, number));
             }
             ("platform", text) => placement.platforms.push(platform(text)),
-            // Of the service, not of its template.
+            // The port belongs to the service, not to its task template.
             ("port", _) => {}
             _ => panic!("{word}?"),
         }
@@ -219,7 +219,7 @@ impl Lab {
         self.apply(tasks.collect());
     }
 
-    /// More tasks of a service.
+    /// Adds tasks to a service.
     pub(super) fn tasks(&mut self, name: &str, slots: std::ops::RangeInclusive<u64>) {
         let service = self.store.service(&name.into()).expect("service").clone();
         let mut changes = Vec::new();
@@ -279,7 +279,7 @@ impl Lab {
         reconcile(&mut ctx, &self.store, dirty)
     }
 
-    /// What a scheduler decides that has seen what was before.
+    /// The decision of a scheduler that keeps its caches.
     pub(super) fn decide_with(&self, scheduler: &mut Scheduler) -> Vec<Change> {
         let limits = Limits::default();
         let mut ctx = Context {
@@ -290,7 +290,7 @@ impl Lab {
         decision.changes
     }
 
-    /// Schedules all that waits, and applies it: no decision may be refused.
+    /// Schedules all pending tasks and applies the result, which the store must accept.
     #[track_caller]
     pub(super) fn schedule(&mut self) -> usize {
         let decision = self.decide(&Dirty::everything(), Limits::default());
@@ -299,7 +299,7 @@ impl Lab {
         count
     }
 
-    /// Where each task of a service is, or why nowhere: one line per task.
+    /// One line per task of a service, with its node or the reason why it has none.
     pub(super) fn show(&self, service: &str) -> String {
         let lines = self.store.tasks_of_service(&service.into()).map(|task| {
             let place = task
@@ -315,7 +315,7 @@ impl Lab {
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    /// Schedules all that waits; then the tasks of `service` are where `expected` says.
+    /// Schedules all pending tasks, and checks the placement of `service` against `expected`.
     #[track_caller]
     pub(super) fn check(&mut self, service: &str, expected: &str) {
         self.schedule();

@@ -1,4 +1,4 @@
-//! Services on many nodes, whose ranking is kept, and explanations that are.
+//! Cached rankings for services on many nodes, and cached explanations.
 
 use super::lab::{Lab, node};
 use crate::{Context, Limits, Scheduler};
@@ -13,12 +13,12 @@ fn cluster() -> Lab {
     Lab::new(&(0..NODES).map(line).collect::<Vec<_>>().join("\n"))
 }
 
-/// Both decide the same; it is applied.
+/// Checks that the cached and the fresh scheduler agree, and applies the decision.
 #[track_caller]
 fn step(lab: &mut Lab, scheduler: &mut Scheduler) -> usize {
     let changes = lab.decide_with(scheduler);
     assert_eq!(changes, lab.decide_with(&mut Scheduler::default()));
-    // Made twice without being applied, it is the same again.
+    // Repeating the decision without applying it gives the same result.
     assert_eq!(changes, lab.decide_with(scheduler));
     let count = changes.len();
     lab.apply(changes);
@@ -82,12 +82,12 @@ fn a_service_on_many_nodes_is_followed() {
 }
 
 #[test]
-fn so_is_one_with_preferences() {
+fn a_service_with_preferences_is_followed() {
     spread_and_follow("mem=5 prefer=node.labels.zone prefer=node.labels.disk");
 }
 
 #[test]
-fn so_is_one_that_fills_the_nodes() {
+fn a_service_that_fills_the_nodes_is_followed() {
     spread_and_follow("mem=45 max=2");
 }
 
@@ -100,7 +100,7 @@ fn a_service_on_few_nodes_is_not_kept() {
         step(&mut lab, &mut scheduler);
         lab.tasks("web", first..=first + 1);
     }
-    // 62 nodes have it now.
+    // The service is now on 62 nodes.
     step(&mut lab, &mut scheduler);
     assert_eq!(scheduler.memory.standings.len(), 0);
 }
@@ -124,7 +124,7 @@ fn what_was_explained_holds_until_a_node_changes() {
     };
     assert_eq!(step(&mut lab, &mut scheduler), 3);
     assert!(lab.show("web").contains(reason));
-    // Said already.
+    // The tasks already have this explanation.
     assert_eq!(decide(&lab, &mut scheduler), []);
     lab.tasks("web", 3..=3);
     assert_eq!(

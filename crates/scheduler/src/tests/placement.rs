@@ -50,7 +50,7 @@ fn only_ready_and_active_nodes_take_tasks() {
 }
 
 #[test]
-fn reasons_are_told_in_dockers_words_most_frequent_first() {
+fn reasons_use_dockers_wording_most_frequent_first() {
     let mut lab = Lab::new(
         "a drain
          b mem=10
@@ -137,7 +137,7 @@ fn platforms_match_under_either_name_and_empty_is_any() {
     );
 }
 
-/// Node `a` is empty, and `web` has failed there as often as it takes.
+/// Node `a` is empty, and `web` has failed there often enough to avoid it.
 fn failing_on_a() -> Lab {
     let mut lab = Lab::new("a\nb x=y");
     lab.service("other", "constraint=node.id==b", 1..=3);
@@ -210,7 +210,7 @@ fn blocked_tasks_are_looked_at_when_something_changed_for_them() {
 }
 
 #[test]
-fn a_full_decision_says_what_it_left_out() {
+fn a_full_decision_reports_postponed_services() {
     let mut lab = Lab::new("a");
     lab.service("db", "", 1..=2);
     lab.service("job", "", 1..=2);

@@ -1,5 +1,4 @@
-//! The plain definition of what the scheduler decides: it looks at all nodes for each task. The real one has to
-//! decide the same.
+//! A naive reference scheduler that checks all nodes for each task. The real one must make the same decisions.
 
 use crate::explain::{Tally, piece, refusal};
 use crate::filter::{Demand, Filter, Seen};
@@ -17,12 +16,12 @@ struct Plain<'a> {
     now: Timestamp,
     usage: BTreeMap<NodeId, (Usage, GenericUse)>,
     active: BTreeMap<(ServiceId, NodeId), u64>,
-    /// Ports of nodes that this decision gave away.
+    /// The host ports that this decision assigned.
     ports: BTreeSet<(NodeId, HostPort)>,
     changes: Vec<Change>,
 }
 
-/// All changes for all that waits.
+/// The changes for all pending tasks.
 pub(super) fn decide(view: &Store, now: Timestamp) -> Vec<Change> {
     let usage = view.nodes().map(|node| {
         let generic = view.generic_use(&node.id).cloned().unwrap_or_default();
@@ -50,7 +49,7 @@ pub(super) fn decide(view: &Store, now: Timestamp) -> Vec<Change> {
         }
         for task in left {
             let text = plain.explain(task);
-            plain.say(task, text);
+            plain.set_error(task, text);
         }
     }
     plain.changes
@@ -87,7 +86,7 @@ impl Plain<'_> {
             .cloned()
     }
 
-    /// Tasks in the node's branch of each level, then what tells nodes of a branch apart.
+    /// The task count of the node's branch at each level, followed by the tie-breakers within a branch.
     fn rank(
         &self,
         service: &ServiceId,
@@ -135,14 +134,14 @@ impl Plain<'_> {
             .and_then(|id| self.view.node(id))
             .cloned();
         let Some(node) = node else {
-            return self.say(task, piece(Filter::Ready, 1));
+            return self.set_error(task, piece(Filter::Ready, 1));
         };
         match self.refused_by(task, &node) {
             None | Some(Filter::MaxReplicas) => self.assign(task, &node),
             Some(filter) => {
                 let demand = Demand::new(&task.spec, task.endpoint.as_ref());
                 let why = refusal(filter, &demand, &self.seen(task, &node));
-                self.say(task, why);
+                self.set_error(task, why);
             }
         }
     }
@@ -168,7 +167,7 @@ impl Plain<'_> {
         });
     }
 
-    fn say(&mut self, task: &Task, error: String) {
+    fn set_error(&mut self, task: &Task, error: String) {
         if task.status.error != error {
             self.changes.push(Change::SetTaskStatus {
                 id: task.id.clone(),

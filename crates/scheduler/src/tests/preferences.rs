@@ -35,7 +35,7 @@ fn a_branch_without_room_is_left_out() {
 }
 
 #[test]
-fn what_is_no_label_is_no_preference() {
+fn preferences_other_than_labels_are_ignored() {
     let mut lab = Lab::new("a zone=east\nb zone=east\nc zone=west");
     let spec = "prefer=node.hostname prefer=node.labels. prefer=Node.Labels.zone";
     lab.service("web", spec, 1..=3);
@@ -108,7 +108,7 @@ fn nodes_are_found_by_what_names_them() {
     lab.check("five", &format!("1: no suitable node ({reason}): {needs}"));
 }
 
-/// Runs what is assigned.
+/// Marks all assigned tasks as running.
 fn run_all(lab: &mut Lab) {
     let assigned = lab
         .store
@@ -120,7 +120,7 @@ fn run_all(lab: &mut Lab) {
     lab.apply(changes);
 }
 
-/// Nodes as they are while the tasks start, the service, and nodes as they are then; the moves, as `task: from to`.
+/// Starts the service on the nodes `before`, changes them to `after`, and checks the moves, given as `task: from to`.
 #[track_caller]
 fn check_moves(before: &str, spec: &str, tasks: u64, after: &[&str], expected: &str) {
     let mut lab = Lab::new(before);
@@ -163,7 +163,7 @@ fn as_few_tasks_move_as_even_a_service_out() {
 }
 
 #[test]
-fn what_is_on_its_way_already_is_not_moved_again() {
+fn a_task_that_is_already_moving_is_not_moved_again() {
     let mut lab = Lab::new("a\nb drain");
     lab.service("web", "", 1..=4);
     lab.schedule();
@@ -180,7 +180,7 @@ fn what_is_on_its_way_already_is_not_moved_again() {
         reason: Some(ReplaceReason::Rebalance),
     }]);
     assert_eq!(moves(&lab, 9), "");
-    // The replacement of a marked task goes where the move said, under either order.
+    // The replacement of a marked task is placed on the move's destination, with either update order.
     lab.tasks("web", 5..=5);
     lab.schedule();
     assert!(lab.show("web").ends_with("5: b"), "{}", lab.show("web"));

@@ -1,4 +1,4 @@
-//! Whatever waits on whatever nodes: what is decided is never refused, it is spread, and nothing is left waiting without need.
+//! Property tests: the store accepts every decision, tasks are spread, and no task waits unnecessarily.
 
 use super::lab::Lab;
 use proptest::prelude::*;
@@ -40,10 +40,10 @@ proptest! {
         for (i, (spec, tasks)) in services.iter().enumerate() {
             lab.service(&format!("s{i}"), spec, 1..=*tasks);
         }
-        // Applying it fails when a guard of the store refuses anything: not ready, not active, above its reservations.
+        // Applying fails if the store rejects a placement on a node that is not ready, not active or overcommitted.
         lab.schedule();
         let waiting = lab.store.pending_tasks().count();
-        // Groups that came first may have been told of room that later ones took.
+        // The explanations of earlier groups may mention capacity that later groups have since used.
         lab.schedule();
         prop_assert_eq!(lab.store.pending_tasks().count(), waiting, "a second look places nothing");
         prop_assert_eq!(lab.schedule(), 0, "a third one changes nothing");

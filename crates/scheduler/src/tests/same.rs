@@ -1,5 +1,5 @@
-//! The scheduler that remembers, the one that is new, and the plain definition decide the same, whatever happened
-//! before; and what they decide keeps its promises.
+//! The cached scheduler, a fresh one and the reference implementation agree after any history, and their decisions
+//! keep the invariants.
 
 use super::lab::{Lab, node};
 use super::plain;
@@ -91,7 +91,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The nth task that `which` holds for.
+/// The nth task that satisfies `which`.
 fn task(lab: &Lab, nth: &Nth, which: impl Fn(&model::Task) -> bool) -> Option<String> {
     let ids: Vec<_> = lab.store.tasks().filter(|t| which(t)).collect();
     (!ids.is_empty()).then(|| ids[nth.index(ids.len())].id.to_string())
@@ -151,7 +151,7 @@ fn remove_node(lab: &mut Lab, id: &NodeId) {
     lab.apply(changes);
 }
 
-/// No node gives more than it has, and nothing twice.
+/// Checks that no node is overcommitted and that no resource is assigned twice.
 fn check_promises(lab: &Lab) {
     for node in lab.store.nodes() {
         let mut given: BTreeMap<(String, String), u64> = BTreeMap::new();
@@ -186,7 +186,7 @@ fn check_promises(lab: &Lab) {
     }
 }
 
-/// Moves change the place of tasks only, and come to an end.
+/// Checks that moves only relocate tasks, and that rebalancing terminates.
 fn check_moves(lab: &mut Lab) {
     let services: Vec<ServiceId> = lab.store.services().map(|s| s.id.clone()).collect();
     let assigned = lab
@@ -216,7 +216,7 @@ fn check_moves(lab: &mut Lab) {
     for round in 0..ROUNDS {
         let moves = rebalance(&lab.store, &services, 1000, lab.now);
         if round > 0 {
-            // Only room that a move has left can make another one possible.
+            // Only capacity freed by a move can make another move possible.
             for (id, _, _) in &moves {
                 let asks = &lab.store.task(id).expect("task").spec;
                 let asks_nothing = asks.reservations() == Resources::default()
@@ -235,7 +235,7 @@ fn check_moves(lab: &mut Lab) {
 /// More rounds of moves than any cluster of the test needs.
 const ROUNDS: usize = 20;
 
-/// Each task ends where it is, and another one of its service runs where it goes.
+/// Stops each task, and starts a replacement on the move's destination.
 fn move_all(lab: &mut Lab, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
     let stops = moves.iter().flat_map(|(id, _, _)| {
         let over = lab.state(id.as_str(), TaskState::Complete);
@@ -292,7 +292,7 @@ proptest! {
             prop_assert_eq!(&lab.decide_with(&mut ranking), &expected, "the one that keeps all rankings");
             prop_assert_eq!(&lab.decide_with(&mut Scheduler::default()), &expected, "a new one");
             if *applied {
-                // It fails when a guard of the store refuses anything.
+                // This fails if the store rejects any change.
                 lab.apply(expected);
                 check_promises(&lab);
             }
