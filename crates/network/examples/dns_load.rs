@@ -1,4 +1,4 @@
-//! Questions per second and their time, by UDP on loopback: for names of the zone, and for those that a server is asked.
+//! Measures DNS throughput and latency over UDP on loopback, for names in the zone and for forwarded names.
 //!
 //! `cargo run --release -p network --example dns_load`
 

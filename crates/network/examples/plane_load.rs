@@ -1,5 +1,5 @@
-//! What a host's networks cost it: a connection among few and among many services, one backend that comes and goes among
-//! them, and a hundred containers that join at once.
+//! Measures the data plane: connection time with few and with many services, the time to add and remove one backend,
+//! and the time to attach a hundred containers concurrently.
 //!
 //! `cargo run --release -p network --example plane_load`, as root
 
@@ -24,7 +24,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 type Facts = BTreeMap<FactKey, Fact>;
 
 const SERVICES: [u32; 3] = [1, 1_000, 10_000];
-/// On a host at once.
+/// The number of containers on the host at the same time.
 const CONTAINERS: u32 = 100;
 const ROUNDS: usize = 5;
 const CONNECTIONS: usize = 500;
@@ -32,7 +32,7 @@ const NETWORK: &str = "net1";
 const HOSTS: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 99, 0, 1), Ipv4Addr::new(10, 99, 0, 2)];
 
 fn main() -> Result<(), Failure> {
-    go_apart()?;
+    isolate_process()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -55,8 +55,8 @@ fn main() -> Result<(), Failure> {
     })
 }
 
-/// Sees no network of this machine, and has its own `/tmp`. Both end with this process.
-fn go_apart() -> Result<(), Failure> {
+/// Isolates this process from the machine's network and gives it a private `/tmp`. Both vanish when it exits.
+fn isolate_process() -> Result<(), Failure> {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
     let (none, tmpfs) = (None::<&str>, Some("tmpfs"));
     mount(none, "/", none, MsFlags::MS_PRIVATE | MsFlags::MS_REC, none)?;
@@ -75,7 +75,7 @@ fn go_apart() -> Result<(), Failure> {
     Ok(())
 }
 
-/// With so many services on one network, each with a backend; that of the first one is here.
+/// Measures with `count` services on one network, each with one backend. The first service's backend is local.
 async fn among(plane: &DataPlane, count: u32) -> Result<(), Failure> {
     let mut facts = network();
     for number in 0..count {
@@ -111,7 +111,7 @@ async fn among(plane: &DataPlane, count: u32) -> Result<(), Failure> {
     Ok(plane.clear().await?)
 }
 
-/// Containers join one network, one after the other or all at once.
+/// Attaches containers to one network, sequentially or concurrently.
 async fn join(plane: &DataPlane, at_once: bool) -> Result<(), Failure> {
     let mut facts = network();
     add(&mut facts, service(0));
@@ -148,7 +148,7 @@ async fn join(plane: &DataPlane, at_once: bool) -> Result<(), Failure> {
     Ok(plane.clear().await?)
 }
 
-/// One backend comes and goes, again and again.
+/// Repeatedly adds and removes one backend.
 async fn come_and_go(plane: &DataPlane, one: Fact, among: &str) -> Result<(), Failure> {
     let (mut added, mut removed) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -165,7 +165,7 @@ async fn come_and_go(plane: &DataPlane, one: Fact, among: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// A manager's message.
+/// An incremental update from the leader.
 fn news(put: Vec<Fact>, removed: Vec<FactKey>) -> model::network::Facts {
     model::network::Facts {
         put,
@@ -189,7 +189,7 @@ fn subnet() -> IpNet {
     Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 10).into()
 }
 
-/// Virtual addresses are on one page, those of backends on another.
+/// `page` is the second octet: virtual IPs use one value and backends another.
 fn address(page: u8, number: u32) -> IpAddr {
     let [.., high, low] = (number + 2).to_be_bytes();
     Ipv4Addr::new(10, page, high, low).into()
@@ -258,7 +258,7 @@ fn joining(number: u32) -> Joining {
     }
 }
 
-/// Does something in a container's network.
+/// Runs `work` in a container's network namespace.
 fn inside<T: Send>(
     container: &Path,
     work: impl FnOnce() -> Result<T, Failure> + Send,

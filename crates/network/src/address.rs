@@ -1,4 +1,4 @@
-//! Which address a node listens on, and under which others reach it.
+//! Resolves the addresses that a node listens on and advertises.
 
 use crate::interfaces::Interface;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -6,15 +6,15 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 /// Docker's port for traffic between nodes.
 pub const DEFAULT_SWARM_PORT: u16 = 2377;
 
-/// No address could be chosen. The texts are Docker's.
+/// No address could be chosen. The messages are Docker's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// The listen address makes no sense.
+    /// The listen address is invalid.
     #[error(
         "listen address must be an IP address or network interface (with optional port number)"
     )]
     BadListen,
-    /// The advertised address makes no sense.
+    /// The advertise address is invalid.
     #[error(
         "advertise address must be a non-zero IP address or network interface (with optional port number)"
     )]
@@ -28,13 +28,13 @@ pub enum AddressError {
          interfaces ({first} on {first_interface} and {second} on {second_interface})"
     )]
     Interfaces {
-        /// One.
+        /// The first address.
         first: IpAddr,
-        /// Where it is.
+        /// The interface of the first address.
         first_interface: String,
-        /// Another.
+        /// The second address.
         second: IpAddr,
-        /// Where it is.
+        /// The interface of the second address.
         second_interface: String,
     },
     /// Two addresses on one interface.
@@ -45,9 +45,9 @@ pub enum AddressError {
     Interface {
         /// The interface.
         interface: String,
-        /// One.
+        /// The first address.
         first: IpAddr,
-        /// Another.
+        /// The second address.
         second: IpAddr,
     },
     /// A named interface has two addresses of one family.
@@ -57,9 +57,9 @@ pub enum AddressError {
         interface: String,
         /// IPv4 or IPv6.
         family: &'static str,
-        /// One.
+        /// The first address.
         first: IpAddr,
-        /// Another.
+        /// The second address.
         second: IpAddr,
     },
     /// A named interface has no address.
@@ -67,10 +67,10 @@ pub enum AddressError {
     NamedNone(String),
 }
 
-/// Where to listen: `address`, `interface`, either with `:port`; nothing is all addresses.
+/// Resolves the listen address: `address` or `interface`, with an optional `:port`. Empty means all addresses.
 ///
 /// # Errors
-/// When it is neither, or the interface does not decide.
+/// Fails if `text` is neither, or if the interface does not have a unique address.
 pub fn resolve_listen(text: &str, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
     if text.is_empty() {
         return Ok(SocketAddr::from(([0, 0, 0, 0], DEFAULT_SWARM_PORT)));
@@ -83,11 +83,11 @@ pub fn resolve_listen(text: &str, interfaces: &[Interface]) -> Result<SocketAddr
     Ok(SocketAddr::new(address, port.unwrap_or(DEFAULT_SWARM_PORT)))
 }
 
-/// Under which address others reach this node: the one asked for, else the one listened on, else the only one that
-/// there is. The port is the one listened on unless it is given.
+/// Resolves the advertise address: the requested one, else the listen address, else the host's only address. The port
+/// defaults to the listen port.
 ///
 /// # Errors
-/// When what was asked for makes no sense, or there is a choice.
+/// Fails if the requested address is invalid, or if the choice is ambiguous.
 pub fn resolve_advertise(
     text: &str,
     listen: SocketAddr,
@@ -112,12 +112,12 @@ pub fn resolve_advertise(
     Ok(SocketAddr::new(address, port.unwrap_or(listen.port())))
 }
 
-/// A manager elsewhere, `host` or `host:port`, as `host:port`. The host may be a name.
+/// Normalizes a remote manager's `host` or `host:port` to `host:port`. The host may be a name.
 pub fn resolve_remote(text: &str) -> String {
     match split(text) {
         Some((host, None)) if host.contains(':') => format!("[{host}]:{DEFAULT_SWARM_PORT}"),
         Some((host, None)) => format!("{host}:{DEFAULT_SWARM_PORT}"),
-        // With a port; or nonsense, which connecting to it tells.
+        // The text has a port, or it is invalid and connecting will report that.
         _ => text.to_owned(),
     }
 }
@@ -159,9 +159,9 @@ pub fn system_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> 
     }
 }
 
-/// Whether this host has the address. One that it lacks may still lead here, through a router that translates it.
+/// Whether this host has the address. An address that it does not have may still reach it through NAT.
 pub fn is_local(address: IpAddr) -> bool {
-    // The kernel binds a socket to own addresses only.
+    // The kernel binds sockets only to local addresses.
     UdpSocket::bind((address, 0)).is_ok()
 }
 
@@ -209,7 +209,7 @@ fn named(name: &str, interfaces: &[Interface]) -> Result<Option<IpAddr>, Address
 mod tests {
     use super::*;
 
-    /// `eth0=10.0.0.1,fd00::1 !eth1=10.0.0.2`: an exclamation mark is an interface that is off.
+    /// Parses `eth0=10.0.0.1,fd00::1 !eth1=10.0.0.2`. An exclamation mark means that the interface is down.
     fn host(text: &str) -> Vec<Interface> {
         let interface = |word: &str| {
             let (name, addresses) = word.split_once('=').unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_is_the_users() {
+    fn an_ambiguous_address_is_an_error() {
         check_advertise(
             "a=10.0.0.1 b=10.0.0.2",
             "",
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_is_advertised() {
+    fn the_requested_address_is_advertised() {
         let two = "a=10.0.0.1 b=10.0.0.2 c=10.0.0.3,10.0.0.4 d=";
         check_advertise(two, "", "192.0.2.1", "192.0.2.1:2377");
         check_advertise(two, "", "192.0.2.1:7", "192.0.2.1:7");

@@ -4,8 +4,8 @@ use crate::Shards;
 use std::fmt;
 use std::hash::Hash;
 
-/// A set that counts: an item stays until it was removed as often as it was added. Versions share what they have in common, as
-/// those of [`Shards`] do.
+/// A multiset: an item stays until it has been removed as often as it was added. Clones share unchanged data, as with
+/// [`Shards`].
 #[derive(Clone)]
 pub struct Bag<T>(Shards<T, u32>);
 
@@ -24,17 +24,17 @@ impl<T: Ord + Hash + Clone> Bag<T> {
         }
     }
 
-    /// It has no items.
+    /// Whether the bag has no items.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Each item once, in no order.
+    /// Iterates over the distinct items in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|(item, _)| item)
     }
 
-    /// The items that only this version has, and those that only the old one has.
+    /// The items added and the items removed since `old`.
     pub(crate) fn since<'a>(&'a self, old: &'a Bag<T>) -> (Vec<&'a T>, Vec<&'a T>) {
         let (mut added, mut removed) = (Vec::new(), Vec::new());
         for change in self.0.since(&old.0) {

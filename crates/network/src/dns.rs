@@ -1,20 +1,20 @@
 //! The resolver that containers have at 127.0.0.11.
 //!
-//! It answers for the names on a container's networks, from a [`Zone`] that follows the plan, and asks the servers of the
-//! host for everything else. What it answers is decided in `answer`, without any I/O; `message` is the wire format,
-//! written by hand because the crates for it bring a dozen others along.
+//! It resolves the names on a container's networks from a [`Zone`] that tracks the desired state, and forwards all
+//! other queries to the host's name servers. `answer` computes replies without any I/O. `message` implements the wire
+//! format by hand, because the existing crates pull in a dozen dependencies.
 
 mod answer;
-mod keeping;
 mod message;
 mod resolver;
+mod socket_store;
 mod sockets;
 #[cfg(test)]
 mod tests;
 mod upstreams;
 
-pub(crate) use keeping::Keeping;
 pub use resolver::Resolver;
+pub(crate) use socket_store::SocketStore;
 pub use sockets::{SocketError, Sockets};
 pub use upstreams::Upstreams;
 
@@ -22,28 +22,28 @@ use crate::{Bag, Shards};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What the containers of one set of networks may ask: the first network that has a name answers for it.
+/// The names visible to containers on one set of networks. The first network that has a name resolves it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zone(pub Vec<Arc<Names>>);
 
 /// The names on one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
-    /// The network's own name in lower case: `web` there is also `web.front`.
+    /// The network's name in lower case. On the network `front`, `web` also resolves as `web.front`.
     pub network: String,
-    /// Each name in lower case and without a dot at its end. One without addresses is known all the same: nobody else is asked
-    /// for it.
+    /// The addresses of each name, in lower case and without a trailing dot. A name without addresses still exists, so
+    /// queries for it are not forwarded.
     pub addresses: Shards<String, Bag<IpAddr>>,
     /// The name of each address.
     pub reverse: Shards<IpAddr, String>,
-    /// Where a service listens, by the name that RFC 2782 gives it: `_http._tcp.web`.
+    /// The SRV targets of each service port, by RFC 2782 name: `_http._tcp.web`.
     pub listeners: Shards<String, Bag<Listener>>,
 }
 
-/// A task that listens.
+/// The target of an SRV record: a task and its port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Listener {
-    /// Its own name, which has addresses.
+    /// The task's own name, which resolves to its addresses.
     pub host: String,
     /// Its port.
     pub port: u16,
@@ -56,7 +56,7 @@ impl Zone {
         networks.find_map(|names| names.find(&names.addresses, name))
     }
 
-    /// Who listens under the name of a service's port, if it is known.
+    /// The SRV targets for the name of a service port, if the name is known.
     pub fn listeners(&self, name: &str) -> Option<&Bag<Listener>> {
         let mut networks = self.0.iter();
         networks.find_map(|names| names.find(&names.listeners, name))

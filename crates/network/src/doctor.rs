@@ -1,8 +1,8 @@
-//! Looks for what is wrong between hosts: tries their tunnels for real, and their TCP ports. Nothing changes on a host.
+//! Diagnoses connectivity between hosts by probing their tunnels and TCP ports. It changes nothing on a host.
 //!
-//! Tunnels are tried on a network that exists only for this, in a namespace of its own: whether a host has networks, which
-//! addresses it has there and what its packet filter says of containers plays no part. Its packets go the way of all others:
-//! by the same UDP port, from the same device, past the same firewalls. When the process ends, however, nothing is left.
+//! Tunnels are probed on a temporary network in its own namespace, so the host's networks, its addresses on them and
+//! its nftables rules for containers do not affect the result. Probes take the same path as real traffic: the same UDP
+//! port, device and firewalls. Nothing is left behind, however the process exits.
 
 mod lab;
 mod talk;
@@ -21,23 +21,23 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, interval, timeout};
 
-/// How long hosts speak with one another, from the question on, which comes to all at about the same moment.
+/// How long hosts exchange probes, counted from the request, which reaches all of them at about the same time.
 const TALK: Duration = Duration::from_secs(3);
-/// It takes some milliseconds to make this host's end of the tunnels. If it takes longer than this, the host is too busy: others
-/// may have ended before they are heard, and would seem to be cut off.
+/// Setting up this host's end of the tunnels takes a few milliseconds. If it takes longer than this, the host is too
+/// busy: other hosts may finish before their probes are received, and would appear unreachable.
 const LATE: Duration = Duration::from_millis(1500);
-/// Between two packets of a kind to the same host: one that is lost on a busy line is none that is always lost.
+/// The interval between probes of one kind to one host. Repeating them separates occasional loss from total loss.
 const PERIOD: Duration = Duration::from_millis(250);
-/// A connection takes a round trip. The kernel sends a lost question again after a second.
+/// The connect timeout. Connecting takes one round trip, and the kernel retransmits a lost SYN after a second.
 const CONNECT: Duration = Duration::from_millis(1200);
-/// The balancing leads each one to another task, one of which may just be ending.
+/// The load balancer sends each attempt to a different task, and one task may be shutting down.
 const ATTEMPTS: u32 = 2;
 
-/// Speaks with all other hosts that do the same now, through tunnels from this host's address `own`. It has heard of no host
-/// when it was too busy to speak soon after `start`, when the question came.
+/// Exchanges probes with all other hosts that are doing the same, through tunnels from this host's address `own`.
+/// The result lists no hosts if this host was too busy to begin soon after `start`, the time of the request.
 ///
 /// # Errors
-/// When this host can have no tunnels; the error says what is in the way.
+/// Fails if this host cannot set up tunnels.
 pub(crate) async fn try_tunnels(
     host: &Namespace,
     own: IpAddr,
@@ -60,7 +60,7 @@ pub(crate) async fn try_tunnels(
     })
 }
 
-/// Sends questions to the port of encrypted tunnels of these hosts, and returns who of them asked here.
+/// Sends probes to the encrypted tunnel port of `hosts`, and returns which of them probed this host.
 pub(crate) async fn ask_encrypted(
     host: &Namespace,
     own: IpAddr,
@@ -81,7 +81,7 @@ pub(crate) async fn ask_encrypted(
             tokio::select! {
                 _ = ticks.tick() => {
                     for host in hosts {
-                        // What cannot be sent does not arrive, and is missed there.
+                        // The other host reports a probe that cannot be sent as missing.
                         let _ = socket.send_to(QUESTION, (*host, port));
                     }
                 }
@@ -91,14 +91,14 @@ pub(crate) async fn ask_encrypted(
                         let of_host = hosts.filter(|(_, host)| **host == from);
                         of_host.for_each(|(asked, _)| *asked = true);
                     }
-                    // They ask again and again.
+                    // The other hosts keep sending probes.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return,
                 }
             }
         }
     };
-    // Nobody knows when the others have heard enough.
+    // Run for the full time: this host cannot know when the others have received enough.
     let _ = timeout(TALK, talk).await;
     Some(asked)
 }
@@ -112,7 +112,7 @@ async fn uplink(links: &Links, own: IpAddr) -> Result<Link, PlaneError> {
     found.ok_or(PlaneError::NoTunnelAddress)
 }
 
-/// Connects to all of these at once, and closes the connections again.
+/// Connects to all addresses concurrently, and closes the connections again.
 pub async fn connect(to: &[SocketAddr]) -> Vec<Reached> {
     join_all(to.iter().map(|addr| reach(*addr))).await
 }
@@ -121,12 +121,12 @@ async fn reach(addr: SocketAddr) -> Reached {
     let mut reached = Reached::Silent;
     let begin = tokio::time::Instant::now();
     for attempt in 0..ATTEMPTS {
-        // Also after a refusal: a host that has just been told of a port opens it a moment later.
+        // Wait after a refusal too: a host that has just learned of a port opens it a moment later.
         tokio::time::sleep_until(begin + CONNECT * attempt).await;
         reached = match timeout(CONNECT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => return Reached::Answered,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Reached::Refused,
-            // A router or a firewall said that there is no way, or nobody said anything.
+            // A router or firewall reported the address as unreachable, or the attempt timed out.
             Ok(Err(_)) | Err(_) => Reached::Silent,
         };
     }

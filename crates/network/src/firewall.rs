@@ -1,4 +1,4 @@
-//! Whether the host's own firewall lets containers out.
+//! Checks whether the host's own firewall blocks outbound traffic from containers.
 
 use crate::kernel::{Links, Namespace};
 use crate::nft::{Flow, forward_chains};
@@ -7,15 +7,15 @@ use model::doctor::Problem;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Any public addresses do: routes and rules are asked about them, and nothing is sent. Firewalls often have rules against those
-/// that are reserved for examples.
+/// Arbitrary public addresses, used only to evaluate routes and rules; nothing is sent. Firewalls often block the
+/// ranges reserved for documentation.
 const PUBLIC_V4: Ipv4Addr = Ipv4Addr::new(1, 2, 3, 4);
 const PUBLIC_V6: Ipv6Addr = Ipv6Addr::new(0x2a00, 1, 2, 3, 0, 0, 0, 4);
 
-/// One for each chain of others that drops what comes from these bridges.
+/// Returns one problem for each third-party chain that drops traffic from these bridges.
 pub(crate) async fn problems(host: &Namespace, bridges: Vec<String>) -> Vec<Problem> {
     examine(host, bridges).await.unwrap_or_else(|error| {
-        // Without nftables there are no chains, and what that means for containers is said where they start.
+        // Without nftables there are no chains. The consequences are reported when a container starts.
         tracing::debug!(%error, "the host's firewall cannot be read");
         Vec::new()
     })
@@ -26,7 +26,7 @@ async fn examine(host: &Namespace, bridges: Vec<String>) -> Result<Vec<Problem>,
     if chains.is_empty() {
         return Ok(Vec::new());
     }
-    // A connection of its own: one lists one thing at a time, and other work goes on meanwhile.
+    // Use a separate connection: each runs only one dump at a time, and other work continues meanwhile.
     let flows = flows(&Links::open(host).await?, bridges).await?;
     let trace = move || {
         let mut problems = Vec::new();
@@ -41,8 +41,8 @@ async fn examine(host: &Namespace, bridges: Vec<String>) -> Result<Vec<Problem>,
                 let (chain, bridges) = (chain.name(), Vec::from_iter(blocked).join(", "));
                 problems.push(Problem::severe(
                     "firewall",
-                    format!("the chain \"{chain}\" of this host's packet filter drops what it does not know, and cuts containers off"),
-                    format!("let it accept what comes in or goes out by {bridges}"),
+                    format!("the chain \"{chain}\" in this host's firewall drops unmatched packets, which blocks container traffic"),
+                    format!("add rules that accept traffic to and from {bridges}"),
                 ));
             }
         }
@@ -51,7 +51,7 @@ async fn examine(host: &Namespace, bridges: Vec<String>) -> Result<Vec<Problem>,
     host.run(trace).await?
 }
 
-/// From each subnet of the bridges to the Internet.
+/// One flow from each subnet of the bridges to the Internet.
 async fn flows(links: &Links, bridges: Vec<String>) -> Result<Vec<Flow>, PlaneError> {
     let (all, addresses) = (links.all().await?, links.addresses().await?);
     let mut flows = Vec::new();

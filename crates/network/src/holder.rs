@@ -1,15 +1,15 @@
-//! Sockets that outlive a daemon: what comes to them waits for the next one.
+//! Keeps sockets open across daemon restarts, so that incoming traffic waits for the next daemon.
 
 use futures_util::future::BoxFuture;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
-/// Holds copies of sockets while no daemon is there.
+/// Holds copies of sockets while no daemon is running.
 pub trait Holder: Send + Sync + 'static {
     /// Holds a copy under a name.
     fn keep<'a>(&'a self, name: &'a str, socket: BorrowedFd<'a>) -> BoxFuture<'a, io::Result<()>>;
-    /// Copies of all that is held.
+    /// Returns copies of all held sockets.
     fn kept(&self) -> BoxFuture<'_, io::Result<Vec<(String, OwnedFd)>>>;
-    /// Gives up what is held under a name.
+    /// Closes the socket held under a name.
     fn forget<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>>;
 }

@@ -1,4 +1,4 @@
-//! Asks the kernel for interfaces and addresses.
+//! Queries the kernel for interfaces and addresses.
 
 use futures_util::TryStreamExt;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
@@ -12,21 +12,21 @@ use std::net::IpAddr;
 pub struct Interface {
     /// Its name.
     pub name: String,
-    /// It is switched on.
+    /// Whether the interface is up.
     pub up: bool,
-    /// It leads back to this host.
+    /// Whether it is a loopback interface.
     pub loopback: bool,
-    /// Its addresses that are valid everywhere (neither link-local nor host-local), in the kernel's order.
+    /// Its addresses with global scope (neither link-local nor host-local), in the kernel's order.
     pub addresses: Vec<IpAddr>,
 }
 
-/// The kernel did not answer.
+/// A netlink query failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetlinkError {
-    /// There is no netlink socket.
+    /// The netlink socket cannot be opened.
     #[error("cannot open a netlink socket")]
     Socket(#[source] io::Error),
-    /// A question was answered with an error.
+    /// The kernel returned an error.
     #[error("cannot list this host's interfaces and addresses")]
     Request(#[source] rtnetlink::Error),
 }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_loopback_device_is_there() {
+    async fn the_loopback_device_exists() {
         let all = interfaces().await.unwrap();
         let loopback = all
             .iter()

@@ -1,6 +1,6 @@
-//! The edge to the kernel's network: namespaces, devices, addresses, routes and tables of neighbours.
+//! The interface to kernel networking: namespaces, devices, addresses, routes and neighbour tables.
 //!
-//! Nothing here decides anything: each function does one thing and says what it tried when the kernel refuses.
+//! This module has no policy: each function performs one operation, and its error names that operation.
 
 mod address;
 mod apart;
@@ -12,10 +12,10 @@ mod mac;
 mod namespace;
 mod neighbour;
 mod reserve;
+mod return_route;
 mod stacked;
 pub(crate) mod sysctl;
 mod tcp;
-mod way_back;
 pub(crate) mod wireguard;
 
 pub(crate) use address::Owned;
@@ -29,30 +29,30 @@ pub(crate) use neighbour::{Forwarding, Neighbour};
 #[cfg(test)]
 pub(crate) use reserve::sctp;
 pub(crate) use reserve::{Reservation, reserve};
+pub(crate) use return_route::ReturnRoute;
 pub(crate) use stacked::Stacked;
 pub(crate) use tcp::Tcp;
-pub(crate) use way_back::WayBack;
 
 use std::io;
 
-/// What was tried, and what the kernel said.
+/// A failed operation, with the kernel's error.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {tried}")]
 pub struct KernelError {
-    /// As in "cannot make the bridge x".
+    /// The operation, as in "cannot create the bridge x".
     tried: String,
     #[source]
     source: io::Error,
 }
 
 impl KernelError {
-    /// The kernel's answer was this number of an error.
+    /// Whether the kernel returned this errno.
     pub(crate) fn is(&self, number: i32) -> bool {
         self.source.raw_os_error() == Some(number)
     }
 }
 
-/// Names what was tried.
+/// Adds the attempted operation to an error.
 pub(crate) trait Tried<T> {
     fn tried(self, what: impl FnOnce() -> String) -> Result<T, KernelError>;
 }
@@ -66,7 +66,7 @@ impl<T, E: Cause> Tried<T> for Result<T, E> {
     }
 }
 
-/// Errors of the kernel in the shapes that libraries give them.
+/// Converts the libraries' representations of kernel errors.
 pub(crate) trait Cause {
     fn cause(self) -> io::Error;
 }

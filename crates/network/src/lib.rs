@@ -1,8 +1,8 @@
-//! This host's packets and addresses.
+//! Host networking.
 //!
-//! Which interfaces and addresses there are (asked by netlink), which of them a node listens on and advertises, with
-//! Docker's rules and texts; and the data plane, which makes the kernel carry what the managers decided.
-//! Beside it are the networks of this host alone, [`local`].
+//! This crate lists interfaces and addresses through netlink, and chooses the addresses that a node listens on and
+//! advertises, with Docker's rules and messages. It also contains the data plane, which configures the kernel as the
+//! managers decide, and the networks that exist only on this host ([`local`]).
 
 mod address;
 mod bag;

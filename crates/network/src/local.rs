@@ -1,11 +1,10 @@
-//! Networks of one host, and the containers on them that are no tasks: bridges, macvlan and ipvlan, names, published ports.
+//! Local networks and their standalone containers: bridges, macvlan and ipvlan, DNS names and published ports.
 //!
-//! A network is a file until a container needs it; then it gets its device and its rules. Each run of a container has a
-//! [`Place`], which is written down before anything of it is made, so that the next daemon goes on with it or removes it.
-//! Devices and the table of the packet filter have other names than those of the cluster's data plane and of Docker.
+//! A network is only a file until a container needs it; then its device and rules are created. Each run of a container
+//! has a [`Place`], which is saved before anything is created, so that the next daemon can adopt or remove it.
+//! The names of the devices and the nftables table differ from those of the cluster's data plane and of Docker.
 
 mod addresses;
-mod cables;
 mod catalog;
 mod devices;
 mod error;
@@ -17,9 +16,10 @@ mod options;
 mod place;
 mod ports;
 mod recovery;
+mod request;
 mod store;
 mod succession;
-mod wish;
+mod veths;
 
 pub(crate) use addresses::choose as choose_subnet;
 pub use addresses::{AddressPool, Cidr, Pool};
@@ -28,7 +28,7 @@ pub use error::NetworkError;
 pub(crate) use names::Overlay;
 pub use network::{Driver, Network};
 pub use place::{Binding, Endpoint, Place};
-pub use wish::{ContainerPort, EndpointConfig, Joining, Lease, PortConfig, Request};
+pub use request::{ContainerPort, EndpointConfig, Joining, Lease, PortConfig, Request};
 
 use crate::dns::{Names, Upstreams};
 use crate::kernel::{Links, Namespace};
@@ -40,27 +40,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The daemon's settings; all but the first and the last are about the default bridge.
+/// The daemon's network settings. All but the first and the last apply to the default bridge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkDefaults {
-    /// Where subnets are taken from; Docker's pools for a family that has none here.
+    /// The pools that subnets are allocated from. A family without a pool here uses Docker's defaults.
     pub pools: Vec<AddressPool>,
-    /// Its subnets, as far as they are given.
+    /// The default bridge's configured subnets, if any.
     pub subnets: Vec<Pool>,
-    /// It has IPv6.
+    /// Whether the default bridge has IPv6.
     pub ipv6: bool,
-    /// Its options.
+    /// The default bridge's options.
     pub options: BTreeMap<String, String>,
     /// What `host-gateway` stands for; the default bridge's addresses when empty.
     pub host_gateway: Vec<IpAddr>,
 }
 
-/// Where things are kept.
+/// The directories and settings of local networks.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// For networks.
+    /// The directory for network definitions.
     pub data_dir: PathBuf,
-    /// For containers' namespaces; it need not outlive a restart of the host.
+    /// The directory for containers' namespaces. It need not survive a reboot.
     pub run_dir: PathBuf,
     /// The daemon's settings.
     pub defaults: NetworkDefaults,
@@ -77,13 +77,13 @@ pub struct NetworkEvent {
     pub name: String,
     /// Its driver.
     pub driver: Driver,
-    /// When.
+    /// The time of the event.
     pub time: std::time::SystemTime,
-    /// Who came or went.
+    /// The container that connected or disconnected.
     pub container: Option<String>,
 }
 
-/// This host's own networks. Cheap to clone. What changes something has to be awaited to its end.
+/// This host's local networks. Cheap to clone. Methods that change something are not cancellation safe.
 #[derive(Clone)]
 pub struct LocalNetworks(Arc<Shared>);
 
@@ -92,7 +92,7 @@ struct Shared {
     host: Namespace,
     links: Links,
     upstreams: Upstreams,
-    /// Changed only by who has the state; read without waiting for the kernel.
+    /// Changed only while `state` is locked. It can be read without waiting for the kernel.
     shown: Mutex<Shown>,
     state: tokio::sync::Mutex<State>,
     events: broadcast::Sender<NetworkEvent>,
@@ -100,30 +100,30 @@ struct Shared {
 
 #[derive(Default)]
 struct Shown {
-    /// By id.
+    /// By network ID.
     networks: BTreeMap<String, Arc<Network>>,
-    /// By the id of the container.
+    /// By container ID.
     places: BTreeMap<String, Arc<Place>>,
 }
 
 #[derive(Default)]
 struct State {
-    /// By the id of the container.
+    /// By container ID.
     sandboxes: BTreeMap<String, Sandbox>,
     /// Networks that have their device and rules, by id.
     active: BTreeSet<String>,
-    /// Cables of containers that have ended, by the id of their place, until they are removed.
+    /// The endpoints of exited containers, by sandbox ID, until their veth pairs are removed.
     lingering: BTreeMap<String, Vec<Endpoint>>,
-    /// By the id of the network.
+    /// By network ID.
     names: BTreeMap<String, Arc<Names>>,
     overlays: BTreeMap<String, Overlay>,
-    /// What the filter was told last.
+    /// The rules last written to nftables.
     rules: Option<LocalRules>,
     filter: Filter,
     /// The last port that was chosen.
     last_port: u16,
     guard: Option<AbortOnDropHandle<()>>,
-    /// What the last repair of devices and rules could not do.
+    /// The errors of the last repair of devices and rules.
     faults: Vec<String>,
 }
 
@@ -132,24 +132,24 @@ struct Sandbox {
     place: Place,
     namespace: Namespace,
     resolver: Option<names::Resolver>,
-    /// What is held of `place.bindings`.
+    /// The resources held for `place.bindings`.
     held: Vec<ports::Held>,
-    /// What this daemon could not go on with of what an earlier one had made.
+    /// The error from adopting this sandbox from an earlier daemon, if any.
     fault: Option<String>,
 }
 
 impl LocalNetworks {
-    /// What a container has on networks while it runs.
+    /// The network state of a running container.
     pub fn place(&self, container: &str) -> Option<Arc<Place>> {
         self.shown().places.get(container).cloned()
     }
 
-    /// Those of all containers.
+    /// The network state of all running containers.
     pub fn places(&self) -> Vec<Arc<Place>> {
         self.shown().places.values().cloned().collect()
     }
 
-    /// What happens from now on.
+    /// Subscribes to future events.
     pub fn events(&self) -> broadcast::Receiver<NetworkEvent> {
         self.0.events.subscribe()
     }
@@ -159,7 +159,7 @@ impl LocalNetworks {
     }
 
     fn emit(&self, event: NetworkEvent) {
-        // Nobody may be listening.
+        // There may be no subscribers.
         let _ = self.0.events.send(event);
     }
 }

@@ -1,8 +1,8 @@
-//! How this process looks names up.
+//! Configures name resolution (NSS) for this process.
 
 use std::ffi::CStr;
 
-/// Databases of names that this process asks, and who answers: what is built into the C library.
+/// The NSS databases that this process uses, each with the services that are built into the C library.
 #[cfg(target_env = "gnu")]
 const SERVICES: [(&CStr, &CStr); 3] = [
     (c"hosts", c"files dns"),

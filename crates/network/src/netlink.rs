@@ -1,4 +1,4 @@
-//! Messages to the kernel and from it, for what `rtnetlink` has no words: the packet filter, connections, and tunnels.
+//! Raw netlink messages for what `rtnetlink` does not cover: nftables, connections and tunnels.
 
 mod attributes;
 mod socket;
@@ -8,13 +8,13 @@ pub(crate) use socket::{Reply, Socket};
 
 pub(crate) const REQUEST: u16 = 1;
 pub(crate) const ACKNOWLEDGE: u16 = 4;
-/// Asks for all that there are.
+/// Requests a dump of all objects.
 pub(crate) const ALL: u16 = 0x300;
 
-/// Bytes of a message's header, which has its length first, then its kind and its flags.
+/// The size of a message header, which starts with the length, the type and the flags.
 pub(crate) const HEADER: usize = 16;
 
-/// One message: what its kind begins with, and its attributes. It has no sequence number, and no sender.
+/// Builds a message from a type-specific header (`begin`) and attributes. The sequence number and sender are 0.
 pub(crate) fn message(kind: u16, flags: u16, begin: &[u8], attributes: &Attributes) -> Vec<u8> {
     let length = HEADER + begin.len() + attributes.as_bytes().len();
     let mut bytes = (length as u32).to_ne_bytes().to_vec();

@@ -1,11 +1,11 @@
-//! Rules for packets, given to the kernel's nftables by netlink.
+//! Writes nftables rules through netlink.
 //!
-//! Each network namespace has one table of ours, for IPv4 and IPv6. `container` and `host` say what is in it, [`batch`] puts what
-//! is new into one message, and the kernel takes all of that at one moment, or nothing. Connections that exist keep their way,
-//! since conntrack remembers it, also to members that the table does not have any more.
+//! Each network namespace has one table of ours, for both IPv4 and IPv6. `container` and `host` define its contents.
+//! [`batch`] encodes the changes as one message, which the kernel applies atomically. Existing connections keep their
+//! destination because conntrack remembers it, even if that member is no longer in the table.
 //!
-//! Replacing a whole table would lose connections: one that begins at that moment meets the new table before it is valid, and
-//! the old one when it is not any more. So that happens only when nobody knows what is in it.
+//! Replacing a whole table can lose connections: one that starts at that moment may see the new table before it is
+//! valid, and the old one after it has become invalid. So a table is replaced only when its contents are unknown.
 
 mod batch;
 mod container;
@@ -41,32 +41,32 @@ use table::Table;
 
 /// The name of our table.
 pub(crate) const TABLE: &str = "starling";
-/// That of the networks of one host, which come and go without the cluster's.
+/// The name of the table for local networks, which change independently of the cluster's.
 pub(crate) const LOCAL_TABLE: &str = "starling-local";
 
-/// Where destinations are changed: behind conntrack, before filters.
+/// The priority of destination NAT: after conntrack, before filters.
 const DESTINATION_NAT: i32 = -100;
-/// Priorities of two chains that choose a member, the second one for connections that have none yet. The kernel reads the rules
-/// of a chain as they were when a packet came to it, and sets as they are: one that comes in the moment of a change may find
-/// nothing the first time.
+/// The priorities of two chains that choose a member; the second handles connections that the first missed. The kernel
+/// uses a chain's rules as of when the packet entered it, but the current sets, so a packet that arrives during a
+/// change may match nothing in the first chain.
 const ONCE_AND_AGAIN: [i32; 2] = [DESTINATION_NAT, DESTINATION_NAT + 1];
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 const SCTP: u8 = 132;
 
-/// What a container's own table does.
+/// The inputs for a container's table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerRules {
     /// Services that the container can reach.
     pub services: Services,
-    /// How clients of published ports come that are to be answered by the host that sent them.
+    /// Set if replies to clients of published ports must go through the host that forwarded them.
     pub mesh: Option<Mesh>,
-    /// The resolver's port on 127.0.0.11, for UDP and TCP; port 53 leads there.
+    /// The resolver's UDP and TCP port on 127.0.0.11. Port 53 is redirected to it.
     pub resolver: Option<u16>,
-    /// What it takes from the ingress network, if it is on that.
+    /// What the container accepts from the ingress network, if it is on that network.
     pub ingress: Option<Ingress>,
-    /// How it answers clients of published ports whose address is in one of its own subnets.
+    /// How it replies to clients of published ports whose address is in one of its own subnets.
     pub overlap: Option<Overlap>,
 }
 
@@ -75,76 +75,76 @@ pub struct ContainerRules {
 pub struct Ingress {
     /// Its name.
     pub device: String,
-    /// The only ports that are reached by it: those that published ones lead to.
+    /// The only ports reachable through the device: the targets of published ports.
     pub targets: BTreeSet<(Protocol, u16)>,
 }
 
-/// The way back by a container's gateway.
+/// The return route through a container's gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlap {
     /// The device to the gateway.
     pub device: String,
-    /// Packets with this mark are routed there.
+    /// Packets with this mark are routed through the device.
     pub mark: u32,
     /// The container's addresses on overlay networks.
     pub addresses: Vec<Ipv4Net>,
 }
 
-/// A container's place on the network of published ports.
+/// A container's attachment to the routing mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mesh {
-    /// Its device there.
+    /// Its device on the ingress network.
     pub device: String,
-    /// The address that it answers datagrams with when it does not choose one: that of its way outside.
+    /// The default source address of its UDP replies: its address on the gateway bridge.
     pub datagrams: Option<Ipv4Addr>,
 }
 
-/// Whose clients members see: those that they can answer by the host that was asked. A server of datagrams over IPv6 has no
-/// route to them, and so no answer.
+/// The protocols for which members see the client's address, because they can reply through the forwarding host. A UDP
+/// server on IPv6 has no route to its clients, so it could not reply.
 const SEEN: [(Family, u8); 3] = [(Family::V4, TCP), (Family::V4, UDP), (Family::V6, TCP)];
 
-/// Virtual addresses. Each new connection goes to one of their members; when there are none it is refused at once.
+/// Virtual IPs and their members. Each new connection goes to one member, or is refused immediately if there are none.
 pub type Balanced = Shards<IpAddr, Bag<IpAddr>>;
 
-/// What the host's table does.
+/// The inputs for the host's table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostRules {
-    /// Bridges with their subnets: what comes from there gets the host's address when it leaves by another device, and
-    /// what comes in by another device reaches published ports only.
+    /// Gateway bridges and their subnets. Traffic from them is masqueraded when it leaves through another device, and
+    /// traffic from other devices reaches only published ports.
     pub outside: Vec<(String, IpNet)>,
-    /// This host's own devices on networks over hosts. Only what comes to a published port leaves by them.
-    pub legs: Vec<Leg>,
-    /// Ports of this host that lead to members.
+    /// The host endpoints on overlay networks. Only traffic to published ports leaves through them.
+    pub host_endpoints: Vec<HostEndpoint>,
+    /// The host ports that are forwarded to members.
     pub published: Vec<Published>,
-    /// A UDP port between hosts, and the only device by which its packets come and go.
+    /// A UDP port between hosts, and the only device that may carry its packets.
     pub sealed: Option<(u16, String)>,
-    /// The host has overlay networks, and needs its table for that alone.
+    /// Whether the host has overlay networks, which by itself requires the table.
     pub has_overlays: bool,
-    /// Who may send packets of overlay networks; anybody when this is not known.
+    /// The allowed sources of overlay traffic. `None` if they are unknown, which allows any source.
     pub senders: Option<Senders>,
     /// Published ports whose members never see the client's address.
     pub hidden: BTreeSet<(Protocol, u16)>,
-    /// Published ports that another program has at some IPv4 addresses, each with the addresses that are ours.
+    /// Published ports that another process has bound on some IPv4 addresses, each with the addresses that are ours.
     pub shared: BTreeMap<(Protocol, u16), Vec<Ipv4Addr>>,
 }
 
-/// From whom a host takes VXLAN packets.
+/// The sources from which a host accepts VXLAN packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Senders {
-    /// Their UDP port.
+    /// The VXLAN UDP port.
     pub port: u16,
-    /// The ids of our networks on that port.
+    /// The VNIs of our networks on that port.
     pub vnis: BTreeSet<u32>,
     /// The addresses of the nodes.
     pub nodes: BTreeSet<IpAddr>,
 }
 
-/// This host's own device on a network over hosts.
+/// A host endpoint: this host's own device on an overlay network.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leg {
+pub struct HostEndpoint {
     /// Its name.
     pub device: String,
-    /// Members there answer by the host that their client had asked, so that they may see the client.
+    /// Whether members there reply through the forwarding host, so that they can see the client's address.
     pub shows_clients: bool,
 }
 
@@ -155,44 +155,44 @@ pub struct Published {
     pub protocol: Protocol,
     /// The port on each address of this host.
     pub port: u16,
-    /// The only address of this host that has it, if it is one alone.
+    /// The host address, if the port is published on only one.
     pub address: Option<IpAddr>,
-    /// Each new connection goes to one of them. When there are none, the port is the host's as if it were not published.
+    /// Each new connection goes to one member. With no members, the port behaves as if it were not published.
     pub members: Bag<SocketAddr>,
-    /// The bridge to them. Unless it is one of [`HostRules::outside`], this host has to have an address on it, which members
-    /// may see as their client's.
+    /// The bridge to the members. Unless it is in [`HostRules::outside`], this host must have an address on it, which
+    /// members may see as the client's address.
     pub device: String,
 }
 
 impl Published {
-    /// What nobody else on the host may take.
-    pub(crate) fn place(&self) -> (Protocol, SocketAddr) {
+    /// The protocol and socket address to reserve on the host.
+    pub(crate) fn socket_addr(&self) -> (Protocol, SocketAddr) {
         let address = self.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         (self.protocol, SocketAddr::new(address, self.port))
     }
 }
 
-/// The rules are as they were.
+/// An nftables operation failed. The rules are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum NftError {
-    /// There is no way to the kernel's nftables.
+    /// The netlink socket to nftables failed.
     #[error("cannot talk to the kernel's nftables: {0}{hint}", hint = hint(.0))]
     Socket(#[from] io::Error),
-    /// The kernel does not take a part, and so nothing.
-    #[error("the kernel refuses the {what}: {error}{words}{hint}", hint = hint(.error))]
+    /// The kernel rejected one part of the batch, and so all of it.
+    #[error("the kernel rejected the {what}: {error}{words}{hint}", hint = hint(.error))]
     Refused {
-        /// The first part that it refuses.
+        /// The first part that was rejected.
         what: String,
-        /// Why.
+        /// The kernel's error.
         error: io::Error,
-        /// What else it says.
+        /// The kernel's error message, if any.
         words: String,
     },
-    /// The kernel did not say whether it took the rules.
+    /// The kernel did not acknowledge the batch.
     #[error("the kernel's nftables did not answer: try again")]
     Silent,
-    /// No device can have this name.
-    #[error("{0:?} is no name of a network device: it has to have 1 to 15 bytes")]
+    /// The device name is invalid.
+    #[error("{0:?} is not a valid network device name: it must have 1 to 15 bytes")]
     Device(String),
 }
 
@@ -204,7 +204,7 @@ impl From<Errno> for NftError {
 
 fn hint(error: &io::Error) -> &'static str {
     match error.raw_os_error().map(Errno::from_raw) {
-        Some(Errno::EPERM | Errno::EACCES) => "; this takes root with CAP_NET_ADMIN",
+        Some(Errno::EPERM | Errno::EACCES) => "; this requires root with CAP_NET_ADMIN",
         Some(Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EPROTONOSUPPORT | Errno::EAFNOSUPPORT) => {
             "; is a part of nftables missing in the kernel? It needs nf_tables, nft_ct, nft_nat, nft_masq, nft_numgen, \
              nft_fib_inet and nft_reject_inet"
@@ -213,21 +213,21 @@ fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// Our table of one network namespace.
+/// Our nftables table in one network namespace.
 #[derive(Debug, Default)]
 pub struct Filter {
-    /// What is in it, as far as that is known.
+    /// The table's contents, if known.
     table: Option<Table>,
-    /// Kept, since closing it takes the kernel longer than a change does.
+    /// Kept open, because closing it takes longer than a change does.
     socket: Option<Socket>,
-    /// For a container, instead of `table`: the rules that are in it, as far as that is known.
+    /// Used instead of `table` for a container: the rules in its table, if known.
     container: Option<ContainerRules>,
-    /// Of the host's table.
+    /// The published ports in the host's table.
     ports: Option<Ports>,
 }
 
 impl Filter {
-    /// Makes it a container's table. To be called in the network namespace that it is of.
+    /// Applies a container's rules. Call this in the container's network namespace.
     pub fn follow_container(&mut self, rules: &ContainerRules) -> Result<(), NftError> {
         let new = container::table(rules)?;
         let old = self.container.take();
@@ -237,14 +237,14 @@ impl Filter {
         Ok(())
     }
 
-    /// Gives a container's table other services, by the batch that was prepared for all containers. Any thread may call it.
-    /// False when that was not possible: then it takes [`Filter::follow_container`].
+    /// Updates the services in a container's table with the batch prepared for all containers. Any thread may call it.
+    /// Returns false if that fails, in which case [`Filter::follow_container`] is needed.
     pub(crate) fn update_services(&mut self, new: &Services) -> bool {
         let (Some(socket), Some(rules)) = (&self.socket, &mut self.container) else {
             return false;
         };
         let is_done = new.update_from(&rules.services).is_some_and(|update| {
-            // The kernel takes all of a batch or nothing.
+            // The kernel applies a batch atomically.
             update.is_empty() || exchange(socket, update).is_ok()
         });
         if is_done {
@@ -253,7 +253,7 @@ impl Filter {
         is_done
     }
 
-    /// Makes it the host's table. To be called in the network namespace that it is of.
+    /// Applies the host's rules. Call this in the host's network namespace.
     pub fn follow_host(&mut self, rules: &HostRules) -> Result<(), NftError> {
         let ports = self.ports.get_or_insert_default();
         ports.follow(&rules.published);
@@ -261,7 +261,7 @@ impl Filter {
         self.follow(TABLE, table)
     }
 
-    /// Makes it the table of a host's own networks. To be called in the network namespace that it is of.
+    /// Applies the rules for local networks. Call this in the host's network namespace.
     pub(crate) fn follow_local(&mut self, rules: &LocalRules) -> Result<(), NftError> {
         if rules.bridges.is_empty() {
             self.table = None;
@@ -270,7 +270,7 @@ impl Filter {
         self.follow(LOCAL_TABLE, local::table(rules)?)
     }
 
-    /// Whether a program in the container has flushed the table that was written. May be called in any namespace.
+    /// Whether a process in the container has flushed the table. May be called in any namespace.
     pub(crate) fn was_flushed(&self) -> bool {
         let (Some(_), Some(socket)) = (&self.container, &self.socket) else {
             return false;
@@ -279,7 +279,7 @@ impl Filter {
         rules.is_ok_and(|rules| rules.is_empty())
     }
 
-    /// Its content is not what it was.
+    /// Marks the table's contents as unknown, so that the next write replaces it.
     pub(crate) fn distrust(&mut self) {
         (self.table, self.container) = (None, None);
     }
@@ -302,7 +302,7 @@ impl Filter {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "somebody else has changed the packet filter: it is written anew");
+                    tracing::debug!(%error, "the nftables table was changed externally: rewriting it");
                 }
             }
         }
@@ -317,25 +317,25 @@ pub(crate) fn remove() -> Result<(), NftError> {
     exchange(&exchange::open()?, &batch::remove(TABLE))
 }
 
-/// Makes datagrams that went to these members take part in the choice again, in the network namespace of the calling thread, and
-/// clients whose connection was never answered. To be called when members are gone for good: a client that never changes its
-/// port would send to them for ever, while open connections end by themselves.
+/// Deletes the conntrack entries of UDP flows and unanswered connections to these members, in the calling thread's
+/// network namespace, so that they are balanced again. Call this when members are permanently removed: a client with a
+/// fixed source port would otherwise send to them forever. Established connections end on their own.
 pub fn forget(members: &[IpAddr]) -> Result<(), NftError> {
     flows::forget(members)
 }
 
-/// Lets datagrams to these ports of the calling thread's network namespace meet the rules again: they lead elsewhere now.
+/// Deletes the UDP flows to these ports in the calling thread's network namespace, after their destination has changed.
 pub(crate) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
     flows::forget_ports(ports)
 }
 
-/// The same for datagrams that came while the ports led nowhere. Flows that have a member keep it.
+/// Like [`forget_ports`], but only for flows that began while the ports had no member. Other flows keep theirs.
 pub(crate) fn forget_untranslated(ports: &[u16]) -> Result<(), NftError> {
     flows::forget_untranslated(ports)
 }
 
-/// Conntrack works in a namespace as long as a rule needs it. This one is always there, since without conntrack all
-/// connections that were redirected would hang.
+/// Adds a rule that keeps conntrack enabled. Conntrack runs in a namespace only while a rule needs it, and without it
+/// all redirected connections would hang.
 fn add_keep(table: &mut Table, chain: &str) {
     table.rule(
         chain,

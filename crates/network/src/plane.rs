@@ -1,15 +1,15 @@
-//! The data plane of this host: makes the kernel carry what the facts of the managers say.
+//! This host's data plane: configures the kernel according to the facts that the leader sends.
 //!
-//! [`plan`] turns facts into what should be there, without looking at anything. The rest compares that with what the
-//! kernel has and writes the differences, so that applying is also repairing, and a new daemon finds its work done.
+//! [`plan`] derives the desired state from the facts, without any I/O. The other modules compare it with the kernel's
+//! state and write the differences. So applying also repairs, and a restarted daemon has nothing to change.
 
 mod access;
 mod container;
 mod examining;
-mod forgetting;
+mod flow_cleaner;
 mod guard;
 mod host;
-mod leg;
+mod host_endpoint;
 mod outside;
 pub(crate) mod parts;
 mod plan;
@@ -32,7 +32,7 @@ use crate::dns::SocketError;
 use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
 use crate::nft::NftError;
-pub(crate) use container::CABLE;
+pub(crate) use container::VETH_PREFIX;
 pub(crate) use guard::PATROL_PERIOD;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
@@ -48,87 +48,87 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use work::Shared;
 
-/// What the data plane has to know of its host.
+/// The data plane's settings for this host.
 #[derive(Clone)]
 pub struct Settings {
-    /// Where containers' namespaces are; it must not outlive a restart of the host.
+    /// The directory for containers' namespaces. It must not survive a reboot.
     pub dir: PathBuf,
-    /// The node that this host is.
+    /// This host's node ID.
     pub node: NodeId,
-    /// Says from which of its addresses this host sends packets of overlay networks, as far as that is known now.
+    /// Returns the source address of this host's overlay traffic, if it is known yet.
     pub tunnel: Arc<dyn Fn() -> Option<IpAddr> + Send + Sync>,
-    /// Who holds sockets between two daemons, if anybody does.
+    /// Holds sockets across daemon restarts, if set.
     pub holder: Option<Arc<dyn Holder>>,
 }
 
-/// A container that wants to be on networks.
+/// A request to attach a task's container to networks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joining {
     /// Its task.
     pub task: TaskId,
     /// Its addresses; its devices are in the same order.
     pub attachments: Vec<Attachment>,
-    /// It may reach what is outside of its networks.
+    /// Whether it has external access.
     pub outside: bool,
-    /// Ports of the host that lead to it alone; it has to reach the outside for that.
+    /// The ports published in host mode. They require external access.
     pub ports: Vec<Port>,
-    /// Who is asked for names that are on none of its networks; the host's own servers when there are none.
+    /// The servers for names outside its networks. Empty means the host's servers.
     pub nameservers: Vec<IpAddr>,
 }
 
-/// The networks of this host are not as they should be.
+/// An error while configuring this host's networks.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaneError {
-    /// The kernel refused something.
+    /// A kernel operation failed.
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    /// A container has no resolver.
+    /// A container's resolver cannot be started.
     #[error(transparent)]
     Resolver(#[from] SocketError),
-    /// The packet filter does not do what it should.
+    /// An nftables operation failed.
     #[error(transparent)]
     Filter(#[from] NftError),
-    /// No device has the tunnels' address.
+    /// No device has the local tunnel address.
     #[error(
-        "this host has no address from which it reaches the managers: packets of overlay networks have no way"
+        "this host has no address from which it reaches the managers: overlay traffic cannot be routed"
     )]
     NoTunnelAddress,
-    /// The kernel lacks something, or the packet filter does.
+    /// The kernel or nftables lacks a feature that encryption needs.
     #[error(
-        "this host cannot encrypt packets: its kernel needs IPv6, WireGuard or /dev/net/tun, and a packet filter that works"
+        "this host cannot encrypt packets: its kernel needs IPv6, WireGuard or /dev/net/tun, and working nftables"
     )]
     NoEncryption,
-    /// The kernel refuses a network's VXLAN device because of another one.
+    /// A network's VXLAN device conflicts with another device.
     #[error("another program uses its VXLAN id or port")]
     TunnelTaken(#[source] KernelError),
-    /// Its tunnels cannot be opened.
+    /// The encrypted tunnels cannot be opened.
     #[error("this host cannot encrypt packets")]
     Insecure(#[source] Box<PlaneError>),
-    /// Nothing else is said about why.
+    /// A network could not be set up, and the cause is not known here.
     #[error("the network {0} could not be set up on this host: see the daemon's log")]
     Missing(NetworkId),
-    /// The facts come before the tasks that need them.
+    /// The network's facts have not arrived. They normally precede the tasks that need them.
     #[error("the network {0} is not known on this host yet")]
     UnknownNetwork(NetworkId),
-    /// Another program would not hear its clients any more.
+    /// Publishing the port would take traffic away from another process.
     #[error("port {0}/{1} is already in use by another program of this host")]
     PortInUse(u16, &'static str),
-    /// It was asked for by name.
-    #[error("this host has no address {0}: publish the port at one that it has")]
+    /// The port was published on a specific address that this host does not have.
+    #[error("this host has no address {0}: publish the port on one of its addresses")]
     NoSuchAddress(IpAddr),
-    /// Another container of this host would not hear its clients any more.
-    #[error("port {0}/{1} of this host leads to another task")]
+    /// Publishing the port would take traffic away from another container on this host.
+    #[error("port {0}/{1} of this host is already published by another task")]
     PortTaken(u16, &'static str),
-    /// The id of a task is also a file's name.
-    #[error("{0:?} cannot be the id of a task")]
+    /// The task ID cannot be used as a file name.
+    #[error("{0:?} is not a valid task ID")]
     BadTask(String),
     /// Every private subnet is in use.
     #[error(
-        "every subnet that containers could reach the outside from overlaps one that this host uses: give the daemon default-address-pools, or name a free one with 'network create --subnet SUBNET docker_gwbridge'"
+        "every candidate subnet for the gateway bridge overlaps one that this host uses: set the daemon's default-address-pools, or specify a free subnet with 'network create --subnet SUBNET docker_gwbridge'"
     )]
     NoSubnet,
     /// All addresses are in use.
-    #[error("no address is free in {0}, from where containers reach the outside")]
+    #[error("no address is free in {0}, the subnet of the gateway bridge")]
     NoAddress(Ipv4Net),
 }
 
@@ -137,8 +137,8 @@ pub enum PlaneError {
 pub struct DataPlane(Arc<Shared>);
 
 impl PlaneError {
-    /// On one line, with its causes.
-    pub(crate) fn told(&self) -> String {
+    /// Formats the error and its causes on one line.
+    pub(crate) fn with_causes(&self) -> String {
         let causes = std::iter::successors(Some(self as &dyn Error), |&error| error.source());
         causes
             .map(ToString::to_string)
@@ -148,24 +148,24 @@ impl PlaneError {
 }
 
 impl Joining {
-    /// It has a loopback device and nothing else: that works on any kernel.
+    /// Whether it needs only a loopback device, which works on any kernel.
     pub(crate) fn is_alone(&self) -> bool {
         self.attachments.is_empty() && self.ports.is_empty() && !self.outside
     }
 }
 
 impl DataPlane {
-    /// Goes on with the containers that are attached already. The host's network is that of the calling thread.
+    /// Adopts the containers that are already attached. The calling thread's network namespace is used as the host's.
     ///
     /// # Errors
     /// When the directory or the kernel's network cannot be used.
     pub async fn open(settings: Settings) -> Result<DataPlane, PlaneError> {
         let shared = Arc::new(Shared::open(settings).await?);
         if let Err(error) = guard::start(&shared).await {
-            // Without a packet filter in the kernel there is not much to repair.
-            let what = "what others change of this host's networks is not repaired";
+            // Without nftables in the kernel there is little to repair.
+            let what = "external changes to this host's networks are not repaired";
             tracing::warn!(error = &error as &dyn Error, "{what}");
-            let remedy = "see that the kernel has nftables, and restart the daemon";
+            let remedy = "make sure that the kernel has nftables, and restart the daemon";
             shared
                 .problems
                 .note(Topic::Repairs, Some(&error.into()), what, remedy);
@@ -173,7 +173,7 @@ impl DataPlane {
         let protected = host::protect_devices(&shared.links)
             .await
             .map_err(PlaneError::from);
-        let what = "containers may reach this host by devices that an earlier version has made";
+        let what = "containers may reach this host through devices that an earlier version created";
         shared.problems.note(
             Topic::Upgrade,
             protected.err().as_ref(),
@@ -183,15 +183,15 @@ impl DataPlane {
         Ok(DataPlane(shared))
     }
 
-    /// Keeps out of the subnets of this host's own networks, and tells their containers what is on the cluster's.
+    /// Makes the data plane avoid the subnets of local networks, and send overlay updates to their containers.
     pub fn work_beside(&self, local: LocalNetworks) {
         self.0.local.get_or_init(|| local);
     }
 
-    /// Makes the kernel follow what is new, and whatever it did not follow before.
+    /// Applies new facts to the kernel, and retries whatever failed before.
     ///
     /// # Errors
-    /// The first thing that failed; what does not depend on it is done.
+    /// Returns the first failure. Independent steps are still applied.
     pub async fn apply(&self, news: impl IntoIterator<Item = Facts>) -> Result<(), PlaneError> {
         let news = news.into_iter().map(|mut facts| {
             if !self.0.has_v6 {
@@ -205,16 +205,16 @@ impl DataPlane {
         self.0.update(&mut state).await
     }
 
-    /// No client is sent where the last facts do not say, whatever else could not be done.
+    /// Whether traffic is forwarded according to the latest facts, even if other steps failed.
     pub async fn follows(&self) -> bool {
         !self.0.state.lock().await.is_behind
     }
 
-    /// Makes the network namespace of a task's container, connected to its networks, and returns its file. Done again it
-    /// repairs what is missing.
+    /// Creates the network namespace of a task's container, connects it to its networks, and returns its path. A
+    /// repeated call repairs whatever is missing.
     ///
     /// # Errors
-    /// When a network is unknown, or the kernel refuses something; then nothing is left of it.
+    /// When a network is unknown, or a kernel operation fails. Nothing is left behind in that case.
     pub async fn attach(&self, task: &Joining) -> Result<PathBuf, PlaneError> {
         let id = task.task.as_str();
         if id.is_empty() || !id.chars().all(|c| c.is_ascii_alphanumeric()) {
@@ -222,25 +222,29 @@ impl DataPlane {
         }
         let mut task = task.clone();
         if !self.0.has_v6 {
-            let places = task.attachments.iter_mut();
-            places.for_each(|place| place.addresses.retain(|address| address.addr().is_ipv4()));
+            let attachments = task.attachments.iter_mut();
+            attachments.for_each(|attachment| {
+                attachment
+                    .addresses
+                    .retain(|address| address.addr().is_ipv4())
+            });
         }
         let mut state = self.0.state.lock().await;
         self.0.attach(&mut state, &task).await
     }
 
-    /// What other hosts have to know of this one before it can be on encrypted networks. None when it cannot.
+    /// The key that other hosts need to share encrypted networks with this one. `None` if this host cannot encrypt.
     pub fn tunnel_key(&self) -> Option<TunnelKey> {
         self.0.tunnel_key()
     }
 
-    /// How often something was repaired that others had changed.
+    /// Watches the number of repairs after external changes.
     pub fn repairs(&self) -> watch::Receiver<u64> {
         self.0.repairs.subscribe()
     }
 
-    /// Takes a container whose program has ended off its networks: others may have its addresses and ports from then on. The
-    /// rest of it is removed afterwards, which takes the kernel some ten milliseconds for each device.
+    /// Disconnects an exited container, which frees its addresses and ports. The rest is removed in the background,
+    /// because the kernel takes tens of milliseconds per device.
     pub async fn leave(&self, task: &TaskId) {
         let container = {
             let mut state = self.0.state.lock().await;
@@ -257,16 +261,16 @@ impl DataPlane {
         });
     }
 
-    /// Takes everything away that there is of networks on this host. What is attached afterwards needs new facts.
+    /// Removes all of the data plane's state from this host. Attaching containers afterwards requires new facts.
     ///
     /// # Errors
-    /// The first thing that stays.
+    /// Returns the first failure to remove something.
     pub async fn clear(&self) -> Result<(), PlaneError> {
         let mut state = self.0.state.lock().await;
         self.0.clear(&mut state).await
     }
 
-    /// Removes the namespace and all that leads to it. Nothing there is nothing to do; what fails is told to the log.
+    /// Removes a task's namespace and its devices, if they exist. Failures are logged.
     pub async fn detach(&self, task: &TaskId) {
         let mut state = self.0.state.lock().await;
         self.0.detach(&mut state, task).await;

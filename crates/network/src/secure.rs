@@ -1,8 +1,8 @@
-//! Encrypted tunnels between hosts, for the networks that ask for them: WireGuard's protocol, spoken by the kernel where it can,
-//! else by this process. Hosts of both sorts understand one another.
+//! Encrypted tunnels between hosts, for networks that request them. They use the WireGuard protocol, in the kernel if
+//! possible and otherwise in this process. The two implementations interoperate.
 //!
-//! A device of its own takes packets to the addresses that hosts have inside of the tunnels. Those follow from their public
-//! keys, so that whoever knows a host's key knows where to send, and nobody else can answer there.
+//! A dedicated device carries packets to the hosts' addresses inside the tunnels. Each address is derived from the
+//! host's public key, so the key alone gives the destination, and no other host can answer at that address.
 
 mod device;
 mod driver;
@@ -26,25 +26,25 @@ use std::sync::OnceLock;
 use tokio::sync::{Mutex, broadcast, watch};
 use tokio::task::JoinHandle;
 
-/// What encryption adds to a packet: WireGuard 32, UDP 8, and IPv6 40, which a host may use though this one does not.
+/// The overhead per packet: WireGuard 32, UDP 8, and IPv6 40, which a peer may use even if this host does not.
 const OVERHEAD: u32 = 80;
-/// The kernel's sign that it has IPv6, in which the packets inside of the tunnels are.
+/// Exists if the kernel has IPv6, which the packets inside the tunnels use.
 const IPV6: &str = "/proc/sys/net/ipv6";
 const TUN: &str = "/dev/net/tun";
 
-/// A packet of no tunnel, by which `swarm doctor` finds out whether hosts reach this port.
+/// A probe, not a WireGuard packet, that `swarm doctor` sends to check whether hosts can reach this port.
 pub(crate) const QUESTION: &[u8] = b"starling doctor";
-/// Questions that wait for whoever counts them: some from each of many hosts.
+/// The capacity of the probe queue: a few probes from each of many hosts.
 const QUESTIONS: usize = 1024;
 
 /// This host's end of all encrypted tunnels.
 pub(crate) struct Secure {
-    /// None when this host can have no tunnels.
+    /// `None` if this host cannot have encrypted tunnels.
     key: Option<Key>,
-    /// Known after the first try.
+    /// Whether the kernel has WireGuard. Known after the first attempt.
     kernel_can: OnceLock<bool>,
     running: Mutex<Option<Running>>,
-    /// Who sent a [`QUESTION`].
+    /// The senders of [`QUESTION`] probes.
     questions: broadcast::Sender<IpAddr>,
 }
 
@@ -53,9 +53,9 @@ struct Running {
     by: By,
 }
 
-/// Who speaks with other hosts.
+/// The WireGuard implementation in use.
 enum By {
-    /// The kernel, with these peers, by the device of this number.
+    /// The kernel's, with these peers and this device index.
     Kernel(Peers, u32),
     Us(Driving),
 }
@@ -72,7 +72,7 @@ impl Drop for Driving {
 }
 
 impl Secure {
-    /// With the key that lies in `dir`, or a new one. No device is made before it is needed.
+    /// Uses the key stored in `dir`, or generates one. The device is not created until it is needed.
     pub(crate) async fn open(dir: &Path, links: &Links) -> Result<Secure, KernelError> {
         let mut secure = Secure {
             key: None,
@@ -83,7 +83,7 @@ impl Secure {
         let has = |path| Path::new(path).exists();
         if has(IPV6) && (has(TUN) || secure.kernel_can(links).await.unwrap_or(false)) {
             let key = Key::in_directory(dir);
-            let key = key.tried(|| "draw a key for encrypted networks".to_owned())?;
+            let key = key.tried(|| "generate a key for encrypted networks".to_owned())?;
             secure.key = Some(key);
         }
         Ok(secure)
@@ -94,7 +94,7 @@ impl Secure {
         self.key.as_ref().map(Key::public)
     }
 
-    /// The port of the tunnels, and who asks there from now on. None when there are no tunnels.
+    /// The tunnel port, and a stream of the hosts that probe it from now on. `None` if there are no tunnels.
     pub(crate) async fn questions(
         &self,
         host: &Namespace,
@@ -114,7 +114,7 @@ impl Secure {
         Some((*port, questions))
     }
 
-    /// Has tunnels to these peers, by UDP on `port`; returns this host's address inside.
+    /// Sets up tunnels to these peers on UDP `port`, and returns this host's address inside them.
     pub(crate) async fn follow(
         &self,
         host: &Namespace,
@@ -164,13 +164,13 @@ impl Secure {
         };
         if !device.up || !owned.iter().any(has_it) {
             host.run(|| sysctl::allow_v6(NAME)).await??;
-            links.switch_on_silently(&device).await?;
+            links.bring_up_silently(&device).await?;
             links.add_address(&device, inside).await?;
         }
         Ok(address)
     }
 
-    /// The kernel's own device, if it can make one.
+    /// The kernel's WireGuard device, if the kernel supports it.
     async fn device_of_kernel(&self, links: &Links) -> Result<Option<Link>, KernelError> {
         if self.kernel_can.get() == Some(&false) {
             return Ok(None);
@@ -182,7 +182,7 @@ impl Secure {
         if !self.kernel_can(links).await? {
             return Ok(None);
         }
-        // The last daemon had a kernel without it.
+        // The previous daemon ran on a kernel without WireGuard.
         if let Some(device) = there {
             links.delete(&device).await?;
         }
@@ -190,7 +190,7 @@ impl Secure {
         links.named(NAME).await.map(Some)
     }
 
-    /// Whether there is WireGuard: found out by a device that is removed again.
+    /// Whether the kernel has WireGuard, tested by creating and removing a device.
     async fn kernel_can(&self, links: &Links) -> Result<bool, KernelError> {
         const TRIAL: &str = "starling-try";
         if let Some(can) = self.kernel_can.get() {
@@ -205,15 +205,15 @@ impl Secure {
         Ok(*self.kernel_can.get_or_init(|| can))
     }
 
-    /// As on a kernel without WireGuard.
+    /// Forces the userspace implementation, as on a kernel without WireGuard.
     #[cfg(test)]
-    pub(crate) fn leave_to_us(&self) {
+    pub(crate) fn force_userspace(&self) {
         self.kernel_can
             .set(false)
-            .expect("said before the first tunnel");
+            .expect("called before the first tunnel is set up");
     }
 
-    /// Speaks with the peers in this process.
+    /// Runs the tunnels in this process.
     async fn drive(
         &self,
         host: &Namespace,
@@ -239,7 +239,7 @@ impl Secure {
             });
             return Ok(());
         }
-        // The device and the port can be had once.
+        // The device and the port can only be open once.
         if let Some(Running {
             by: By::Us(mut old),
             ..
@@ -250,15 +250,22 @@ impl Secure {
         }
         let open = move || {
             let device = device::open()?;
-            // IPv4 comes in there, too.
+            // This socket receives IPv4 too.
             let socket = UdpSocket::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
             Ok::<_, io::Error>((device, socket))
         };
         let opened = host.run(open).await?;
         let (device, socket) =
             opened.tried(|| format!("open the device {NAME} and UDP port {port}"))?;
-        let (sender, wishes) = watch::channel(peers);
-        let driver = Driver::new(device, socket, key, port, wishes, self.questions.clone());
+        let (sender, desired_peers) = watch::channel(peers);
+        let driver = Driver::new(
+            device,
+            socket,
+            key,
+            port,
+            desired_peers,
+            self.questions.clone(),
+        );
         let driver = driver.tried(|| format!("use the device {NAME}"))?;
         let by = By::Us(Driving {
             peers: sender,
@@ -268,12 +275,12 @@ impl Secure {
         Ok(())
     }
 
-    /// This host has left its cluster: in another one it has another key.
+    /// Deletes the key when this host leaves its cluster, so that it uses a new key in the next one.
     pub(crate) fn forget(&self, dir: &Path) -> Result<(), KernelError> {
         key::remove(dir).tried(|| format!("remove this host's key from {}", dir.display()))
     }
 
-    /// Nobody needs the tunnels any more. An earlier daemon may have left their device.
+    /// Stops the tunnels and removes their device, which may be left from an earlier daemon.
     pub(crate) async fn stop(&self, links: &Links) -> Result<(), KernelError> {
         drop(self.running.lock().await.take());
         for device in links.some([NAME.to_owned()]).await?.values() {

@@ -1,4 +1,4 @@
-//! A map of which many versions are alive at a time: of what a network has, and of what the kernel was told of it.
+//! A persistent map, for keeping many versions at once: a network's current state, and what the kernel was last given.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 /// Bits of a key's hash that choose among the children of a branch.
 const BITS: u32 = 4;
 const CHILDREN: usize = 1 << BITS;
-/// Entries of a leaf before it is split. A change copies one leaf, and one branch for each level above it.
+/// The maximum entries in a leaf before it is split. A change copies one leaf, and one branch per level above it.
 const LEAF_ENTRIES: usize = 8;
-/// Levels that a hash has bits for. Leaves down there grow instead.
+/// The number of levels that a hash has bits for. Leaves at that depth grow instead of splitting.
 const LEVELS: u32 = u64::BITS / BITS;
 
 type Tree<K, V> = Option<Arc<Node<K, V>>>;
@@ -22,11 +22,11 @@ enum Node<K, V> {
     Branch(Box<[Tree<K, V>; CHILDREN]>),
 }
 
-/// A map whose versions share what they have in common: a copy costs nothing, and a change or a comparison as much as what
-/// differs, however large it is. It is a hash trie.
+/// A hash trie whose versions share unchanged nodes. A clone is free, and the cost of a change or a comparison depends
+/// on the difference, not on the size.
 pub struct Shards<K, V>(Tree<K, V>);
 
-/// An entry of two versions, at least one of which has it.
+/// An entry that differs between two versions.
 pub(crate) struct Difference<'a, K, V> {
     pub(crate) key: &'a K,
     pub(crate) old: Option<&'a V>,
@@ -42,12 +42,12 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
         find(&self.0, key, 0)
     }
 
-    /// Puts a value in the place of the one that the key may have.
+    /// Inserts a value, replacing any existing one.
     pub fn insert(&mut self, key: K, value: V) {
         insert(&mut self.0, hash(&key), 0, (key, value));
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key, if it exists.
     pub fn remove<Q: Ord + Hash + ?Sized>(&mut self, key: &Q)
     where
         K: Borrow<Q>,
@@ -60,22 +60,22 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
     where
         K: Borrow<Q>,
     {
-        // What is shared is copied only for a change.
+        // Check first, so that shared nodes are copied only if something changes.
         self.get(key)?;
         take(&mut self.0, hash(key), 0, key)
     }
 
-    /// It has no entries.
+    /// Whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// All entries, in no order.
+    /// All entries, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         entries(&self.0)
     }
 
-    /// What differs from another version.
+    /// The entries that differ from another version.
     pub(crate) fn since<'a>(
         &'a self,
         old: &'a Shards<K, V>,
@@ -90,7 +90,7 @@ impl<K: Ord + Hash + Clone, V: Clone> Shards<K, V> {
 }
 
 fn hash<Q: Hash + ?Sized>(key: &Q) -> u64 {
-    // The same for every map of this process, and for a key as for what stands for it.
+    // The hash is the same for every map in this process, and for a key and its borrowed form.
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);
     hasher.finish()
@@ -210,7 +210,7 @@ fn compare<'a, K: Ord + Hash, V: PartialEq>(
         }
         return;
     }
-    // One side is a leaf at most, so all but a few entries of the other side differ.
+    // At least one side is a leaf or empty, so all but a few entries of the other side differ.
     let gone = entries(old).filter(|(key, _)| find(new, *key, level).is_none());
     found.extend(gone.map(|(key, value)| Difference {
         key,
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_maps_and_tell_what_differs() {
+    fn versions_are_maps_and_report_differences() {
         let mut map: Shards<String, u32> = Shards::default();
         let mut expected = BTreeMap::new();
         let mut old = (map.clone(), expected.clone());

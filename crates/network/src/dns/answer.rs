@@ -1,4 +1,4 @@
-//! Who answers a question, and what.
+//! Decides whether a query is answered locally or forwarded, and builds local replies.
 
 use super::Zone;
 use super::message::{
@@ -6,25 +6,25 @@ use super::message::{
 };
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// How a client asks.
+/// The transport that a query arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Udp,
     Tcp,
 }
 
-/// What becomes of a message.
+/// How to handle a message.
 #[derive(Debug)]
 pub(super) enum Answer {
-    /// It is sent back.
+    /// Send this reply.
     Reply(Vec<u8>),
-    /// The zone does not know the name: others are asked.
+    /// The name is not in the zone: forward the query.
     Upstream(Question),
-    /// It is dropped.
+    /// Drop the message.
     Nothing,
 }
 
-/// Answers a message. Addresses come in another order for each `seed`, since most clients use the first one.
+/// Answers a message. `seed` shuffles the addresses, because most clients use the first one.
 pub(super) fn answer(message: &[u8], zone: &Zone, transport: Transport, seed: u64) -> Answer {
     let question = match Question::read(message) {
         Ok(question) => question,
@@ -45,7 +45,7 @@ pub(super) fn answer(message: &[u8], zone: &Zone, transport: Transport, seed: u6
     Answer::Reply(question.reply(Code::Done, &records, longest(&question, transport)))
 }
 
-/// Bytes of the longest reply that a client takes.
+/// The size in bytes of the largest reply that the client accepts.
 pub(super) fn longest(question: &Question, transport: Transport) -> usize {
     match transport {
         Transport::Udp => question.datagram(),
@@ -53,8 +53,8 @@ pub(super) fn longest(question: &Question, transport: Transport) -> usize {
     }
 }
 
-/// What is known of a name: `None` if the zone does not have it. For a name that it has, the other kinds of records are
-/// known not to exist. Servers elsewhere would say that the whole name does not, and some clients believe them.
+/// The records of a name, or `None` if it is not in the zone. A name in the zone has no records of other types.
+/// Upstream servers would report that the name does not exist at all, and some clients would trust that.
 fn records(name: &str, kind: u16, zone: &Zone) -> Option<Vec<Record>> {
     if let Some(addresses) = zone.addresses(name) {
         let wanted = |address: &&IpAddr| match address {
@@ -78,7 +78,7 @@ fn records(name: &str, kind: u16, zone: &Zone) -> Option<Vec<Record>> {
     Some(name.map(Record::Name).into_iter().collect())
 }
 
-/// The address whose name is asked for by `4.3.2.1.in-addr.arpa`, or by 32 digits and `ip6.arpa`.
+/// The address in a reverse lookup: `4.3.2.1.in-addr.arpa`, or 32 digits followed by `ip6.arpa`.
 fn reversed(name: &str) -> Option<IpAddr> {
     if let Some(address) = name.strip_suffix(".in-addr.arpa") {
         let [a, b, c, d] = address.parse::<Ipv4Addr>().ok()?.octets();
@@ -99,7 +99,7 @@ fn reversed(name: &str) -> Option<IpAddr> {
 
 fn shuffle<T>(items: &mut [T], mut seed: u64) {
     for last in (1..items.len()).rev() {
-        // Knuth's generator; its upper bits are the good ones.
+        // Knuth's linear congruential generator. Its upper bits are the most random.
         seed = seed
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);

@@ -1,37 +1,37 @@
-//! The wire format of messages (RFC 1035 and 6891), as far as addresses and names need it.
+//! The DNS wire format (RFC 1035 and 6891), limited to what address and name lookups need.
 
 use std::net::IpAddr;
 
-/// Kinds of records.
+/// Record types.
 pub(super) const A: u16 = 1;
 pub(super) const PTR: u16 = 12;
 pub(super) const AAAA: u16 = 28;
 pub(super) const SRV: u16 = 33;
-/// Carries what a client can do; it is no record of a name.
+/// The EDNS pseudo-record, which carries a client's capabilities.
 const OPT: u16 = 41;
-/// Asks for all kinds, or for all classes.
+/// Matches all types, or all classes.
 pub(super) const ANY: u16 = 255;
-/// The class of everything on the internet.
+/// The class `IN`.
 pub(super) const INTERNET: u16 = 1;
 
-/// Bytes of a header.
+/// The header size in bytes.
 const HEADER: usize = 12;
-/// Bytes of a label, and of a name with the lengths of its labels (RFC 1035 2.3.4).
+/// The maximum size in bytes of a label, and of a name including its length bytes (RFC 1035 2.3.4).
 const LONGEST_LABEL: usize = 63;
 const LONGEST_NAME: usize = 255;
-/// Bytes of a datagram for clients that do not say what they take (RFC 1035 2.3.4).
+/// The maximum datagram size for clients that do not advertise one (RFC 1035 2.3.4).
 const PLAIN_DATAGRAM: u16 = 512;
-/// Bytes of the longest datagram that IPv4 carries; some clients say that they take more.
+/// The maximum size of a UDP payload over IPv4. Some clients advertise more.
 const LONGEST_DATAGRAM: u16 = 65_507;
-/// Bytes of the longest question that is read. Questions have no reason to be longer than a name and some options.
+/// The maximum size in bytes of a query. A query needs no more than a name and a few options.
 pub(super) const LONGEST_QUESTION: u16 = 4096;
-/// Seconds for which clients may keep an answer. Longer, and they would go on using the addresses of tasks that are gone;
-/// at 0, some programs ask before every single connection.
+/// The TTL of records, in seconds. With a longer one, clients would keep using the addresses of removed tasks. With 0,
+/// some applications send a query before every connection.
 const LIFETIME: u32 = 3;
-/// Bytes of the record that tells what we can do.
+/// The size in bytes of our OPT record.
 const OPT_LENGTH: usize = 11;
 
-/// How a reply ends.
+/// The response code (RCODE) of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
     Done = 0,
@@ -41,36 +41,36 @@ pub(super) enum Code {
     Refused = 5,
 }
 
-/// A message that was a question.
+/// A parsed query.
 #[derive(Debug)]
 pub(super) struct Question {
-    /// The header and the question itself as they came: a reply repeats them.
+    /// The header and the question section as received. A reply repeats them.
     asked: Vec<u8>,
-    /// In lower case, without a dot at the end. `None` if it cannot be written as text, and so is the name of nothing here.
+    /// In lower case, without a trailing dot. `None` if it is not valid text, and so cannot match a local name.
     pub(super) name: Option<String>,
     pub(super) kind: u16,
     pub(super) class: u16,
     options: Option<Options>,
 }
 
-/// What a client said that it can do.
+/// The client's EDNS capabilities.
 #[derive(Clone, Copy, Debug)]
 struct Options {
     datagram: u16,
-    /// It wants signatures; a reply repeats that.
+    /// The DNSSEC OK bit, which a reply repeats.
     signatures: bool,
 }
 
-/// Why a message is no question that can be answered.
+/// Why a message cannot be answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// It is not even a question. A reply could be taken for one, and two servers would talk for ever.
+    /// The message is not a query. A reply could be mistaken for one, and two servers would loop forever.
     Noise,
-    /// This is what the reply says.
+    /// The query is rejected with this code.
     Refused(Code),
 }
 
-/// What a reply knows of a name.
+/// A record in a reply.
 pub(super) enum Record {
     Address(IpAddr),
     /// See [`encode`].
@@ -101,7 +101,7 @@ impl Question {
         let (kind, class) = (reader.number()?, reader.number()?);
         let asked = message[..message.len() - reader.0.len()].to_vec();
         let mut options = None;
-        // Each record takes some bytes, so wrong counts end with the message.
+        // Each record consumes bytes, so a wrong count stops at the end of the message.
         for _ in 0..u32::from(count(6)) + u32::from(count(8)) + u32::from(count(10)) {
             options = reader.options()?.or(options);
         }
@@ -114,13 +114,13 @@ impl Question {
         })
     }
 
-    /// Bytes of the longest datagram that the client takes.
+    /// The size in bytes of the largest datagram that the client accepts.
     pub(super) fn datagram(&self) -> usize {
         let given = self.options.map_or(0, |options| options.datagram);
         usize::from(given.clamp(PLAIN_DATAGRAM, LONGEST_DATAGRAM))
     }
 
-    /// A reply with as many of the records as go into `limit` bytes, marked as truncated if those are not all.
+    /// Builds a reply with as many records as fit in `limit` bytes, marked as truncated if some are left out.
     pub(super) fn reply(&self, code: Code, records: &[Record], limit: usize) -> Vec<u8> {
         let limit = limit - self.options.map_or(0, |_| OPT_LENGTH);
         let mut reply = self.asked.clone();
@@ -148,7 +148,7 @@ impl Question {
         reply
     }
 
-    /// A reply that only says that there is more than goes into a datagram.
+    /// Builds an empty reply that is marked as truncated.
     pub(super) fn truncated(&self) -> Vec<u8> {
         let mut reply = self.reply(Code::Done, &[], self.datagram());
         write_flags(&mut reply, Code::Done, true);
@@ -156,7 +156,7 @@ impl Question {
     }
 }
 
-/// A reply to what has a header and nothing else that could be read.
+/// Builds an error reply to a message of which only the header could be parsed.
 pub(super) fn refusal(message: &[u8], code: Code) -> Vec<u8> {
     let mut reply = message[..HEADER].to_vec();
     write_flags(&mut reply, code, false);
@@ -164,14 +164,14 @@ pub(super) fn refusal(message: &[u8], code: Code) -> Vec<u8> {
     reply
 }
 
-/// The code of a reply to a question, if it is one.
+/// The response code of `reply`, if it is a reply to `question`.
 pub(super) fn code_of_reply(reply: &[u8], question: &[u8]) -> Option<u8> {
     let header = reply.get(..HEADER)?;
     let fits = header[2] & 0x80 != 0 && question.starts_with(&header[..2]);
     fits.then_some(header[3] & 0x0f)
 }
 
-/// A name on the wire; `None` if it is none.
+/// Encodes a name in wire format. Returns `None` if the name is invalid.
 pub(super) fn encode(name: &str) -> Option<Vec<u8>> {
     let mut wire = Vec::with_capacity(name.len() + 2);
     for label in name.split('.') {
@@ -185,8 +185,8 @@ pub(super) fn encode(name: &str) -> Option<Vec<u8>> {
     (wire.len() <= LONGEST_NAME).then_some(wire)
 }
 
-/// Turns a question's header into that of a reply: it repeats the kind of the question and the wishes for recursion and
-/// for no validation, and offers recursion.
+/// Turns a query header into a reply header: keeps the opcode and the "recursion desired" and "checking disabled"
+/// bits, and sets "recursion available".
 fn write_flags(header: &mut [u8], code: Code, truncated: bool) {
     header[2] = 0x80 | header[2] & 0x79 | u8::from(truncated) << 1;
     header[3] = 0x80 | header[3] & 0x10 | code as u8;
@@ -194,7 +194,7 @@ fn write_flags(header: &mut [u8], code: Code, truncated: bool) {
 
 impl Record {
     fn write(&self, reply: &mut Vec<u8>) {
-        // The name is that of the question, which begins right after the header.
+        // A pointer to the name in the question, which starts right after the header.
         reply.extend([0xc0, HEADER as u8]);
         let mut rest = |kind: u16, data: &[u8]| {
             reply.extend(kind.to_be_bytes());
@@ -216,7 +216,7 @@ impl Record {
     }
 }
 
-/// What is left of a message. Each step is `None` if the message ends before it.
+/// The unread part of a message. Each method returns `None` if the message ends too early.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -235,8 +235,8 @@ impl<'a> Reader<'a> {
             .map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    /// The name of the question, `Some(None)` if it cannot be text. It is the first name in a message: a pointer to an
-    /// earlier one, which has no place here, is taken for a label that is too long.
+    /// Reads the queried name, or `Some(None)` if it is not valid text. It is the first name in the message, so a
+    /// compression pointer is invalid here and is treated as an overlong label.
     fn name(&mut self) -> Option<Option<String>> {
         let start = self.0.len();
         let (mut name, mut is_text) = (Vec::new(), true);
@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
         Some(String::from_utf8(name).ok().filter(|_| is_text))
     }
 
-    /// Goes over a record: `Some(None)` if it is not the one with options.
+    /// Reads one record. Returns `Some(None)` unless it is the OPT record.
     fn options(&mut self) -> Option<Option<Options>> {
         loop {
             match self.byte()? {

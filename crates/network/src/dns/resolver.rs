@@ -1,4 +1,4 @@
-//! Serves one container.
+//! The DNS server for one container.
 
 use super::Zone;
 use super::answer::{Answer, Transport, answer, longest};
@@ -17,16 +17,16 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How much one container may ask of the host.
+/// Limits on the host resources that one container can use.
 pub(super) struct Limits {
-    /// Questions that servers are being asked at a time, and connections of clients. Each has a socket, and sockets are
-    /// what a process has few of.
+    /// The maximum number of concurrent upstream queries, and of client connections. Each needs a socket, and file
+    /// descriptors are scarce.
     pub(super) sockets: usize,
-    /// Datagrams that wait for their turn or for a reply, at about a kilobyte each.
+    /// The maximum number of UDP queries that are queued or waiting for a reply, at about a kilobyte each.
     pub(super) waiting: usize,
-    /// For a question's turn, and then for each server: clients ask again after 5 s.
+    /// The timeout for a query in the queue, and then for each server. Clients retry after 5 s.
     pub(super) patience: Duration,
-    /// For the next question on a connection, and for the client to take a reply.
+    /// The timeout for the next query on a connection, and for the client to read a reply.
     pub(super) idle: Duration,
 }
 
@@ -37,18 +37,18 @@ const LIMITS: Limits = Limits {
     idle: Duration::from_secs(10),
 };
 
-/// Before a socket is used again that failed: its cause (no file descriptors, no memory) takes a while to go.
+/// The delay before retrying a failed socket. The cause (no file descriptors, no memory) takes time to clear.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Serves one container until it is dropped.
 #[derive(Debug)]
-#[must_use = "it ends when it is dropped"]
+#[must_use = "the resolver stops when it is dropped"]
 pub struct Resolver {
     _tasks: JoinSet<()>,
 }
 
 impl Resolver {
-    /// Answers what comes to the sockets, from the zone as it is at that moment and from the servers. Needs Tokio.
+    /// Starts serving queries on the sockets, from the current zone and the upstream servers. Needs a Tokio runtime.
     pub fn start(
         sockets: Sockets,
         zone: watch::Receiver<Arc<Zone>>,
@@ -65,7 +65,7 @@ impl Resolver {
     ) -> Result<Resolver, SocketError> {
         let udp = UdpSocket::from_std(sockets.udp)?;
         let tcp = TcpListener::from_std(sockets.tcp)?;
-        let desk = Arc::new(Desk {
+        let context = Arc::new(ResolverContext {
             zone,
             upstreams,
             turns: Semaphore::new(limits.sockets),
@@ -74,31 +74,31 @@ impl Resolver {
             count: AtomicU64::new(0),
         });
         let mut tasks = JoinSet::new();
-        tasks.spawn(serve_datagrams(udp, Arc::clone(&desk)));
-        tasks.spawn(serve_connections(tcp, desk));
+        tasks.spawn(serve_datagrams(udp, Arc::clone(&context)));
+        tasks.spawn(serve_connections(tcp, context));
         Ok(Resolver { _tasks: tasks })
     }
 }
 
-/// What all questions of a container share.
-struct Desk {
+/// The state shared by all queries of a container.
+struct ResolverContext {
     zone: watch::Receiver<Arc<Zone>>,
     upstreams: Upstreams,
     turns: Semaphore,
     limits: Limits,
-    /// Its keys are random, so that hashes of a count are.
+    /// Has random keys, so hashing a counter yields random numbers.
     chance: RandomState,
     count: AtomicU64,
 }
 
-impl Desk {
+impl ResolverContext {
     fn answer(&self, message: &[u8], transport: Transport) -> Answer {
         let zone = Arc::clone(&self.zone.borrow());
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         answer(message, &zone, transport, self.chance.hash_one(count))
     }
 
-    /// Asks one server after the other until one knows the answer, even if that is that there is no such name.
+    /// Queries the servers in turn until one answers. "No such name" counts as an answer.
     async fn forward(&self, message: &[u8], question: &Question, transport: Transport) -> Vec<u8> {
         let longest = longest(question, transport);
         let patience = self.limits.patience;
@@ -123,16 +123,12 @@ impl Desk {
                 reply
             };
         }
-        tracing::debug!(
-            name = question.name,
-            ?servers,
-            "no name server has an answer"
-        );
+        tracing::debug!(name = question.name, ?servers, "no name server answered");
         question.reply(Code::Failed, &[], longest)
     }
 }
 
-async fn serve_datagrams(socket: UdpSocket, desk: Arc<Desk>) {
+async fn serve_datagrams(socket: UdpSocket, context: Arc<ResolverContext>) {
     let socket = Arc::new(socket);
     let mut forwarded = JoinSet::new();
     let mut buffer = vec![0; usize::from(LONGEST_QUESTION)];
@@ -145,21 +141,21 @@ async fn serve_datagrams(socket: UdpSocket, desk: Arc<Desk>) {
             }
         };
         let message = &buffer[..length];
-        // A reply that cannot be sent is lost like any datagram: the client asks again.
-        match desk.answer(message, Transport::Udp) {
+        // A reply that cannot be sent is lost like any other datagram, and the client retries.
+        match context.answer(message, Transport::Udp) {
             Answer::Nothing => {}
             Answer::Reply(reply) => drop(socket.send_to(&reply, client).await),
             Answer::Upstream(question) => {
                 while forwarded.try_join_next().is_some() {}
-                if forwarded.len() >= desk.limits.waiting {
+                if forwarded.len() >= context.limits.waiting {
                     let reply = question.reply(Code::Refused, &[], question.datagram());
                     drop(socket.send_to(&reply, client).await);
                     continue;
                 }
-                let (socket, desk) = (Arc::clone(&socket), Arc::clone(&desk));
+                let (socket, context) = (Arc::clone(&socket), Arc::clone(&context));
                 let message = message.to_vec();
                 forwarded.spawn(async move {
-                    let reply = desk.forward(&message, &question, Transport::Udp).await;
+                    let reply = context.forward(&message, &question, Transport::Udp).await;
                     drop(socket.send_to(&reply, client).await);
                 });
             }
@@ -167,7 +163,7 @@ async fn serve_datagrams(socket: UdpSocket, desk: Arc<Desk>) {
     }
 }
 
-async fn serve_connections(listener: TcpListener, desk: Arc<Desk>) {
+async fn serve_connections(listener: TcpListener, context: Arc<ResolverContext>) {
     let mut connections: VecDeque<AbortOnDropHandle<()>> = VecDeque::new();
     loop {
         let stream = match listener.accept().await {
@@ -178,34 +174,36 @@ async fn serve_connections(listener: TcpListener, desk: Arc<Desk>) {
             }
         };
         connections.retain(|connection| !connection.is_finished());
-        // The oldest one makes room, so that clients that only hold connections keep nobody out.
-        if connections.len() >= desk.limits.sockets {
+        // Drop the oldest connection, so that idle clients cannot lock out others.
+        if connections.len() >= context.limits.sockets {
             connections.pop_front();
         }
-        let desk = Arc::clone(&desk);
+        let context = Arc::clone(&context);
         let connection = tokio::spawn(async move {
-            // It ends with an error at the latest when the client has gone.
-            drop(serve_connection(stream, &desk).await);
+            // This returns an error at the latest when the client disconnects.
+            drop(serve_connection(stream, &context).await);
         });
         connections.push_back(AbortOnDropHandle::new(connection));
     }
 }
 
-/// Answers one question after the other, until there is none for a while or one that cannot be answered.
-async fn serve_connection(mut stream: TcpStream, desk: &Desk) -> io::Result<()> {
-    let idle = desk.limits.idle;
+/// Answers queries in sequence, until the connection is idle for too long or a message cannot be answered.
+async fn serve_connection(mut stream: TcpStream, context: &ResolverContext) -> io::Result<()> {
+    let idle = context.limits.idle;
     loop {
         let message = timeout(idle, read_message(&mut stream, LONGEST_QUESTION)).await??;
-        let reply = match desk.answer(&message, Transport::Tcp) {
+        let reply = match context.answer(&message, Transport::Tcp) {
             Answer::Nothing => return Ok(()),
             Answer::Reply(reply) => reply,
-            Answer::Upstream(question) => desk.forward(&message, &question, Transport::Tcp).await,
+            Answer::Upstream(question) => {
+                context.forward(&message, &question, Transport::Tcp).await
+            }
         };
         timeout(idle, write_message(&mut stream, &reply)).await??;
     }
 }
 
 async fn pause(error: &io::Error) {
-    tracing::warn!(%error, "the resolver of a container cannot take questions");
+    tracing::warn!(%error, "the resolver of a container cannot receive queries");
     sleep(PAUSE).await;
 }

@@ -1,14 +1,14 @@
-//! The sockets of one resolver, and messages on connections.
+//! The sockets of one resolver, and message framing over TCP.
 
 use std::io;
 use std::net::{IpAddr, TcpListener, UdpSocket};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Tries to find a port that is free for both protocols. A container's own sockets are all that could be in the way.
+/// The number of attempts to find a port that is free for both protocols. Only the container's sockets can conflict.
 const TRIES: usize = 16;
 
-/// What a resolver serves: one port, by UDP and by TCP.
+/// A resolver's UDP and TCP sockets, on the same port.
 #[derive(Debug)]
 pub struct Sockets {
     pub(super) udp: UdpSocket,
@@ -22,8 +22,8 @@ pub struct Sockets {
 pub struct SocketError(#[from] io::Error);
 
 impl Sockets {
-    /// Opens them in the present thread's network namespace, on any port of the address. They can be served from any
-    /// other namespace.
+    /// Opens the sockets in the current thread's network namespace, on any free port of the address. They can be
+    /// served from any other namespace.
     pub fn open(address: IpAddr) -> Result<Sockets, SocketError> {
         let mut tries = 0;
         loop {
@@ -40,10 +40,10 @@ impl Sockets {
         }
     }
 
-    /// Goes on with those of an earlier process.
+    /// Takes over the sockets of an earlier process.
     pub(super) fn of(udp: UdpSocket, tcp: TcpListener) -> io::Result<Sockets> {
         let port = tcp.local_addr()?.port();
-        // Both share that with whoever else holds them, but nothing has to be taken for granted.
+        // The flag is shared with other holders of the sockets, but do not rely on that.
         tcp.set_nonblocking(true)?;
         udp.set_nonblocking(true)?;
         Ok(Sockets { udp, tcp, port })
@@ -55,7 +55,7 @@ impl Sockets {
     }
 }
 
-/// Reads a message, which comes after its length.
+/// Reads a length-prefixed message.
 pub(super) async fn read_message(stream: &mut TcpStream, longest: u16) -> io::Result<Vec<u8>> {
     let length = stream.read_u16().await?;
     if length > longest {
@@ -66,8 +66,8 @@ pub(super) async fn read_message(stream: &mut TcpStream, longest: u16) -> io::Re
     Ok(message)
 }
 
-/// Writes a message after its length, both at once: in two packets, the second would wait for the first one's
-/// acknowledgement.
+/// Writes a length-prefixed message in a single write. With two packets, the second would wait for the
+/// acknowledgement of the first.
 pub(super) async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(io::Error::other)?;
     stream

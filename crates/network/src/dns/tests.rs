@@ -1,4 +1,4 @@
-//! Questions and replies as short texts: `web A` is answered by `NOERROR 10.0.1.2`.
+//! Queries and replies are written as short texts: `web A` is answered by `NOERROR 10.0.1.2`.
 
 mod edge;
 mod random;
@@ -46,7 +46,7 @@ fn zone(text: &str) -> Zone {
     Zone(vec![Arc::new(names)])
 }
 
-/// A message that asks `name KIND`; a number at the end is the longest datagram that the client takes.
+/// A query for `name KIND`. A trailing number is the largest datagram that the client accepts.
 fn question(text: &str) -> Vec<u8> {
     let mut words = text.split(' ');
     let name = encode(words.next().unwrap()).unwrap();
@@ -87,7 +87,7 @@ fn question(text: &str) -> Vec<u8> {
     message
 }
 
-/// The code of a reply to [`question`], `TC` if it is truncated, and what the records say, in order.
+/// Formats a reply to [`question`]: its code, `TC` if it is truncated, and its records in order.
 fn text(reply: &[u8]) -> String {
     assert_eq!(reply[..2], [0xab, 0xcd], "the question's number");
     assert_eq!(reply[2] & 0x80, 0x80, "a reply");
@@ -165,7 +165,7 @@ fn names_on_the_networks_are_answered() {
 }
 
 #[test]
-fn what_a_known_name_lacks_is_asked_of_nobody_else() {
+fn queries_for_a_known_name_are_never_forwarded() {
     check("tasks.web AAAA", "NOERROR");
     check("none A", "NOERROR");
     for kind in ["MX", "TXT", "SRV", "HTTPS"] {
@@ -198,7 +198,7 @@ fn names_are_known_with_their_network_and_the_first_one_counts() {
 }
 
 #[test]
-fn a_service_says_where_it_listens() {
+fn services_have_srv_records() {
     check(
         "_http._tcp.web SRV",
         "NOERROR 1.web.front:80 2.web.front:8080",
@@ -230,7 +230,7 @@ fn addresses_have_names() {
 }
 
 #[test]
-fn messages_that_are_no_questions() {
+fn invalid_queries_are_dropped_or_rejected() {
     let good = question("web A");
     let check = |at: usize, byte: u8, expected: &str| {
         let mut message = good.clone();
@@ -245,14 +245,14 @@ fn messages_that_are_no_questions() {
     check(11, 1, "FORMERR");
     check(12, 0xc0, "FORMERR");
     check(12, 64, "FORMERR");
-    // `w.b` as one label is not the name of anything.
+    // `w.b` as a single label matches no name.
     check(14, b'.', "upstream");
-    // Another class has nothing of that name.
+    // The name has no records in another class.
     check(good.len() - 1, 3, "NOERROR");
 }
 
 #[test]
-fn long_answers_are_cut() {
+fn long_answers_are_truncated() {
     let check = |known: usize, asked: &str, transport, expected: usize| {
         let addresses = (0..known).map(|it| format!(" 10.0.{}.{}", it / 250, it % 250));
         let zone = zone(&format!("many{}", addresses.collect::<String>()));
@@ -275,7 +275,7 @@ fn each_address_is_the_first_at_times() {
     let (zone, question) = (zone(ZONE), question("tasks.web A"));
     let mut first = [0; 3];
     for seed in 0..3000_u64 {
-        // As the resolver does: hashes, not numbers that follow one another.
+        // Like the resolver, use hashes instead of consecutive numbers.
         let seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let Answer::Reply(reply) = answer(&question, &zone, Transport::Udp, seed) else {
             panic!("no reply")

@@ -1,4 +1,4 @@
-//! The servers that know all other names.
+//! The upstream name servers, which resolve all names outside the zone.
 
 use super::answer::Transport;
 use super::message::code_of_reply;
@@ -15,22 +15,22 @@ use tokio::io::Interest;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::Instant;
 
-/// Where servers listen.
+/// The DNS port.
 const PORT: u16 = 53;
-/// Servers that are asked for one question, as the C libraries do: clients give up before a fourth one's turn.
+/// The number of servers tried per query, as in the C libraries. Clients give up before a fourth one is tried.
 const SERVERS: usize = 3;
-/// A server that has been asked and has answered nothing for this long is asked last: the shortest time-out that clients can have.
+/// A server that has not answered for this long is tried last. This is the shortest timeout that a client can have.
 const SILENT: Duration = Duration::from_secs(1);
-/// After this long one question goes to such a server first, to find out whether it is back.
+/// After this long, one query tries such a server first, to find out whether it has recovered.
 const TRY_AGAIN: Duration = Duration::from_secs(15);
 
-/// Whom a resolver asks for names that are not in its zone. Unless it is said otherwise they are asked from the network
-/// namespace of this process, so that a server on the host's own loopback is one like any other.
+/// The servers that a resolver queries for names outside its zone. By default, queries are sent from this process's
+/// network namespace, so a server on the host's loopback address works like any other.
 #[derive(Clone, Debug)]
 pub struct Upstreams {
     source: Source,
     from: Option<Namespace>,
-    /// Since when servers owe an answer and have given none.
+    /// For each server, the time since which queries have gone unanswered.
     unanswered: Arc<Mutex<BTreeMap<SocketAddr, Instant>>>,
 }
 
@@ -46,20 +46,20 @@ struct File {
     read: Mutex<Read>,
 }
 
-/// What a file said, and what it looked like then.
+/// The servers read from a file, and the file's version at that time.
 #[derive(Debug, Default)]
 struct Read {
     version: Option<Version>,
     servers: Vec<SocketAddr>,
 }
 
-/// Device, inode, size, and the seconds and nanoseconds of the last change. The size tells an empty file from the same one
-/// filled within a tick of the file system's clock.
+/// Device, inode, size, and the seconds and nanoseconds of the last change. The size distinguishes an empty file from
+/// the same file filled within one tick of the file system's clock.
 type Version = (u64, u64, u64, i64, i64);
 
 impl Upstreams {
-    /// The servers in a file like `/etc/resolv.conf`, as it is when a question comes: a laptop changes networks while its
-    /// containers run. Clones share what was read.
+    /// The servers in a file like `/etc/resolv.conf`, checked on each query because a laptop changes networks while its
+    /// containers run. Clones share the cached contents.
     pub fn of_file(path: PathBuf) -> Upstreams {
         let read = Mutex::default();
         Upstreams {
@@ -69,8 +69,8 @@ impl Upstreams {
         }
     }
 
-    /// These servers, the first three of them. Without any, names that are not in the zone fail: so it has to be for
-    /// containers that must reach nothing outside.
+    /// The first three of these servers. With no servers, names outside the zone fail to resolve, as required for
+    /// containers without external access.
     pub fn given(servers: impl IntoIterator<Item = SocketAddr>) -> Upstreams {
         Upstreams {
             source: Source::Given(servers.into_iter().take(SERVERS).collect()),
@@ -79,7 +79,7 @@ impl Upstreams {
         }
     }
 
-    /// The same, asked from another network namespace.
+    /// Sends the queries from another network namespace.
     pub(crate) fn asked_from(self, namespace: Namespace) -> Upstreams {
         Upstreams {
             from: Some(namespace),
@@ -87,7 +87,7 @@ impl Upstreams {
         }
     }
 
-    /// Runs `open` where they are asked from.
+    /// Runs `open` in the namespace that queries are sent from.
     async fn open<T: Send + 'static>(
         &self,
         open: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -104,7 +104,7 @@ impl Upstreams {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whom to ask `now`, in this order: as they are configured, but those last that are silent.
+    /// The servers in the order to try `now`: the configured order, with unresponsive servers last.
     pub(super) fn in_order(&self, now: Instant) -> Vec<SocketAddr> {
         let servers = self.servers();
         let mut unanswered = self.unanswered();
@@ -112,7 +112,7 @@ impl Upstreams {
         let (last, first): (Vec<_>, Vec<_>) = servers.into_iter().partition(|server| {
             match unanswered.get_mut(server) {
                 Some(since) if now - *since >= TRY_AGAIN => {
-                    // It stays silent for all other questions.
+                    // All other queries still treat it as unresponsive.
                     *since = now - SILENT;
                     false
                 }
@@ -123,7 +123,7 @@ impl Upstreams {
         [first, last].concat()
     }
 
-    /// All of them, as they are configured.
+    /// All servers, in the configured order.
     pub(crate) fn servers(&self) -> Vec<SocketAddr> {
         match &self.source {
             Source::Given(servers) => servers.to_vec(),
@@ -135,7 +135,7 @@ impl Upstreams {
 impl File {
     fn servers(&self) -> Vec<SocketAddr> {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        // Looked at before it is read: what changes in between is read again next time.
+        // Get the version before reading, so that a change in between causes another read next time.
         let version = version(&self.path);
         if version.is_none() || read.version != version {
             let text = std::fs::read_to_string(&self.path).unwrap_or_default();
@@ -172,7 +172,7 @@ pub(super) fn parse(text: &str) -> Vec<SocketAddr> {
 fn server(address: &str) -> Option<SocketAddr> {
     match address.split_once('%') {
         None => Some((address.parse::<IpAddr>().ok()?, PORT).into()),
-        // A router's own address, with the interface to it: the C library finds its number.
+        // A router's link-local address with an interface name. The C library resolves the interface index.
         Some((link_local, _)) => {
             link_local.parse::<Ipv6Addr>().ok()?;
             (address, PORT).to_socket_addrs().ok()?.next()
@@ -181,7 +181,7 @@ fn server(address: &str) -> Option<SocketAddr> {
 }
 
 impl Upstreams {
-    /// Asks one server. Whoever calls sets the limit in time.
+    /// Queries one server. The caller sets the timeout.
     pub(super) async fn ask(
         &self,
         server: SocketAddr,
@@ -190,7 +190,7 @@ impl Upstreams {
     ) -> io::Result<Vec<u8>> {
         self.unanswered().entry(server).or_insert_with(Instant::now);
         let reply = self.exchange(server, question, transport).await;
-        // A refusal counts, too: it takes no time to find out again.
+        // A refusal counts as an answer, because it comes without delay.
         self.unanswered().remove(&server);
         reply
     }
@@ -225,7 +225,7 @@ async fn ask_by_udp(
     server: SocketAddr,
     question: &[u8],
 ) -> io::Result<Vec<u8>> {
-    // A port of its own for each question, and one that hears nobody else: replies are hard to forge.
+    // Each query gets its own port and a connected socket, which makes replies hard to forge.
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -239,10 +239,10 @@ async fn ask_by_udp(
     socket.connect(server).await?;
     socket.send(question).await?;
     loop {
-        // Room for the longest reply only when there is one: a thousand questions may be waiting.
+        // Allocate the buffer only when a reply arrives, because a thousand queries may be waiting.
         let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
         if ready.is_error() {
-            // As when nobody listens there. Such a socket never becomes readable.
+            // For example, the port is closed. Such a socket never becomes readable.
             return Err(socket
                 .take_error()?
                 .unwrap_or(io::ErrorKind::ConnectionRefused.into()));

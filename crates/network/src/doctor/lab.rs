@@ -1,4 +1,4 @@
-//! The network on which tunnels are tried.
+//! The temporary network on which tunnels are probed.
 
 use super::{KernelError, Link, Links, Namespace};
 use crate::kernel::{Forwarding, Mac, Neighbour, Vxlan};
@@ -8,18 +8,18 @@ use ipnet::IpNet;
 use model::doctor::Examination;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Addresses for tests of networks (RFC 2544). Nobody else sees them here.
+/// The range reserved for network tests (RFC 2544). It is not visible outside the namespace.
 const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
 const PREFIX_LENGTH: u8 = 15;
 const DEVICE: &str = "doctor";
-/// Entries that are on their way to the kernel, so that its answers fit into a socket's buffer.
+/// The maximum number of concurrent netlink requests, so that the replies fit in the socket's buffer.
 const AT_ONCE: usize = 32;
 
-/// This host's end of it.
+/// This host's end of the probe network.
 pub(super) struct Lab {
     pub(super) namespace: Namespace,
     pub(super) own: Ipv4Addr,
-    /// Of all hosts, by place, this one among them.
+    /// The addresses of all hosts, including this one, by host index.
     pub(super) addresses: Vec<Ipv4Addr>,
     /// The largest packet in the tunnels.
     pub(super) mtu: u32,
@@ -53,7 +53,7 @@ impl Lab {
         let subnet = IpNet::new(address.into(), PREFIX_LENGTH);
         let subnet = subnet.map_err(|_| PlaneError::NoTunnelAddress)?;
         links.add_address(&device, subnet).await?;
-        links.switch_on_silently(&device).await?;
+        links.bring_up_silently(&device).await?;
         let others = addresses.iter().zip(&examination.hosts);
         let others = others.filter(|(other, _)| **other != address);
         let others = others.filter_map(|(other, host)| Some((*other, mac(*other)?, *host)));
@@ -71,7 +71,7 @@ impl Lab {
         })
     }
 
-    /// The kernel takes its time to end a namespace; the device goes at once.
+    /// Removes the device immediately, because the kernel is slow to destroy a namespace.
     pub(super) async fn close(self) -> Result<(), KernelError> {
         let device = self.links.named(DEVICE).await?;
         self.links.delete(&device).await
@@ -95,9 +95,9 @@ async fn know(
     links.put_forwarding(forwarding).await
 }
 
-/// That of the host with this place.
-fn address(place: usize) -> Ipv4Addr {
-    let place = u32::try_from(place).unwrap_or(u32::MAX - 1);
-    // The first one is the subnet's own.
-    Ipv4Addr::from(u32::from(SUBNET).saturating_add(place.saturating_add(1)))
+/// The address of the host with this index.
+fn address(index: usize) -> Ipv4Addr {
+    let index = u32::try_from(index).unwrap_or(u32::MAX - 1);
+    // Skip the network address.
+    Ipv4Addr::from(u32::from(SUBNET).saturating_add(index.saturating_add(1)))
 }

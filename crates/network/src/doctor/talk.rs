@@ -1,4 +1,4 @@
-//! What hosts say to one another through the tunnels that are tried: packets of each kind, again and again, and a connection.
+//! The probes that hosts exchange through the tunnels: repeated datagrams of each kind, and one TCP connection.
 
 use super::PERIOD;
 use super::lab::Lab;
@@ -15,13 +15,13 @@ use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
-/// By UDP and by TCP.
+/// The port for both UDP and TCP.
 const PORT: u16 = 4789;
-/// After an error, which may come again at once.
+/// The delay after an error, which could otherwise recur immediately.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Headers of IPv4 and UDP.
+/// The size of the IPv4 and UDP headers.
 const HEADERS: usize = 28;
-/// Bytes on a connection: several packets, which the kernel leaves to the network card to cut where that can.
+/// The bytes sent on a connection: enough for several packets, to exercise segmentation offload where available.
 const STREAM: usize = 16 << 10;
 
 /// The first byte of a packet.
@@ -29,15 +29,15 @@ const SMALL: u8 = 1;
 const SUMMED: u8 = 2;
 const LARGE: u8 = 3;
 
-/// Sockets of the lab.
+/// The sockets on the probe network.
 pub(super) struct Talk {
     own: Ipv4Addr,
     addresses: Vec<Ipv4Addr>,
-    /// Takes everything, and sends what has a checksum.
+    /// Receives all datagrams, and sends those with a checksum.
     summed: tokio::net::UdpSocket,
     plain: tokio::net::UdpSocket,
     listener: tokio::net::TcpListener,
-    /// For a connection to each host.
+    /// One socket for the connection to each host.
     clients: Vec<TcpSocket>,
     large: Vec<u8>,
 }
@@ -50,7 +50,7 @@ pub(super) async fn open(lab: &Lab) -> Result<Talk, KernelError> {
         set(&plain, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1)?;
         let listener = TcpListener::bind((own, PORT))?;
         for socket in [&summed, &plain] {
-            // One that is too large is to be lost, not to arrive in parts.
+            // An oversized packet must be dropped, not fragmented.
             let whole = libc::IP_PMTUDISC_PROBE;
             set(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, whole)?;
             socket.set_nonblocking(true)?;
@@ -75,7 +75,7 @@ pub(super) async fn open(lab: &Lab) -> Result<Talk, KernelError> {
             large,
         })
     };
-    here().tried(|| "open sockets to try the tunnels with".to_owned())
+    here().tried(|| "open sockets to probe the tunnels".to_owned())
 }
 
 fn set(socket: &UdpSocket, level: i32, option: i32, value: libc::c_int) -> io::Result<()> {
@@ -89,31 +89,31 @@ fn set(socket: &UdpSocket, level: i32, option: i32, value: libc::c_int) -> io::R
     }
 }
 
-/// What came so far, by place.
+/// The probes received so far, by host index.
 struct Notes {
     heard: Mutex<Vec<Heard>>,
     addresses: Vec<Ipv4Addr>,
-    /// Hosts that can be spoken with by now.
+    /// Which hosts are known to be reachable.
     there: watch::Sender<Vec<bool>>,
 }
 
 impl Notes {
     fn note(&self, from: IpAddr, what: impl FnOnce(&mut Heard)) {
         let mut addresses = self.addresses.iter();
-        let Some(place) = addresses.position(|address| IpAddr::from(*address) == from) else {
+        let Some(index) = addresses.position(|address| IpAddr::from(*address) == from) else {
             return;
         };
         {
             let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-            what(&mut heard[place]);
+            what(&mut heard[index]);
         }
         self.there
-            .send_if_modified(|there| !std::mem::replace(&mut there[place], true));
+            .send_if_modified(|there| !std::mem::replace(&mut there[index], true));
     }
 }
 
 impl Talk {
-    /// Speaks and listens until then; returns what came from each host.
+    /// Sends and receives probes until `end`, and returns what arrived from each host.
     pub(super) async fn run(self, end: Instant) -> Vec<Heard> {
         let count = self.addresses.len();
         let notes = Notes {
@@ -133,19 +133,19 @@ impl Talk {
         let others = addresses.iter().enumerate();
         let others = others.filter(|(_, address)| **address != own);
         let mut others: Vec<(usize, SocketAddr)> = others
-            .map(|(place, address)| (place, SocketAddr::new((*address).into(), PORT)))
+            .map(|(index, address)| (index, SocketAddr::new((*address).into(), PORT)))
             .collect();
         let here = others
             .iter()
             .filter(|(_, to)| to.ip() < IpAddr::from(own))
             .count();
-        // Each begins with its next one, or all would speak to the same one at the same time.
+        // Each host starts with its successor, so that they do not all send to the same host at the same time.
         others.rotate_left(here);
         let say = say(&others, &summed, &plain, &large);
         let clients = clients.into_iter().enumerate();
-        let clients = clients.filter_map(|(place, client)| {
-            let (_, to) = others.iter().find(|(other, _)| *other == place)?;
-            Some(call(client, *to, place, notes.there.subscribe()))
+        let clients = clients.filter_map(|(index, client)| {
+            let (_, to) = others.iter().find(|(other, _)| *other == index)?;
+            Some(call(client, *to, index, notes.there.subscribe()))
         });
         let all = async {
             tokio::join!(
@@ -155,7 +155,7 @@ impl Talk {
                 join_all(clients)
             )
         };
-        // Nobody knows when the others have heard enough.
+        // Run for the full time: this host cannot know when the others have received enough.
         let _ = timeout_at(end, all).await;
         notes
             .heard
@@ -164,7 +164,7 @@ impl Talk {
     }
 }
 
-/// Sends packets of all kinds to everyone.
+/// Sends datagrams of each kind to all other hosts.
 async fn say(
     others: &[(usize, SocketAddr)],
     summed: &tokio::net::UdpSocket,
@@ -176,7 +176,7 @@ async fn say(
     loop {
         ticks.tick().await;
         for (_, to) in others {
-            // What cannot be sent does not arrive, and is missed there.
+            // The other host reports a probe that cannot be sent as missing.
             let _ = plain.send_to(&[SMALL], to).await;
             let _ = summed.send_to(&[SUMMED], to).await;
             let _ = plain.send_to(large, to).await;
@@ -187,7 +187,7 @@ async fn say(
 async fn hear(socket: &tokio::net::UdpSocket, notes: &Notes) {
     let mut packet = [0; 1];
     loop {
-        // The rest of a large one is of no interest.
+        // Only the first byte of a large datagram matters.
         let Ok((_, from)) = socket.recv_from(&mut packet).await else {
             sleep(PAUSE).await;
             continue;
@@ -201,7 +201,7 @@ async fn hear(socket: &tokio::net::UdpSocket, notes: &Notes) {
     }
 }
 
-/// Takes connections, each with all that is sent on it.
+/// Accepts connections and reads each to its end.
 async fn answer(listener: &tokio::net::TcpListener, notes: &Notes) {
     let mut open = tokio::task::JoinSet::new();
     loop {
@@ -226,21 +226,21 @@ async fn answer(listener: &tokio::net::TcpListener, notes: &Notes) {
     }
 }
 
-/// Connects to a host once it is there, and sends something.
+/// Connects to a host once it is reachable, and sends data.
 async fn call(
     client: TcpSocket,
     to: SocketAddr,
-    place: usize,
+    index: usize,
     mut there: watch::Receiver<Vec<bool>>,
 ) {
-    if there.wait_for(|there| there[place]).await.is_err() {
+    if there.wait_for(|there| there[index]).await.is_err() {
         return;
     }
-    // What does not arrive is missed there.
+    // The other host reports data that does not arrive as missing.
     if let Ok(mut stream) = client.connect(to).await {
         let _ = stream.write_all(&[0; STREAM]).await;
         let _ = stream.shutdown().await;
-        // Closed at once, it would take what is on its way with it.
+        // Closing immediately would discard data that is still in flight.
         let _ = stream.read_to_end(&mut Vec::new()).await;
     }
 }

@@ -12,14 +12,14 @@ use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The kernel's number of the table of a host's own addresses.
+/// The ID of the kernel's `local` routing table.
 const LOCAL_TABLE: u8 = 255;
 
-/// An address that a device has.
+/// An address assigned to a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) device: u32,
-    /// The address itself, with its subnet's length.
+    /// The address, with its prefix length.
     pub(crate) address: IpNet,
 }
 
@@ -32,18 +32,18 @@ impl Links {
         Ok(all.iter().filter_map(owned).collect())
     }
 
-    /// Gives a device an address.
+    /// Adds an address to a device.
     pub(crate) async fn add_address(&self, link: &Link, address: IpNet) -> Result<(), KernelError> {
         self.note_made();
         let request = self.handle.address();
         let mut request = request.add(link.index, address.addr(), address.prefix_len());
-        // Addresses are given out once: looking for a second owner would only make them useless for a second.
+        // Addresses are allocated uniquely. Duplicate address detection would only make them unusable for a second.
         request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
         let done = request.replace().execute().await;
-        done.tried(|| format!("give {} the address {address}", link.name))
+        done.tried(|| format!("add the address {address} to {}", link.name))
     }
 
-    /// Where IPv4 packets have a way to, but for the default route.
+    /// The destinations of all IPv4 routes except the default route.
     pub(crate) async fn routed(&self) -> Result<Vec<IpNet>, KernelError> {
         let question = RouteMessageBuilder::<Ipv4Addr>::new().build();
         let routes: Result<Vec<RouteMessage>, _> = {
@@ -69,39 +69,52 @@ impl Links {
             })
     }
 
-    /// Single addresses that are reached directly by a device.
-    pub(crate) async fn ways_by(&self, link: &Link) -> Result<BTreeSet<IpAddr>, KernelError> {
+    /// The destinations of the host routes on a device.
+    pub(crate) async fn host_routes(&self, link: &Link) -> Result<BTreeSet<IpAddr>, KernelError> {
         let questions = [
             RouteMessageBuilder::<Ipv4Addr>::new().build(),
             RouteMessageBuilder::<Ipv6Addr>::new().build(),
         ];
-        let mut ways = BTreeSet::new();
+        let mut targets = BTreeSet::new();
         for question in questions {
             let routes: Result<Vec<RouteMessage>, _> = {
                 let request = self.handle.route().get(question);
                 request.execute().try_collect().await
             };
-            let routes = routes.tried(|| format!("list the routes by {}", link.name))?;
-            ways.extend(routes.iter().filter_map(|route| way(route, link.index)));
+            let routes = routes.tried(|| format!("list the routes on {}", link.name))?;
+            targets.extend(
+                routes
+                    .iter()
+                    .filter_map(|route| host_route_target(route, link.index)),
+            );
         }
-        Ok(ways)
+        Ok(targets)
     }
 
-    /// Reaches an address directly by a device.
-    pub(crate) async fn add_way(&self, link: &Link, to: IpAddr) -> Result<(), KernelError> {
+    /// Adds a host route to an address on a device.
+    pub(crate) async fn add_host_route(&self, link: &Link, to: IpAddr) -> Result<(), KernelError> {
         self.note_made();
-        let request = self.handle.route().add(way_to(link, to));
+        let request = self.handle.route().add(host_route(link, to));
         let done = request.replace().execute().await;
-        done.tried(|| format!("route to {to} by {}", link.name))
+        done.tried(|| format!("add a route to {to} on {}", link.name))
     }
 
-    /// The opposite of [`Links::add_way`].
-    pub(crate) async fn remove_way(&self, link: &Link, to: IpAddr) -> Result<(), KernelError> {
-        let done = self.handle.route().del(way_to(link, to)).execute().await;
-        done.tried(|| format!("remove the route to {to} by {}", link.name))
+    /// The opposite of [`Links::add_host_route`].
+    pub(crate) async fn remove_host_route(
+        &self,
+        link: &Link,
+        to: IpAddr,
+    ) -> Result<(), KernelError> {
+        let done = self
+            .handle
+            .route()
+            .del(host_route(link, to))
+            .execute()
+            .await;
+        done.tried(|| format!("remove the route to {to} on {}", link.name))
     }
 
-    /// Sends what has no better way to `gateway`; straight out of the device when that is the unspecified address.
+    /// Sets the default route via `gateway`, or directly on the device if `gateway` is the unspecified address.
     pub(crate) async fn route_all(&self, link: &Link, gateway: IpAddr) -> Result<(), KernelError> {
         let (mut route, by) = match gateway {
             IpAddr::V4(by) => (
@@ -118,10 +131,10 @@ impl Links {
             route.attributes.push(RouteAttribute::Gateway(by));
         }
         let done = self.handle.route().add(route).replace().execute().await;
-        done.tried(|| format!("route by {gateway} on {}", link.name))
+        done.tried(|| format!("set the default route via {gateway} on {}", link.name))
     }
 
-    /// Sends what has no better way to `gateway`, in packets of `mtu` bytes at most.
+    /// Sets the default route via `gateway`, with an MTU of `mtu` bytes.
     pub(crate) async fn add_default_route(
         &self,
         link: &Link,
@@ -136,11 +149,11 @@ impl Links {
         route.attributes.push(RouteAttribute::Metrics(metrics));
         let request = self.handle.route().add(route);
         let done = request.replace().execute().await;
-        done.tried(|| format!("route by {gateway} on {}", link.name))
+        done.tried(|| format!("set the default route via {gateway} on {}", link.name))
     }
 }
 
-fn way_to(link: &Link, to: IpAddr) -> RouteMessage {
+fn host_route(link: &Link, to: IpAddr) -> RouteMessage {
     match to {
         IpAddr::V4(to) => RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(to, 32)
@@ -154,9 +167,9 @@ fn way_to(link: &Link, to: IpAddr) -> RouteMessage {
     }
 }
 
-/// The only address that a route leads to, if it is one by this device. The kernel's own routes to a device's addresses are
-/// in another table.
-fn way(message: &RouteMessage, device: u32) -> Option<IpAddr> {
+/// The destination of a route, if it is a host route on this device. The kernel's routes to a device's own addresses
+/// are in another table.
+fn host_route_target(message: &RouteMessage, device: u32) -> Option<IpAddr> {
     let mut to = None;
     let mut by = None;
     for attribute in &message.attributes {
@@ -173,7 +186,7 @@ fn way(message: &RouteMessage, device: u32) -> Option<IpAddr> {
     }
     let to: IpAddr = to.filter(|_| by == Some(device) && message.header.table != LOCAL_TABLE)?;
     let is_single = IpNet::from(to).prefix_len() == message.header.destination_prefix_length;
-    // The kernel makes one for each address of IPv6 that a device has.
+    // The kernel adds such a route for each IPv6 address of a device.
     let by_kernel = message.header.protocol == RouteProtocol::Kernel;
     (is_single && !by_kernel).then_some(to)
 }
@@ -199,7 +212,7 @@ fn owned(message: &AddressMessage) -> Option<Owned> {
 
 fn destination(message: &RouteMessage) -> Option<IpNet> {
     let header = &message.header;
-    // The table of local addresses repeats what the addresses say.
+    // The `local` table only repeats the devices' addresses.
     if header.address_family != AddressFamily::Inet || header.table == LOCAL_TABLE {
         return None;
     }

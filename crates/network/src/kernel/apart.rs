@@ -1,4 +1,4 @@
-//! A tunnel device in another namespace than its packets.
+//! A VXLAN device in a different namespace from its underlay.
 
 use super::{KernelError, Links, Mac, Namespace, Tried, Vxlan};
 use netlink_packet_route::link::VxlanDf;
@@ -7,9 +7,8 @@ use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 
 impl Links {
-    /// Makes the tunnels' device in `inside`, while what it sends and takes is on this namespace's wires, by the same port as
-    /// that of all networks. It ends with `inside`. Its packets are never cut on their way: those that are too large for it
-    /// are lost.
+    /// Creates a VXLAN device in `inside` whose underlay traffic uses this namespace and the same port as all networks.
+    /// The device is destroyed with `inside`. Its packets are never fragmented: those too large for the path are lost.
     pub(crate) async fn make_vxlan_apart(
         &self,
         vxlan: &Vxlan<'_>,

@@ -1,9 +1,9 @@
-//! Hears when somebody changes the network of a namespace: devices, their addresses and neighbours, and packet filters.
+//! Watches a namespace for changes to devices, addresses, neighbours and nftables.
 
 use super::namespace::THREAD;
 use super::{KernelError, Namespace, Tried};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
-use crate::plane::CABLE;
+use crate::plane::VETH_PREFIX;
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, setsockopt,
@@ -16,50 +16,50 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Groups of `rtnetlink`, as bits: devices, neighbours, addresses and routes of both families.
+/// The `rtnetlink` multicast groups, as bits: devices, neighbours, and the addresses and routes of both families.
 const OF_ROUTES: u32 = 0x1 | 0x4 | 0x10 | 0x100 | 0x40 | 0x400;
-/// The group of nftables.
+/// The nftables multicast group.
 const OF_FILTERS: u32 = 1 << 6;
 
-/// Messages that say that something of ours may be gone or different, or that the host may have another address.
+/// Message types that mean that our configuration may have changed, or that the host may have a new address.
 const DEVICE_CHANGED: u16 = 16;
 const DEVICE_REMOVED: u16 = 17;
 const ADDRESS_ADDED: u16 = 20;
 const ADDRESS_REMOVED: u16 = 21;
 const ROUTE_REMOVED: u16 = 25;
 const NEIGHBOUR_REMOVED: u16 = 29;
-/// Messages that are of no interest. They come for each task of the cluster, and would fill the socket.
+/// Ignored message types. They occur for each task in the cluster and would fill the socket buffer.
 const ROUTE_ADDED: u16 = 24;
 const NEIGHBOUR_ADDED: u16 = 28;
-/// The end of a change of nftables, and its attribute with the name of the thread that made it. (Another one has its number,
-/// which means nothing to processes in a namespace.)
+/// The message that ends an nftables transaction, and its attribute with the name of the responsible thread. (Another
+/// attribute has the thread's ID, which is meaningless to processes in a PID namespace.)
 const FILTERS_CHANGED: u16 = 0xa << 8 | 15;
 const BY: u16 = 3;
-/// What comes before it is about parts of tables, and has the table's name in this attribute.
+/// The preceding messages describe parts of tables, and have the table name in this attribute.
 const TABLE: u16 = 1;
 
-/// Bytes of the header that follows the usual one in messages of nftables.
+/// The size of the header that follows the netlink header in nftables messages.
 const FILTER_HEADER: usize = 4;
-/// Bytes of the longest datagram that the kernel sends.
+/// The size of the largest datagram that the kernel sends.
 const LONGEST: usize = 32 << 10;
-/// Bytes of news of the packet filter that may wait. More would be lost, and our own changes be taken for somebody else's.
+/// The buffer size for nftables notifications. After an overflow, our own changes would look like external ones.
 const UNREAD: usize = 16 << 20;
 
 /// What has changed.
 pub(crate) enum Changed {
     /// Devices or addresses, maybe by this process.
     Devices,
-    /// The same, and neighbours, forwarding entries or routes may be gone.
+    /// As `Devices`, and neighbours, forwarding entries or routes may have been removed.
     Entries,
-    /// Our table of the packet filter, by somebody else.
+    /// Our nftables table, by another process.
     Filter,
 }
 
-/// What a namespace tells of its network.
+/// The change notifications of a namespace.
 pub(crate) struct Changes {
     routes: AsyncFd<OwnedFd>,
     filters: AsyncFd<OwnedFd>,
-    /// What is being told is about our table. It may take longer than somebody listens.
+    /// Whether the transaction being read affects our table. Reading it may span several calls.
     is_ours: AtomicBool,
     /// The name of that table.
     table: &'static str,
@@ -74,11 +74,11 @@ impl Changes {
             let routes = listen(SockProtocol::NetlinkRoute, OF_ROUTES)?;
             ignore_additions(&routes)?;
             let filters = listen(SockProtocol::NetlinkNetFilter, OF_FILTERS)?;
-            // Without the right to it there is the usual room.
+            // Without the privilege, the default buffer size applies.
             let _ = setsockopt(&filters, sockopt::RcvBufForce, &UNREAD);
             Ok::<_, Errno>((routes, filters))
         };
-        let tried = || "listen to changes of the network".to_owned();
+        let tried = || "subscribe to network changes".to_owned();
         let (routes, filters) = namespace.run(open).await?.tried(tried)?;
         Ok(Changes {
             routes: register(routes).tried(tried)?,
@@ -112,7 +112,7 @@ impl Changes {
             }),
             changed = heard(&self.filters, filters) => changed.map(|_| Changed::Filter),
         };
-        changed.tried(|| "hear of changes of the network".to_owned())
+        changed.tried(|| "receive network changes".to_owned())
     }
 }
 
@@ -129,9 +129,9 @@ fn listen(protocol: SockProtocol, groups: u32) -> Result<OwnedFd, Errno> {
     Ok(socket)
 }
 
-/// Has the kernel drop news of neighbours and routes that were added. Each is a datagram of its own.
+/// Makes the kernel drop notifications of added neighbours and routes. Each is a separate datagram.
 fn ignore_additions(socket: &OwnedFd) -> Result<(), Errno> {
-    /// Place of the kind in a message. The filter reads it as big-endian.
+    /// The offset of the message type. The filter reads it as big-endian.
     const KIND: u32 = 4;
     let step = |code: u32, k, jt| libc::sock_filter {
         code: code as u16,
@@ -164,7 +164,7 @@ fn ignore_additions(socket: &OwnedFd) -> Result<(), Errno> {
     Errno::result(result).map(drop)
 }
 
-/// Reads all that is there until something counts. False when news were lost.
+/// Reads notifications until a relevant one arrives. Returns false if some were lost.
 async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -> io::Result<bool> {
     let mut buffer = vec![0; LONGEST];
     let mut news = false;
@@ -172,7 +172,7 @@ async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -
         let read = socket.async_io(Interest::READABLE, |socket| {
             let read = recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty());
             match read {
-                // There was more than fits: something of it may have counted.
+                // The buffer overflowed, and a relevant notification may have been lost.
                 Err(Errno::ENOBUFS) => Ok(None),
                 read => Ok(Some(read?)),
             }
@@ -196,7 +196,7 @@ async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -
 
 fn is_loss(kind: u16, data: &[u8]) -> bool {
     if kind == ROUTE_REMOVED {
-        return is_way_to_one(data);
+        return is_host_route(data);
     }
     [
         DEVICE_CHANGED,
@@ -208,10 +208,10 @@ fn is_loss(kind: u16, data: &[u8]) -> bool {
     .contains(&kind)
 }
 
-/// Whether entries may have gone, with a word or without: a device that is switched off loses its routes silently. That of a
-/// container has none, and each begins switched off.
+/// Whether entries may have been removed, with or without notification: a device that goes down loses its routes
+/// silently. A container's veth has no routes, and always starts down.
 fn loses_entries(kind: u16, data: &[u8]) -> bool {
-    /// Bytes of a device before its attributes, the place of its flags, and the attribute with its name.
+    /// The size of the link header, the offset of its flags, and the attribute with the device name.
     const DEVICE: usize = 16;
     const FLAGS: usize = 8;
     const NAME: u16 = 3;
@@ -219,20 +219,20 @@ fn loses_entries(kind: u16, data: &[u8]) -> bool {
         DEVICE_CHANGED => {
             let is_up = u32_at(data, FLAGS).is_some_and(|flags| flags & libc::IFF_UP as u32 != 0);
             let name = data.get(DEVICE..).and_then(|rest| find(rest, NAME));
-            !is_up && !name.is_some_and(|name| name.starts_with(CABLE.as_bytes()))
+            !is_up && !name.is_some_and(|name| name.starts_with(VETH_PREFIX.as_bytes()))
         }
         ADDRESS_ADDED => false,
         _ => is_loss(kind, data),
     }
 }
 
-/// A route to a single neighbour, as to each task behind a published port. Some hosts change thousands of other routes.
-fn is_way_to_one(route: &[u8]) -> bool {
+/// Whether this is a host route, as used for each task behind a published port. Some hosts change thousands of others.
+fn is_host_route(route: &[u8]) -> bool {
     const MAIN_TABLE: u8 = 254;
     const LINK: u8 = 253;
     match route {
         [_, 32, _, _, MAIN_TABLE, _, scope, ..] => *scope == LINK,
-        // Routes of IPv6 have no scope.
+        // IPv6 routes have no scope.
         [_, 128, _, _, table, ..] => *table == MAIN_TABLE,
         _ => false,
     }

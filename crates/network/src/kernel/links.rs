@@ -1,4 +1,4 @@
-//! A connection to the kernel's tables of one network namespace.
+//! An rtnetlink connection to one network namespace.
 
 use super::{KernelError, Mac, Namespace, Tried};
 use futures_util::TryStreamExt;
@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::task::JoinHandle;
 
-/// The connection. It holds its namespace: one to a container's must not be kept.
+/// The connection. It keeps its namespace alive, so do not hold on to one for a container's namespace.
 pub(crate) struct Links {
     pub(super) handle: rtnetlink::Handle,
     pub(super) namespace: Namespace,
     connection: JoinHandle<()>,
-    /// How often devices were changed by this connection.
+    /// The number of device changes made through this connection.
     changes: AtomicU64,
-    /// How often it has made or mended anything; what it removes does not count.
+    /// The number of objects that it has created or repaired. Removals do not count.
     made: AtomicU64,
-    /// What was seen last, after how many of these changes.
+    /// The cached device list, and the value of `changes` when it was read.
     seen: Mutex<(u64, Arc<BTreeMap<String, Link>>)>,
 }
 
@@ -46,11 +46,11 @@ pub(crate) struct Link {
     pub(crate) group: u32,
     /// A port that exchanges no frames with other isolated ports of its bridge.
     pub(crate) isolated: bool,
-    /// A bridge whose frames pass the packet filter for IPv4, whatever the host's setting for all bridges is.
+    /// A bridge whose frames pass through the IPv4 netfilter hooks, regardless of the host-wide setting.
     pub(crate) filtered: bool,
 }
 
-/// What it is.
+/// The type of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Bridge,
@@ -70,7 +70,7 @@ impl Links {
         Links::open_after(namespace, || Ok(())).await
     }
 
-    /// The same after some work in there, which saves a thread.
+    /// Runs `work` in `namespace` and then connects, which saves a thread.
     pub(crate) async fn open_after(
         namespace: &Namespace,
         work: fn() -> Result<(), KernelError>,
@@ -93,13 +93,13 @@ impl Links {
         })
     }
 
-    /// For all that changes devices.
+    /// The handle for requests that create or change devices.
     pub(super) fn changing(&self) -> rtnetlink::LinkHandle {
         self.note_made();
         self.removing()
     }
 
-    /// For what removes them.
+    /// The handle for requests that remove devices.
     pub(super) fn removing(&self) -> rtnetlink::LinkHandle {
         self.changes.fetch_add(1, Ordering::AcqRel);
         self.handle.link()
@@ -109,7 +109,7 @@ impl Links {
         self.made.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// How often anything was made or mended by this connection.
+    /// The number of objects that this connection has created or repaired.
     pub(crate) fn made(&self) -> u64 {
         self.made.load(Ordering::Acquire)
     }
@@ -123,7 +123,7 @@ impl Links {
         Ok(links.map(|link| (link.name.clone(), link)).collect())
     }
 
-    /// The same, remembered for [`Links::known`].
+    /// Lists all devices and caches the result for [`Links::known`].
     pub(crate) async fn look(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
         let changes = self.changes.load(Ordering::Acquire);
         let all = Arc::new(self.all().await?);
@@ -131,7 +131,7 @@ impl Links {
         Ok(all)
     }
 
-    /// What was seen last, or a new look if this connection has changed a device since.
+    /// The cached device list, refreshed if this connection has changed a device since it was read.
     pub(crate) async fn known(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
         let seen = self.seen.lock();
         let (changes, all) = seen.unwrap_or_else(PoisonError::into_inner).clone();
@@ -141,7 +141,7 @@ impl Links {
         }
     }
 
-    /// Those devices of these names that are there.
+    /// The devices with these names that exist.
     pub(crate) async fn some(
         &self,
         names: impl IntoIterator<Item = String>,
@@ -157,7 +157,7 @@ impl Links {
         Ok(some)
     }
 
-    /// The device of this name, which must be there.
+    /// The device with this name, which must exist.
     pub(crate) async fn named(&self, name: &str) -> Result<Link, KernelError> {
         let tried = || format!("find the network device {name}");
         let mut found = self.handle.link().get().match_name(name).execute();

@@ -1,31 +1,31 @@
-//! Hardware addresses.
+//! MAC addresses.
 
 use model::network::{ENDPOINT_MAC, endpoint_mac};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The address of a network card, or of what stands for one.
+/// The MAC address of a physical or virtual device.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Mac(pub(crate) [u8; 6]);
 
-/// First bytes of bridges' addresses, which are those of no endpoint.
+/// The prefix of overlay bridges' addresses. No endpoint uses it.
 const BRIDGE: [u8; 2] = [0x02, 0x44];
-/// The same for networks of one host.
+/// The prefix for the bridges of local networks.
 const LOCAL_BRIDGE: [u8; 2] = [0x02, 0x45];
 
 impl Mac {
-    /// That of an endpoint with these addresses.
+    /// The MAC address of an endpoint with these IP addresses.
     pub(crate) fn of_endpoint(addresses: &[IpAddr]) -> Option<Mac> {
         endpoint_mac(addresses).map(Mac)
     }
 
-    /// That of the bridge of an overlay network.
+    /// The MAC address of an overlay network's bridge.
     pub(crate) fn of_bridge(vni: u32) -> Mac {
         let [a, b, c, d] = vni.to_be_bytes();
         Mac([BRIDGE[0], BRIDGE[1], a, b, c, d])
     }
 
-    /// That of the bridge of a network of one host.
+    /// The MAC address of a local network's bridge.
     pub(crate) fn of_local_bridge(gateways: &[IpAddr]) -> Mac {
         let [.., a, b, c, d] = endpoint_mac(gateways).unwrap_or_default();
         Mac([LOCAL_BRIDGE[0], LOCAL_BRIDGE[1], a, b, c, d])
@@ -35,7 +35,7 @@ impl Mac {
         self.0.starts_with(&LOCAL_BRIDGE)
     }
 
-    /// Reads one that a single device can have.
+    /// Parses a non-zero unicast address.
     pub(crate) fn parse(text: &str) -> Option<Mac> {
         const GROUP: u8 = 1;
         let byte = |part: &str| {
@@ -47,7 +47,7 @@ impl Mac {
         (bytes[0] & GROUP == 0 && bytes != [0; 6]).then_some(Mac(bytes))
     }
 
-    /// The address of IPv6 that a device with it has on its wire (RFC 4291, appendix A).
+    /// The IPv6 link-local address derived from this address (RFC 4291, appendix A).
     pub(crate) fn link_local(self) -> Ipv6Addr {
         const UNIVERSAL: u8 = 2;
         let [a, b, c, d, e, f] = self.0;
@@ -56,12 +56,12 @@ impl Mac {
         Ipv6Addr::from(0xfe80 << 112 | id)
     }
 
-    /// It follows from an endpoint's IP address.
+    /// Whether the address is derived from an endpoint's IP address.
     pub(crate) fn is_endpoint(self) -> bool {
         self.0.starts_with(&ENDPOINT_MAC)
     }
 
-    /// It is that of a bridge that we made.
+    /// Whether the address belongs to one of our overlay bridges.
     pub(crate) fn is_bridge(self) -> bool {
         self.0.starts_with(&BRIDGE)
     }

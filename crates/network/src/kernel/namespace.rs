@@ -1,4 +1,4 @@
-//! Network namespaces that outlive the process which made them.
+//! Network namespaces that outlive the process that created them.
 
 use super::{KernelError, Tried};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::thread;
 use tokio::sync::oneshot;
 
-/// Of the calling thread, not of the process: a thread may have entered another one.
+/// The namespace of the calling thread, which may differ from that of the process.
 const OF_THIS_THREAD: &str = "/proc/thread-self/ns/net";
 
-/// The name of threads that work inside of a namespace: the kernel tells it with what they change.
+/// The name of threads that work inside a namespace. The kernel includes it in notifications of their changes.
 pub(super) const THREAD: &str = "starling-net";
 
 /// A network namespace that is held open.
@@ -22,43 +22,43 @@ pub(super) const THREAD: &str = "starling-net";
 pub(crate) struct Namespace(Arc<File>);
 
 impl Namespace {
-    /// The one that the calling thread is in.
+    /// The namespace of the calling thread.
     pub(crate) fn current() -> Result<Namespace, KernelError> {
         let file = File::open(OF_THIS_THREAD).tried(|| format!("open {OF_THIS_THREAD}"))?;
         Ok(Namespace(Arc::new(file)))
     }
 
-    /// Makes an empty one and mounts it on `path`, where it stays until [`Namespace::remove`].
+    /// Creates an empty namespace and mounts it on `path`, where it stays until [`Namespace::remove`].
     pub(crate) async fn make(path: &Path) -> Result<Namespace, KernelError> {
-        let place = path.to_owned();
+        let mount_point = path.to_owned();
         let made = on_own_thread(move || {
-            File::create(&place)?;
+            File::create(&mount_point)?;
             unshare(CloneFlags::CLONE_NEWNET)?;
             let (bind, none) = (MsFlags::MS_BIND, None::<&str>);
-            mount(Some(OF_THIS_THREAD), &place, none, bind, none)?;
-            File::open(&place)
+            mount(Some(OF_THIS_THREAD), &mount_point, none, bind, none)?;
+            File::open(&mount_point)
         });
         let made = made.await.and_then(|made| made);
         if made.is_err() {
-            // An empty file would pass for what an earlier boot has left.
+            // An empty file would look like a leftover from an earlier boot.
             let _ = fs::remove_file(path);
         }
-        let file = made.tried(|| format!("make a network namespace on {}", path.display()))?;
+        let file = made.tried(|| format!("create a network namespace on {}", path.display()))?;
         Ok(Namespace(Arc::new(file)))
     }
 
-    /// Makes an empty one that ends with its last holder.
+    /// Creates an empty namespace that is destroyed when its last handle is dropped.
     pub(crate) async fn unnamed() -> Result<Namespace, KernelError> {
         let made = on_own_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             File::open(OF_THIS_THREAD)
         });
         let file = made.await.and_then(|made| made);
-        let file = file.tried(|| "make a network namespace".to_owned())?;
+        let file = file.tried(|| "create a network namespace".to_owned())?;
         Ok(Namespace(Arc::new(file)))
     }
 
-    /// The one that is mounted on `path`. None when nothing is mounted there, as after a restart of the host.
+    /// Opens the namespace mounted on `path`. Returns `None` if nothing is mounted there, as after a reboot.
     pub(crate) fn open(path: &Path) -> Result<Option<Namespace>, KernelError> {
         let tried = || format!("open the network namespace {}", path.display());
         let file = match File::open(path) {
@@ -69,9 +69,9 @@ impl Namespace {
         Ok(mounted.then(|| Namespace(Arc::new(file))))
     }
 
-    /// Takes it off `path`, with the file. It ends with the last process in it. Nothing there is nothing to do.
+    /// Unmounts `path` and removes the file, if it exists. The namespace is destroyed when its last process exits.
     pub(crate) fn remove(path: &Path) -> Result<(), KernelError> {
-        // More than one may lie there if a daemon was killed between two steps.
+        // Mounts may be stacked if a daemon was killed between two steps.
         while umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok() {}
         match fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -79,7 +79,7 @@ impl Namespace {
         }
     }
 
-    /// Runs `work` inside, on a thread of its own: what the threads of a runtime are in never changes.
+    /// Runs `work` in the namespace on a dedicated thread, so that runtime threads never change namespace.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -90,7 +90,7 @@ impl Namespace {
             Ok::<T, io::Error>(work())
         });
         let done = done.await.and_then(|done| done);
-        done.tried(|| "work inside a network namespace".to_owned())
+        done.tried(|| "enter a network namespace".to_owned())
     }
 
     /// Whether both are held by the same descriptor.
@@ -98,7 +98,7 @@ impl Namespace {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// For the kernel, which takes namespaces by descriptor.
+    /// The descriptor that identifies the namespace to the kernel.
     pub(crate) fn file(&self) -> &File {
         &self.0
     }
@@ -111,7 +111,7 @@ async fn on_own_thread<T: Send + 'static>(
     thread::Builder::new()
         .name(THREAD.to_owned())
         .spawn(move || {
-            // Whoever asked may have gone.
+            // The caller may have been cancelled.
             let _ = done.send(work());
         })?;
     let ended = |_| io::Error::other("the thread in the namespace ended without a result");

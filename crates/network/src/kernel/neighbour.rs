@@ -1,4 +1,4 @@
-//! Who is where: neighbours (IP address to hardware address) and forwarding entries (hardware address to port or host).
+//! Neighbour entries (IP address to MAC address) and forwarding entries (MAC address to port or host).
 
 use super::{KernelError, Links, Mac, Tried};
 use futures_util::TryStreamExt;
@@ -8,7 +8,7 @@ use netlink_packet_route::neighbour::{
 };
 use std::net::IpAddr;
 
-/// A permanent neighbour on a device. The bridge answers for it instead of asking everyone.
+/// A permanent neighbour entry on a device. The bridge answers for it instead of flooding the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Neighbour {
     pub(crate) device: u32,
@@ -16,13 +16,13 @@ pub(crate) struct Neighbour {
     pub(crate) mac: Mac,
 }
 
-/// Where frames for a hardware address go.
+/// A forwarding database entry: where frames for a MAC address are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Forwarding {
     /// A port of a bridge.
     pub(crate) device: u32,
     pub(crate) mac: Mac,
-    /// Of a VXLAN device's own table: the host to send to. None is an entry of the bridge: through this port.
+    /// The remote host, for an entry in a VXLAN device's own table. `None` for a bridge entry that selects this port.
     pub(crate) host: Option<IpAddr>,
 }
 
@@ -36,7 +36,7 @@ impl Links {
         Ok(all)
     }
 
-    /// The forwarding entries that were written by hand, not learned, of all devices.
+    /// The static (not learned) forwarding entries of all devices.
     pub(crate) async fn forwarding(&self) -> Result<Vec<Forwarding>, KernelError> {
         let all = self.dump(AddressFamily::Bridge).await?;
         Ok(all.iter().filter_map(forwarding).collect())
@@ -48,7 +48,7 @@ impl Links {
         answers.tried(|| format!("list neighbours ({family:?})"))
     }
 
-    /// Writes a neighbour, in the place of another one with its address.
+    /// Adds a neighbour entry, replacing any other for the same address.
     pub(crate) async fn put_neighbour(&self, new: Neighbour) -> Result<(), KernelError> {
         self.note_made();
         let request = self.handle.neighbours().add(new.device, new.address);
@@ -69,7 +69,7 @@ impl Links {
         done.tried(|| format!("remove the neighbour {}", old.address))
     }
 
-    /// Writes an entry, in the place of another one for the same hardware address.
+    /// Adds a forwarding entry, replacing any other for the same MAC address.
     pub(crate) async fn put_forwarding(&self, new: Forwarding) -> Result<(), KernelError> {
         self.note_made();
         let request = self.handle.neighbours().add_bridge(new.device, &new.mac.0);
@@ -80,7 +80,7 @@ impl Links {
                 .state(NeighbourState::Noarp),
         };
         let done = request.replace().execute().await;
-        done.tried(|| format!("write the way to {}", new.describe()))
+        done.tried(|| format!("add the forwarding entry for {}", new.describe()))
     }
 
     pub(crate) async fn remove_forwarding(&self, old: Forwarding) -> Result<(), KernelError> {
@@ -91,7 +91,7 @@ impl Links {
         };
         let message = request.message_mut().clone();
         let done = self.handle.neighbours().del(message).execute().await;
-        done.tried(|| format!("remove the way to {}", old.describe()))
+        done.tried(|| format!("remove the forwarding entry for {}", old.describe()))
     }
 }
 
@@ -141,7 +141,7 @@ fn forwarding(message: &NeighbourMessage) -> Option<Forwarding> {
             NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => host(bytes),
             _ => None,
         });
-    // The card's own address is permanent too, and leads nowhere.
+    // The device's own address is permanent too, but has no destination.
     if !by_hand || own != host.is_some() {
         return None;
     }

@@ -1,30 +1,30 @@
-//! Ports that nobody else on a host may take.
+//! Reserves ports so that no other process on the host can bind them.
 
 use model::network::Protocol;
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::SocketAddr;
 
-/// A port that is taken for as long as this lives. Nobody listens there: what comes to it without being led elsewhere is
-/// refused, as if it were free.
+/// A port that is reserved until this value is dropped. The socket does not listen, so traffic that is not redirected
+/// is refused as if the port were free.
 #[expect(dead_code, reason = "the socket only has to be open")]
 pub(crate) struct Reservation(Option<Socket>);
 
-/// Takes a port of one address, or of all, in the present thread's network namespace.
-pub(crate) fn reserve(protocol: Protocol, place: SocketAddr) -> io::Result<Reservation> {
+/// Reserves a port on one address, or on all, in the current thread's network namespace.
+pub(crate) fn reserve(protocol: Protocol, address: SocketAddr) -> io::Result<Reservation> {
     let socket = match protocol {
         Protocol::Tcp => Socket::new(Domain::IPV4, Type::STREAM, None)?,
         Protocol::Udp => Socket::new(Domain::IPV4, Type::DGRAM, None)?,
         Protocol::Sctp => match sctp() {
             Ok(socket) => socket,
-            // Without the protocol in the kernel no program can take a port of it.
+            // If the kernel lacks the protocol, no process can bind the port.
             Err(error) if is_unknown(&error) => return Ok(Reservation(None)),
             Err(error) => return Err(error),
         },
     };
-    // Connections that have just ended are in nobody's way, but whoever wants to listen is refused afterwards.
+    // Recently closed connections must not block the bind, but later binds by other processes must fail.
     socket.set_reuse_address(protocol == Protocol::Tcp)?;
-    socket.bind(&place.into())?;
+    socket.bind(&address.into())?;
     socket.set_reuse_address(false)?;
     Ok(Reservation(Some(socket)))
 }

@@ -1,21 +1,21 @@
-//! Devices that share the wire of another one.
+//! Devices stacked on a parent device: macvlan, ipvlan and VLAN.
 
 use super::{KernelError, Link, Links, Mac, Namespace};
 use netlink_packet_route::link::{InfoKind, IpVlanFlags, IpVlanMode, MacVlanMode};
 use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkMessageBuilder, LinkUnspec, LinkVlan};
 use std::os::fd::AsRawFd as _;
 
-/// How the wire is shared.
+/// How a device shares its parent's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stacked {
-    /// Each device has a hardware address of its own.
+    /// Each device has its own MAC address.
     Macvlan(MacVlanMode),
-    /// All have their parent's.
+    /// All devices use the parent's MAC address.
     Ipvlan(IpVlanMode, IpVlanFlags),
 }
 
 impl Stacked {
-    /// By Docker's name of the mode.
+    /// Parses Docker's name of the mode.
     pub(crate) fn macvlan(mode: &str) -> Option<Stacked> {
         Some(Stacked::Macvlan(match mode {
             "" | "bridge" => MacVlanMode::Bridge,
@@ -26,7 +26,7 @@ impl Stacked {
         }))
     }
 
-    /// By Docker's names of the mode and the flag.
+    /// Parses Docker's names of the mode and the flag.
     pub(crate) fn ipvlan(mode: &str, flag: &str) -> Option<Stacked> {
         let mode = match mode {
             "" | "l2" => IpVlanMode::L2,
@@ -43,14 +43,14 @@ impl Stacked {
         Some(Stacked::Ipvlan(mode, flag))
     }
 
-    /// The host routes its packets: it has no neighbours, and so no gateway.
+    /// Whether the host routes the device's packets. It then has no neighbours and no gateway.
     pub(crate) fn is_routed(self) -> bool {
         matches!(self, Stacked::Ipvlan(IpVlanMode::L3 | IpVlanMode::L3S, _))
     }
 }
 
 impl Links {
-    /// Makes one that is in `inside` from the first moment.
+    /// Creates a stacked device directly in `inside`.
     pub(crate) async fn make_stacked(
         &self,
         kind: Stacked,
@@ -72,7 +72,7 @@ impl Links {
         };
         let tried = || {
             format!(
-                "make a device on {} (the kernel needs the module {driver})",
+                "create a device on {} (the kernel needs the module {driver})",
                 parent.name
             )
         };
@@ -81,18 +81,18 @@ impl Links {
 
     pub(crate) async fn rename(&self, link: &Link, name: &str) -> Result<(), KernelError> {
         let change = LinkUnspec::new_with_index(link.index).name(name);
-        self.change(change, || format!("name a device {name}"))
+        self.change(change, || format!("rename a device to {name}"))
             .await
     }
 
-    /// Makes a parent whose wire leads nowhere, of either kind that a kernel may have for it.
-    pub(crate) async fn make_dead_end(&self, name: &str) -> Result<(), KernelError> {
+    /// Creates an unconnected parent device: a dummy device, or an ifb device if the kernel lacks those.
+    pub(crate) async fn make_dummy(&self, name: &str) -> Result<(), KernelError> {
         let device = |kind: InfoKind| {
             LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(kind)
                 .name(name)
                 .build()
         };
-        let tried = || format!("make the device {name} (the kernel needs the module dummy)");
+        let tried = || format!("create the device {name} (the kernel needs the module dummy)");
         match self.make(device(InfoKind::Dummy), tried).await {
             Err(error) if error.is(libc::EOPNOTSUPP) => {
                 self.make(device(InfoKind::Ifb), tried).await
@@ -107,7 +107,7 @@ impl Links {
         parent: &Link,
         id: u16,
     ) -> Result<(), KernelError> {
-        let tried = || format!("make the device {name} (the kernel needs the module 8021q)");
+        let tried = || format!("create the device {name} (the kernel needs the module 8021q)");
         self.make(LinkVlan::new(name, parent.index, id).build(), tried)
             .await
     }

@@ -1,4 +1,4 @@
-//! What TCP sockets inside a network namespace are at, asked of the kernel's `sock_diag`.
+//! Queries the state of TCP sockets in a network namespace through `sock_diag`.
 
 use super::{KernelError, Namespace, Tried};
 use crate::netlink::{ALL, Attributes, Socket, find, message, u32_at};
@@ -6,36 +6,36 @@ use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
 use std::io;
 
-/// The question for sockets of one family.
+/// The request for the sockets of one family.
 const SOCKETS_BY_FAMILY: u16 = 20;
 
-/// States of a connection, as bits of the question.
+/// Connection states, as bits in the request.
 const ESTABLISHED: u32 = 1 << 1;
 const SYN_RECEIVED: u32 = 1 << 3;
 const CLOSE_WAIT: u32 = 1 << 8;
 const LISTEN: u32 = 1 << 10;
-/// The program has closed them, and the kernel has yet to hear that the peer has everything.
+/// The process has closed the socket, but the peer has not yet acknowledged everything.
 const CLOSING: u32 = 1 << 4 | 1 << 9 | 1 << 11;
 
-/// The attribute with `tcp_info`, and the bit that asks for it.
+/// The attribute with `tcp_info`, and the bit that requests it.
 const INFO: u16 = 2;
 const WANT_INFO: u8 = 1 << (INFO - 1);
-/// Places in `tcp_info`: milliseconds since data was sent, and since some came. A new connection begins with both at 0.
+/// Offsets in `tcp_info`: milliseconds since data was last sent and received. Both start at 0 for a new connection.
 const SINCE_SENT: usize = 44;
 const SINCE_RECEIVED: usize = 52;
-/// Places in it: bytes that were sent and confirmed, and bytes that came.
+/// Offsets in `tcp_info`: bytes acknowledged by the peer, and bytes received.
 const SENT: usize = 120;
 const RECEIVED: usize = 128;
 
-/// Bytes of a question, and of a socket before its attributes.
+/// The size of a request, and of a socket record before its attributes.
 const QUESTION: usize = 56;
 const SOCKET: usize = 72;
-/// Places in a socket: its own port, the bytes that its program has not read, and those that the peer has not confirmed.
+/// Offsets in a socket record: the local port, the unread bytes, and the unacknowledged bytes.
 const PORT: usize = 4;
 const UNREAD: usize = 56;
 const UNCONFIRMED: usize = 60;
-/// A connection on which nothing was sent and nothing came for so long, in milliseconds, rests unless a question on it is
-/// unanswered: a client asks at once when it is connected.
+/// A connection without traffic for this many milliseconds is idle, unless a request on it is unanswered. A client
+/// sends its request immediately after connecting.
 const RESTS_AFTER: u32 = 50;
 
 /// The sockets of one namespace.
@@ -43,14 +43,14 @@ const RESTS_AFTER: u32 = 50;
 pub(crate) struct Tcp(Socket);
 
 impl Tcp {
-    /// Stays with the namespace.
+    /// Opens a `sock_diag` socket, which stays bound to the namespace.
     pub(crate) async fn of(namespace: &Namespace) -> Result<Tcp, KernelError> {
         let open = || Socket::open(SockProtocol::NetlinkSockDiag);
         let socket = namespace.run(open).await?;
         socket.map(Tcp).tried(tried)
     }
 
-    /// Ports on which somebody listens.
+    /// The ports with a listening socket.
     pub(crate) fn listening(&self) -> Result<BTreeSet<u16>, KernelError> {
         let mut ports = BTreeSet::new();
         let note = |socket: &[u8]| ports.extend(port(socket));
@@ -58,7 +58,7 @@ impl Tcp {
         Ok(ports)
     }
 
-    /// Whether a client of one of these ports waits for an answer, gets one, or has just come.
+    /// Whether a client of one of these ports is waiting for a response, is receiving one, or has just connected.
     pub(crate) fn is_busy(&self, ports: &BTreeSet<u16>) -> Result<bool, KernelError> {
         let mut busy = false;
         let note = |socket: &[u8]| {
@@ -70,14 +70,14 @@ impl Tcp {
         Ok(busy)
     }
 
-    /// Whether the last words of programs that have ended are still on their way.
+    /// Whether data from processes that have exited is still in flight.
     pub(crate) fn is_closing(&self) -> Result<bool, KernelError> {
         let mut closing = false;
         self.ask(CLOSING, 0, |_| closing = true).tried(tried)?;
         Ok(closing)
     }
 
-    /// The sockets of both families in these states.
+    /// Calls `each` for the sockets of both families in these states.
     fn ask(&self, states: u32, want: u8, mut each: impl FnMut(&[u8])) -> io::Result<()> {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let mut question = [0; QUESTION];
@@ -101,7 +101,7 @@ impl Tcp {
 }
 
 fn tried() -> String {
-    "ask for the connections of a container".to_owned()
+    "list the connections of a container".to_owned()
 }
 
 fn port(socket: &[u8]) -> Option<u16> {
@@ -116,14 +116,14 @@ fn is_at_work(socket: &[u8]) -> bool {
     }
     let info = socket.get(SOCKET..).and_then(|rest| find(rest, INFO));
     let since = |at| info.and_then(|info| u32_at(info, at));
-    // The kernel counts time in steps of some milliseconds: the first question often comes within that of the connection.
+    // The kernel's clock ticks every few milliseconds, and the first request often arrives in the same tick as the SYN.
     let has = |at| since(at).is_some_and(|bytes| bytes > 0);
     if has(RECEIVED) && !has(SENT) {
         return true;
     }
     match (since(SINCE_SENT), since(SINCE_RECEIVED)) {
         (Some(sent), Some(received)) => received < sent || sent.min(received) < RESTS_AFTER,
-        // It is not complete yet.
+        // The handshake is not complete yet.
         _ => true,
     }
 }

@@ -1,4 +1,4 @@
-//! Tunnels of the kernel's WireGuard.
+//! Configures the kernel's WireGuard tunnels.
 
 use super::{KernelError, Link, Links, Namespace, Tried};
 use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Socket, find, message, read, u16_at};
@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-/// A key of X25519, secret or public.
+/// An X25519 key, private or public.
 type Key = [u8; 32];
 
-/// The part of the kernel that knows the numbers of others by their names.
+/// The generic netlink controller, which resolves family names to IDs.
 const NAMES: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
 const FAMILY_NUMBER: u16 = 1;
@@ -20,7 +20,7 @@ const FAMILY_NAME: u16 = 2;
 const GET_DEVICE: u8 = 0;
 const SET_DEVICE: u8 = 1;
 const VERSION: u8 = 1;
-/// Bytes before the attributes.
+/// The size of the header before the attributes.
 const HEADER: usize = 4;
 
 /// Attributes of a device.
@@ -28,12 +28,12 @@ const INDEX: u16 = 1;
 const PRIVATE_KEY: u16 = 3;
 const PORT: u16 = 6;
 const PEERS: u16 = 8;
-/// Of a peer.
+/// Attributes of a peer.
 const PUBLIC_KEY: u16 = 1;
 const FLAGS: u16 = 3;
 const ENDPOINT: u16 = 4;
 const ADDRESSES: u16 = 9;
-/// Of an address that a peer has inside.
+/// Attributes of a peer's allowed IP.
 const FAMILY: u16 = 1;
 const ADDRESS: u16 = 2;
 const PREFIX_LENGTH: u16 = 3;
@@ -41,33 +41,33 @@ const PREFIX_LENGTH: u16 = 3;
 const REMOVE: u32 = 1;
 const REPLACE_ADDRESSES: u32 = 2;
 
-/// Peers in one message: an attribute has 64 KiB at most, and a peer about 150 bytes.
+/// The number of peers per message. An attribute holds at most 64 KiB, and a peer takes about 150 bytes.
 const AT_ONCE: usize = 256;
 
 /// Another host.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) key: Key,
-    /// Where it is reached.
+    /// Its underlay address and port.
     pub(crate) outside: SocketAddr,
     /// Its address in the tunnel.
     pub(crate) inside: IpAddr,
 }
 
 impl Links {
-    /// Makes the device. False when the kernel has no WireGuard.
+    /// Creates the device. Returns false if the kernel has no WireGuard.
     pub(crate) async fn make_wireguard(&self, name: &str) -> Result<bool, KernelError> {
         let device = LinkWireguard::new(name).build();
         let made = self.changing().add(device).execute().await;
-        match made.tried(|| format!("make the device {name}")) {
+        match made.tried(|| format!("create the device {name}")) {
             Err(error) if error.is(libc::EOPNOTSUPP) => Ok(false),
             made => made.map(|()| true),
         }
     }
 }
 
-/// Gives a device its key and the UDP port on which it listens, and leaves it these peers alone. Connections to those that it
-/// has already go on.
+/// Sets a device's key and UDP listen port, and replaces its peers with `peers`. Sessions with existing peers
+/// continue.
 pub(crate) async fn set_tunnels(
     host: &Namespace,
     device: &Link,
@@ -132,7 +132,7 @@ impl Peer {
     }
 }
 
-/// The number by which the kernel knows WireGuard.
+/// The generic netlink family ID of WireGuard.
 fn family(socket: &Socket) -> io::Result<u16> {
     let name = Attributes::new().text(FAMILY_NAME, "wireguard");
     let mut number = None;
@@ -144,7 +144,7 @@ fn family(socket: &Socket) -> io::Result<u16> {
     number.ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))
 }
 
-/// The peers that the device has.
+/// The public keys of the device's current peers.
 fn keys(socket: &Socket, family: u16, device: &Attributes) -> io::Result<BTreeSet<Key>> {
     let mut keys = BTreeSet::new();
     let question = message(family, ALL, &[GET_DEVICE, VERSION, 0, 0], device);

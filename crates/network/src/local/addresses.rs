@@ -1,4 +1,4 @@
-//! Subnets, and which of their addresses are free. Nothing here looks at the host.
+//! Subnets and their free addresses. This module does not inspect the host.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::{fmt, ops::Deref, str::FromStr};
 
-/// Docker's pools of IPv4: 31 networks.
+/// Docker's IPv4 pools, which hold 31 networks.
 const POOLS: [(&str, u8); 5] = [
     ("172.17.0.0/16", 16),
     ("172.18.0.0/15", 16),
@@ -14,10 +14,10 @@ const POOLS: [(&str, u8); 5] = [
     ("172.24.0.0/13", 16),
     ("192.168.0.0/16", 20),
 ];
-/// Subnets of one pool that are looked at: one of IPv6 may have more than can be counted.
+/// The maximum number of subnets searched in one pool. An IPv6 pool may have too many to enumerate.
 const MOST_SUBNETS: usize = 1 << 16;
 
-/// An address with the length of its subnet, which is stored as text.
+/// An address with a prefix length, serialized as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Cidr(pub IpNet);
@@ -57,12 +57,12 @@ impl From<Cidr> for String {
     }
 }
 
-/// Where subnets are taken from.
+/// A range that subnets are allocated from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AddressPool {
-    /// All of them.
+    /// The whole range.
     pub base: Cidr,
-    /// The length of each.
+    /// The prefix length of each subnet.
     pub size: u8,
 }
 
@@ -71,16 +71,16 @@ pub struct AddressPool {
 pub struct Pool {
     /// The subnet.
     pub subnet: Cidr,
-    /// The part from which containers get addresses unasked.
+    /// The part from which addresses are allocated automatically.
     pub range: Option<Cidr>,
-    /// The gateway, if one was named.
+    /// The gateway, if one was specified.
     pub gateway: Option<IpAddr>,
-    /// Addresses that no container gets, by their owners.
+    /// Auxiliary addresses that no container gets, by name.
     pub reserved: BTreeMap<String, IpAddr>,
 }
 
 impl Pool {
-    /// The whole of a subnet.
+    /// A pool that spans a whole subnet.
     pub fn of(subnet: IpNet) -> Pool {
         Pool {
             subnet: Cidr(subnet),
@@ -90,7 +90,7 @@ impl Pool {
         }
     }
 
-    /// That of a bridge which has this address.
+    /// The pool of a bridge that has this address.
     pub fn around(gateway: IpNet) -> Pool {
         Pool {
             gateway: Some(gateway.addr()),
@@ -98,26 +98,26 @@ impl Pool {
         }
     }
 
-    /// It is of IPv4.
+    /// Whether this is an IPv4 pool.
     pub fn is_v4(&self) -> bool {
         self.subnet.addr().is_ipv4()
     }
 
-    /// The one that was named, else the first address.
+    /// The specified gateway, or else the first usable address.
     pub fn gateway(&self) -> IpAddr {
         let mut hosts = self.subnet.hosts();
         let first = || hosts.find(|address| self.is_usable(*address));
         self.gateway.or_else(first).unwrap_or(self.subnet.addr())
     }
 
-    /// An address of it, as a device has it.
+    /// The address with the subnet's prefix length, as it is assigned to a device.
     pub(super) fn with_length(&self, address: IpAddr) -> Cidr {
         Cidr(IpNet::new(address, self.subnet.prefix_len()).unwrap_or(address.into()))
     }
 
     fn is_usable(&self, address: IpAddr) -> bool {
         let subnet = self.subnet;
-        // RFC 3021: a subnet of two has no addresses of its own.
+        // RFC 3021: a subnet with two addresses has no network or broadcast address.
         let is_pair = subnet.max_prefix_len() - subnet.prefix_len() <= 1;
         let is_its_own =
             address == subnet.network() || self.is_v4() && address == subnet.broadcast();
@@ -130,7 +130,7 @@ impl Pool {
         !used.contains(&address) && self.is_usable(address) && address != self.gateway()
     }
 
-    /// The lowest free address of its range: a container that is restarted usually gets its own again.
+    /// The lowest free address in the range, so a restarted container usually gets the same address again.
     pub(super) fn next(&self, used: &BTreeSet<IpAddr>) -> Option<Cidr> {
         let range = self.range.unwrap_or(self.subnet);
         let mut all = [range.network()]
@@ -140,7 +140,7 @@ impl Pool {
         Some(self.with_length(all.find(|address| self.is_free(*address, used))?))
     }
 
-    /// What is wrong with it, a line for each.
+    /// Validates the pool, and returns one message per error.
     pub fn faults(&self) -> Vec<String> {
         let (subnet, mut faults) = (self.subnet, Vec::new());
         if subnet.trunc() != *subnet {
@@ -195,7 +195,7 @@ pub(super) fn any(v4: bool) -> IpAddr {
     }
 }
 
-/// The first subnet of a family that overlaps nothing. Without a pool, one of IPv6 is made of `chance`, as RFC 4193 says.
+/// The first subnet of a family that overlaps nothing. Without an IPv6 pool, one is derived from `chance` (RFC 4193).
 pub(crate) fn choose(
     pools: &[AddressPool],
     v4: bool,
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_get_what_is_nobody_elses() {
+    fn containers_get_only_free_addresses() {
         let mut pool = Pool::of("10.1.0.0/29".parse().unwrap());
         pool.reserved.insert("printer".into(), [10, 1, 0, 3].into());
         assert_eq!(

@@ -1,8 +1,8 @@
-//! Making, finding and removing networks.
+//! Creates, finds and removes networks.
 
 use super::addresses::{choose, overlap};
 use super::error::{NetworkError, Result, note};
-use super::network::WAY_OUT;
+use super::network::GATEWAY_BRIDGE;
 use super::options::Options;
 use super::{AddressPool, Driver, LocalNetworks, Network, Pool, store};
 use crate::dns::Upstreams;
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-/// A route to more than this is a default route in parts, as a VPN sets it. Bits of its prefix.
+/// A route with a shorter prefix is treated as part of a split default route, as VPNs set them.
 const WIDEST_ROUTE: u8 = 8;
 
 /// Nanoseconds since 1970.
@@ -22,7 +22,7 @@ pub(super) fn now() -> i64 {
     since.as_nanos().try_into().unwrap_or(i64::MAX)
 }
 
-/// What the host needs to reach, and no bridge may cover: its routes, addresses and name servers.
+/// The ranges that no bridge may cover because the host needs them: its routes, addresses and name servers.
 pub(crate) async fn subnets_in_use(
     links: &Links,
     upstreams: &Upstreams,
@@ -40,7 +40,7 @@ pub(crate) async fn subnets_in_use(
 }
 
 impl LocalNetworks {
-    /// Where the daemon's settings take subnets from.
+    /// The address pools in the daemon's settings.
     pub(crate) fn address_pools(&self) -> &[AddressPool] {
         &self.0.settings.defaults.pools
     }
@@ -48,7 +48,7 @@ impl LocalNetworks {
     /// All networks.
     pub fn list(&self) -> Vec<Arc<Network>> {
         let mut all = self.all();
-        all.retain(|network| network.id != WAY_OUT);
+        all.retain(|network| network.id != GATEWAY_BRIDGE);
         all
     }
 
@@ -69,7 +69,7 @@ impl LocalNetworks {
         network
     }
 
-    /// The network of this id or name.
+    /// The network with this ID or name.
     pub fn named(&self, text: &str) -> Option<Arc<Network>> {
         let all = self.list();
         let by_id = all.iter().find(|network| network.id == text);
@@ -78,7 +78,7 @@ impl LocalNetworks {
             .cloned()
     }
 
-    /// The network of this id, name or beginning of an id.
+    /// The network with this ID, name or ID prefix.
     ///
     /// # Errors
     /// When there is none, or more than one.
@@ -86,7 +86,7 @@ impl LocalNetworks {
         if let Some(network) = self.named(text) {
             return Ok(network);
         }
-        // The ids of predefined networks begin with words: `hostnet` must not mean the host's own.
+        // The IDs of predefined networks start with words, and `hostnet` must not match the host network.
         let least = |network: &Network| if network.is_predefined() { 12 } else { 1 };
         let mut all = self.list();
         all.retain(|network| text.len() >= least(network) && network.id.starts_with(text));
@@ -98,7 +98,7 @@ impl LocalNetworks {
         }
     }
 
-    /// The subnets of all networks, also of those that have no device yet.
+    /// The subnets of all networks, including those that have no device yet.
     pub(crate) fn subnets(&self) -> Vec<IpNet> {
         self.subnets_but("")
     }
@@ -115,7 +115,7 @@ impl LocalNetworks {
     /// The addresses at which containers reach this host.
     ///
     /// # Errors
-    /// When the default bridge cannot be made.
+    /// When the default bridge cannot be created.
     pub async fn host_gateway(&self) -> Result<Vec<IpAddr>> {
         let given = &self.0.settings.defaults.host_gateway;
         if !given.is_empty() {
@@ -126,10 +126,10 @@ impl LocalNetworks {
         Ok(network.pools.iter().map(Pool::gateway).collect())
     }
 
-    /// Gives a network its id and the subnets that it lacks, and stores it durably.
+    /// Assigns a network its ID and any missing subnets, and stores it durably.
     ///
     /// # Errors
-    /// When it cannot be; nothing has changed then.
+    /// Fails if the network is invalid, conflicts with another, or cannot be stored. Nothing changes in that case.
     pub async fn create(&self, mut network: Network) -> Result<Arc<Network>> {
         (network.id, network.created_at) = (store::new_id(), now());
         let (ipv4, ipv6) = (network.ipv4, network.ipv6);
@@ -175,7 +175,7 @@ impl LocalNetworks {
         Ok(network)
     }
 
-    /// Whether its device is there already, and somebody else's.
+    /// Validates the network's device. Returns whether it already exists and was not created by Starling.
     async fn check_device(&self, network: &Network) -> Result<bool> {
         let options = Options::of(network)?;
         let name = &options.device;
@@ -205,7 +205,7 @@ impl LocalNetworks {
         }
     }
 
-    /// A bridge in the subnet of another device would cut the host off from that one's neighbours.
+    /// Rejects a bridge in another device's subnet, which would cut the host off from that device's neighbours.
     pub(super) async fn check_addresses(&self, network: &Network) -> Result<()> {
         let options = Options::of(network)?;
         let own = self.device(&options.device).await?.map(|link| link.index);
@@ -221,7 +221,7 @@ impl LocalNetworks {
                 .find(|other| pool.subnet.contains(&other.address.addr()))
             {
                 return Err(NetworkError::Forbidden(format!(
-                    "the subnet {} of network {} overlaps this host's address {}: give the network another one",
+                    "the subnet {} of network {} overlaps this host's address {}: choose another subnet",
                     pool.subnet, network.name, other.address
                 )));
             }
@@ -238,7 +238,7 @@ impl LocalNetworks {
         others.find(|other| Options::of(other).is_ok_and(|options| options.device == device))
     }
 
-    /// Gives it a subnet of each family of which it has none: one of `preferred`, if that is still free.
+    /// Allocates a subnet for each family that lacks one, from `preferred` if one of those is still free.
     pub(super) async fn complete(&self, network: &mut Network, preferred: &[Pool]) -> Result<()> {
         let mut taken = subnets_in_use(&self.0.links, &self.0.upstreams).await?;
         taken.extend(self.subnets_but(&network.id));
@@ -253,7 +253,7 @@ impl LocalNetworks {
             let subnet = preferred.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)));
             let pools = &self.0.settings.defaults.pools;
             let Some(subnet) = subnet.or_else(|| choose(pools, v4, &taken, store::chance())) else {
-                return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, name a subnet, or give the daemon default-address-pools".into()));
+                return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, specify a subnet, or set the daemon's default-address-pools".into()));
             };
             network.pools.push(Pool::of(subnet));
         }
@@ -261,7 +261,7 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// Removes the network of this id with its device and rules. Containers that do not run do not hold it.
+    /// Removes the network with this ID, its device and its rules. Stopped containers do not prevent this.
     ///
     /// # Errors
     /// When it is predefined, or in use.
@@ -284,7 +284,7 @@ impl LocalNetworks {
                 users.join(", ")
             )));
         }
-        // The file last: as long as it is there, the rest is found.
+        // Remove the file last: as long as it exists, the rest can be found.
         let device = Options::of(&network)?.device;
         if !network.borrows_device && self.sharer(&network, &device).is_none() {
             self.delete_device(device).await?;

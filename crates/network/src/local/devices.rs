@@ -1,4 +1,4 @@
-//! What a network has on the host: its device and its rules, made when they are needed and repaired when others change them.
+//! A network's device and rules on the host. They are created on demand and repaired after external changes.
 
 use super::error::{Result, fault};
 use super::network::BUILT_IN;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Between a change and the look at what is different: changes come in groups, our own ones among them.
+/// The delay between a change and the check for differences. Changes come in bursts, which include our own.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl LocalNetworks {
@@ -30,7 +30,7 @@ impl LocalNetworks {
         Ok(self.0.host.run(move || delete_now(&name)).await??)
     }
 
-    /// Makes what is missing of a network; returns it with its device.
+    /// Creates the missing parts of a network, and returns it with its device.
     pub(super) async fn activate(
         &self,
         state: &mut State,
@@ -44,7 +44,7 @@ impl LocalNetworks {
             return Ok((network, device.clone()));
         }
         if there.is_none() && state.endpoints_on(id).next().is_none() {
-            // Others may have taken its subnet while it had no device.
+            // Its subnet may have been taken while it had no device.
             if BUILT_IN.contains(&id) {
                 network = self.renumber(&network).await?;
             }
@@ -58,7 +58,7 @@ impl LocalNetworks {
         Ok((network, device?))
     }
 
-    /// Gives a bridge that nobody made the subnets of the daemon's settings, else free ones.
+    /// Gives a built-in bridge the subnets from the daemon's settings, or else free ones.
     pub(super) async fn renumber(&self, old: &Network) -> Result<Arc<Network>> {
         let mut new = old.clone();
         new.pools.clone_from(&self.0.settings.defaults.subnets);
@@ -67,7 +67,7 @@ impl LocalNetworks {
         Ok(self.put(new))
     }
 
-    /// Makes all that it has on the host; what is there already stays.
+    /// Creates the network's device and rules, keeping what already exists.
     pub(super) async fn raise(
         &self,
         state: &mut State,
@@ -83,13 +83,13 @@ impl LocalNetworks {
             let guard = tokio::spawn(guard(changes, Arc::downgrade(&self.0)));
             state.guard = Some(AbortOnDropHandle::new(guard));
         }
-        // The rules first: the network is not open for a moment.
+        // Write the rules first, so that the network is never unprotected.
         self.filter(state).await?;
         if there.is_none() {
             if let Some((wire, id)) = options.vlan() {
                 links.make_vlan(name, &links.named(wire).await?, id).await?;
             } else if options.stacked.is_some() && !options.has_parent {
-                links.make_dead_end(name).await?;
+                links.make_dummy(name).await?;
             } else if !options.has_parent {
                 let gateways: Vec<IpAddr> = network.pools.iter().map(Pool::gateway).collect();
                 links
@@ -103,41 +103,41 @@ impl LocalNetworks {
             device.mtu = options.mtu;
         }
         if network.driver == Driver::Bridge {
-            self.furnish_bridge(network, options, &device).await?;
+            self.configure_bridge(network, options, &device).await?;
         }
         match (device.up, network.borrows_device) {
             (true, _) => {}
-            (false, true) => links.switch_on(&device).await?,
-            (false, false) => links.switch_on_silently(&device).await?,
+            (false, true) => links.bring_up(&device).await?,
+            (false, false) => links.bring_up_silently(&device).await?,
         }
         if network.driver == Driver::Bridge && !options.icc && !network.borrows_device {
             device.filtered = links.pin_filtering(&device).await?;
         }
-        let cables: BTreeMap<String, bool> = state
+        let veths: BTreeMap<String, bool> = state
             .endpoints_on(&network.id)
-            .map(|(place, e)| (e.cable(), place.needs_hairpin(&device)))
+            .map(|(place, e)| (e.veth_name(), place.needs_hairpin(&device)))
             .collect();
-        for cable in links
-            .some(Vec::from_iter(cables.keys().cloned()))
+        for veth in links
+            .some(Vec::from_iter(veths.keys().cloned()))
             .await?
             .values()
         {
             // Versions up to 0.2 left this out.
-            links.ignore_routers(cable).await?;
-            if cable.bridge != Some(device.index) {
-                links.set_bridge(cable, device.index).await?;
+            links.ignore_routers(veth).await?;
+            if veth.bridge != Some(device.index) {
+                links.set_bridge(veth, device.index).await?;
             }
             if !options.icc {
-                match cables[&cable.name] {
-                    true => links.allow_hairpin(cable).await?,
-                    false => links.keep_apart(cable).await?,
+                match veths[&veth.name] {
+                    true => links.allow_hairpin(veth).await?,
+                    false => links.isolate_port(veth).await?,
                 }
             }
         }
         Ok(device)
     }
 
-    async fn furnish_bridge(
+    async fn configure_bridge(
         &self,
         network: &Network,
         options: &Options,
@@ -155,7 +155,7 @@ impl LocalNetworks {
                 // No container may pose as the host's router.
                 sysctl::set_if_there(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
             }
-            sysctl::let_loopback_out(&name)
+            sysctl::enable_route_localnet(&name)
         };
         host.run(set).await??;
         for pool in &network.pools {
@@ -165,7 +165,7 @@ impl LocalNetworks {
             links
                 .add_address(bridge, *pool.with_length(pool.gateway()))
                 .await?;
-            // The kernel asks for neighbours from this address when it passes packets on.
+            // The kernel sends neighbour solicitations from this address when it forwards packets.
             if let Some(mac) = bridge.mac.filter(|_| is_own && !pool.is_v4()) {
                 links
                     .add_address(bridge, IpNet::new_assert(mac.link_local().into(), 64))
@@ -201,7 +201,7 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// All that is known to be wrong with this host's own networks, now.
+    /// The currently known problems of this host's local networks.
     pub async fn problems(&self) -> Vec<Problem> {
         let state = self.0.state.lock().await;
         let of_networks = state.faults.iter().map(|fault| {
@@ -210,8 +210,9 @@ impl LocalNetworks {
         });
         let of_containers = state.sandboxes.values().filter_map(|sandbox| {
             let (name, fault) = (&sandbox.place.request.name, sandbox.fault.as_ref()?);
-            let problem =
-                format!("container {name} has lost ports or names at the daemon's start ({fault})");
+            let problem = format!(
+                "container {name} lost its ports or DNS names when the daemon started ({fault})"
+            );
             Some(Problem::warning(
                 "host",
                 problem,
@@ -261,7 +262,7 @@ fn bridge_rules(network: &Network) -> Result<Bridge> {
     })
 }
 
-/// Boxed, since what it repairs with may start it.
+/// Repairs networks after changes. The future is boxed because the repair code may start it recursively.
 fn guard(changes: Changes, shared: Weak<Shared>) -> futures_util::future::BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {

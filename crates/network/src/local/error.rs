@@ -1,26 +1,26 @@
-//! Why something is not done. Tools look for Docker's words in the texts.
+//! The errors of local networks. Tools match Docker's wording in the messages.
 
 use crate::{KernelError, PlaneError};
 
-/// A refusal or a failure, by what its caller can do about it.
+/// An error, classified by what the caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
-    /// It can never be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// There is no such network or container.
     #[error("{0}")]
     NotFound(String),
-    /// It cannot be as things are.
+    /// The request is not allowed in the current state.
     #[error("{0}")]
     Forbidden(String),
     /// A name is taken, or a container is in the wrong state.
     #[error("{0}")]
     Conflict(String),
-    /// Docker can do it.
+    /// Docker supports this, but Starling does not yet.
     #[error("{0} is not built yet in this version of Starling")]
     NotBuilt(String),
-    /// The host does not do it.
+    /// The operation failed on the host.
     #[error("{0}")]
     Failed(String),
 }
@@ -28,7 +28,7 @@ pub enum NetworkError {
 pub(super) type Result<T> = std::result::Result<T, NetworkError>;
 
 impl NetworkError {
-    /// There is no network of this name or id.
+    /// There is no network with this name or ID.
     pub fn unknown(network: &str) -> NetworkError {
         NetworkError::NotFound(format!("network {network} not found"))
     }
@@ -36,7 +36,7 @@ impl NetworkError {
 
 impl From<PlaneError> for NetworkError {
     fn from(error: PlaneError) -> NetworkError {
-        NetworkError::Failed(error.told())
+        NetworkError::Failed(error.with_causes())
     }
 }
 
@@ -46,14 +46,14 @@ impl From<KernelError> for NetworkError {
     }
 }
 
-/// For what has nobody to be answered to, and holds up nothing else.
+/// Logs an error that has no caller to report to and must not block other work.
 pub(super) fn note<T>(done: std::result::Result<T, impl Into<NetworkError>>) {
     fault(done);
 }
 
-/// The same for what lasts: the text is for `info`.
+/// Logs a persistent error, and returns its text for `info`.
 pub(super) fn fault<T>(done: std::result::Result<T, impl Into<NetworkError>>) -> Option<String> {
     let error = done.err()?.into();
-    tracing::warn!(%error, "a network of this host is not as it should be");
+    tracing::warn!(%error, "cannot configure a local network");
     Some(error.to_string())
 }

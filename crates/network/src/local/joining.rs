@@ -1,10 +1,10 @@
-//! Containers come to networks.
+//! Connects containers to networks.
 
-use super::cables::Inside;
 use super::error::{NetworkError, Result, note};
-use super::network::WAY_OUT;
+use super::network::GATEWAY_BRIDGE;
 use super::options::Options;
 use super::succession::Duty;
+use super::veths::Inside;
 use super::{
     Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, Place, Request,
     Sandbox, State, addresses, store,
@@ -38,10 +38,10 @@ impl State {
 }
 
 impl LocalNetworks {
-    /// Makes the namespace for a run of a container, on its networks and with its ports.
+    /// Creates the namespace for a run of a container, connects it to its networks and publishes its ports.
     ///
     /// # Errors
-    /// When a network is missing, or an address or a port is taken; nothing is left then.
+    /// When a network is missing, or an address or a port is in use. Nothing is left behind in that case.
     pub async fn join(&self, request: Request, mut networks: Vec<Joining>) -> Result<Arc<Place>> {
         let (container, id) = (request.container.clone(), store::new_id());
         self.leave(&container).await;
@@ -74,10 +74,10 @@ impl LocalNetworks {
         joined
     }
 
-    /// Brings a running container to one more network.
+    /// Connects a running container to another network.
     ///
     /// # Errors
-    /// When it cannot be there; it is as it was then.
+    /// Fails if the container cannot be connected. It is left unchanged in that case.
     pub async fn connect(&self, container: &str, joining: Joining) -> Result<Arc<Place>> {
         let mut state = self.0.state.lock().await;
         let sandbox = state.sandbox(container)?;
@@ -95,7 +95,7 @@ impl LocalNetworks {
         joined
     }
 
-    /// Adds endpoints, if any, and brings all up to date that follows from those that a container has.
+    /// Adds endpoints, if any, and updates everything that depends on the container's endpoints.
     pub(super) async fn extend(
         &self,
         state: &mut State,
@@ -104,7 +104,7 @@ impl LocalNetworks {
         inside: &Inside,
     ) -> Result<Arc<Place>> {
         let old = state.sandbox(container)?.place.clone();
-        let wished: Vec<String> = networks
+        let requested: Vec<String> = networks
             .iter()
             .filter_map(|j| Some(j.config.device()?.to_owned()))
             .collect();
@@ -123,23 +123,30 @@ impl LocalNetworks {
                 }
             };
             new.push((
-                admit(&mut state.sandbox(container)?.place, endpoint, &wished)?,
+                admit(&mut state.sandbox(container)?.place, endpoint, &requested)?,
                 device,
             ));
         }
         let place = &state.sandbox(container)?.place;
-        if place.needs_way_out() && !place.endpoints.iter().any(Endpoint::is_way_out) {
+        if place.needs_gateway_bridge()
+            && !place.endpoints.iter().any(Endpoint::is_on_gateway_bridge)
+        {
             let (endpoint, device) = self
-                .on_local(state, WAY_OUT, EndpointConfig::default(), BTreeSet::new())
+                .on_local(
+                    state,
+                    GATEWAY_BRIDGE,
+                    EndpointConfig::default(),
+                    BTreeSet::new(),
+                )
                 .await?;
             new.push((
-                admit(&mut state.sandbox(container)?.place, endpoint, &wished)?,
+                admit(&mut state.sandbox(container)?.place, endpoint, &requested)?,
                 device,
             ));
         }
         self.bind(state, container).await?;
         let place = &mut state.sandbox(container)?.place;
-        // Its programs go on asking there.
+        // Its processes keep sending queries to that resolver.
         place.request.needs_resolver = place.has_resolver();
         let place = Arc::new(place.clone());
         self.save(&place)?;
@@ -149,7 +156,7 @@ impl LocalNetworks {
         }
         inside.route(&old, &place).await?;
         self.serve_names(state, container).await?;
-        state.spread_names(&place.endpoints);
+        state.update_zones(&place.endpoints);
         self.publish(state, container).await?;
         self.shown()
             .places
@@ -207,7 +214,7 @@ impl LocalNetworks {
         let network = self.get(id)?;
         if matches!(network.driver, Driver::Host | Driver::Null) {
             return Err(NetworkError::Invalid(format!(
-                "network {} cannot be one of several",
+                "network {} cannot be combined with other networks",
                 network.name
             )));
         }
@@ -224,7 +231,7 @@ impl LocalNetworks {
     }
 }
 
-/// An endpoint with its addresses and gateways, and the beginning of its device's name.
+/// Builds an endpoint with its addresses, its gateways and the prefix of its device name.
 fn allot(network: &Network, config: EndpointConfig, used: &BTreeSet<IpAddr>) -> Result<Endpoint> {
     let options = Options::of(network)?;
     let internal = network.internal || options.stacked.is_some() && !options.has_parent;
@@ -270,8 +277,8 @@ fn allot(network: &Network, config: EndpointConfig, used: &BTreeSet<IpAddr>) -> 
     })
 }
 
-/// Makes an endpoint a part of a place: gives it an id, a hardware address, and its device a name that nobody has `wished`.
-fn admit(place: &mut Place, mut endpoint: Endpoint, wished: &[String]) -> Result<Endpoint> {
+/// Adds an endpoint to a sandbox, with an ID, a MAC address, and a device name. Generated names avoid `requested`.
+fn admit(place: &mut Place, mut endpoint: Endpoint, requested: &[String]) -> Result<Endpoint> {
     if place.on(&endpoint.network_id).is_some() {
         return Err(NetworkError::Forbidden(format!(
             "endpoint with name {} already exists in network {}",
@@ -282,14 +289,14 @@ fn admit(place: &mut Place, mut endpoint: Endpoint, wished: &[String]) -> Result
     endpoint.device = match endpoint.config.device() {
         Some(name) if is_taken(name) => {
             return Err(NetworkError::Forbidden(format!(
-                "the container has a device {name} already"
+                "the container already has a device {name}"
             )));
         }
         Some(name) => name.to_owned(),
         None => {
             let mut names = (0..u16::MAX).map(|number| format!("{}{number}", endpoint.device));
             names
-                .find(|name| !is_taken(name) && !wished.contains(name))
+                .find(|name| !is_taken(name) && !requested.contains(name))
                 .unwrap_or_default()
         }
     };

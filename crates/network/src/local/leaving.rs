@@ -1,24 +1,24 @@
-//! Containers leave networks. Addresses, names and ports are free at once; nobody waits for what takes the kernel long.
+//! Disconnects containers. Addresses, names and ports are released immediately; slow kernel work runs later.
 
-use super::cables::Inside;
 use super::error::{Result, note};
+use super::veths::Inside;
 use super::{Driver, Endpoint, LocalNetworks, Place, State, store};
 use crate::kernel::Namespace;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So long cables may outlive their container. The kernel removes them with their namespace, many at a time; until then what
-/// a program wrote last still arrives. Only those of a namespace that somebody holds on to are removed one by one.
+/// How long veth pairs may outlive their container. The kernel removes them in batches with their namespace, and until
+/// then a process's last data still arrives. They are removed one by one only if something keeps the namespace alive.
 const LINGER: Duration = Duration::from_secs(1);
 
 impl LocalNetworks {
-    /// Takes a container that has ended off its networks; returns what it had.
+    /// Disconnects an exited container from its networks, and returns its last network state.
     pub async fn leave(&self, container: &str) -> Option<Arc<Place>> {
         self.place(container)?;
         let mut state = self.0.state.lock().await;
         let place = self.shown().places.remove(container)?;
-        self.bequeath(&mut state, container).await;
+        self.promote_successor(&mut state, container).await;
         self.vacate(&mut state, container).await;
         self.reinstate(&mut state, &place.request.succeeds).await;
         for endpoint in place.endpoints() {
@@ -37,9 +37,9 @@ impl LocalNetworks {
             sandbox.release().await;
         }
         let place = sandbox.place;
-        state.spread_names(&place.endpoints);
+        state.update_zones(&place.endpoints);
         for endpoint in &place.endpoints {
-            // Its addresses may turn up elsewhere on the wire.
+            // Its addresses may be reused elsewhere on the link.
             if endpoint.driver != Driver::Bridge {
                 note(self.unplug(endpoint, &sandbox.namespace).await);
             }
@@ -50,7 +50,7 @@ impl LocalNetworks {
         self.sweep_later(place);
     }
 
-    /// Removes the namespace, the cables and the file of a place.
+    /// Removes a sandbox's namespace, veth pairs and file in the background.
     pub(super) fn sweep_later(&self, place: Place) {
         let file = store::file(&self.0.settings.run_dir, &place.id);
         let left = file.with_extension(store::LEFT);
@@ -62,8 +62,8 @@ impl LocalNetworks {
             let _ = tokio::task::spawn_blocking(move || note(Namespace::remove(&namespace))).await;
             tokio::time::sleep(LINGER).await;
             for endpoint in &place.endpoints {
-                if networks.device(&endpoint.cable()).await != Ok(None) {
-                    note(networks.delete_device(endpoint.cable()).await);
+                if networks.device(&endpoint.veth_name()).await != Ok(None) {
+                    note(networks.delete_device(endpoint.veth_name()).await);
                 }
             }
             networks.0.state.lock().await.lingering.remove(&place.id);
@@ -71,10 +71,10 @@ impl LocalNetworks {
         });
     }
 
-    /// Takes a running container off one network.
+    /// Disconnects a running container from one network.
     ///
     /// # Errors
-    /// When it has ended, or the kernel refuses something.
+    /// When the container has exited, or a kernel operation fails.
     pub async fn disconnect(&self, container: &str, endpoint: &Endpoint) -> Result<Arc<Place>> {
         let mut state = self.0.state.lock().await;
         let place = self
@@ -84,7 +84,7 @@ impl LocalNetworks {
         Ok(place)
     }
 
-    /// Takes endpoints away; routes and ports go to those that stay.
+    /// Removes endpoints, and moves routes and ports to the remaining ones.
     pub(super) async fn reduce(
         &self,
         state: &mut State,
@@ -95,8 +95,10 @@ impl LocalNetworks {
         let inside = Inside::of(sandbox.namespace.clone()).await?;
         let (old, place) = (sandbox.place.clone(), &mut sandbox.place);
         place.endpoints.retain(|endpoint| !goes(endpoint));
-        if !place.needs_way_out() {
-            place.endpoints.retain(|endpoint| !endpoint.is_way_out());
+        if !place.needs_gateway_bridge() {
+            place
+                .endpoints
+                .retain(|endpoint| !endpoint.is_on_gateway_bridge());
         }
         for endpoint in &old.endpoints {
             if !place.endpoints.contains(endpoint) {
@@ -104,7 +106,7 @@ impl LocalNetworks {
             }
         }
         note(inside.route(&old, place).await);
-        state.spread_names(&old.endpoints);
+        state.update_zones(&old.endpoints);
         self.extend(state, container, Vec::new(), &inside).await
     }
 }

@@ -1,4 +1,4 @@
-//! The names that containers know one another by, and the services that they see on overlay networks.
+//! The DNS names of standalone containers, and the services that they see on overlay networks.
 
 use super::error::{Result, note};
 use super::succession::Duty;
@@ -13,20 +13,20 @@ use std::sync::Arc;
 
 const DNS_PORT: u16 = 53;
 
-/// What is on a network of the cluster.
+/// The names and services on an overlay network.
 #[derive(PartialEq)]
 pub(crate) struct Overlay {
     pub(crate) names: Arc<Names>,
     pub(crate) services: Balanced,
 }
 
-/// A container's resolver, and the table that leads to it.
+/// A container's resolver, and the nftables table that redirects queries to it.
 pub(super) struct Resolver {
     names: parts::Names,
     asks_host: bool,
     filter: Filter,
     services: Services,
-    /// What `services` was made of, by network.
+    /// The inputs from which `services` was built, by network.
     balanced: BTreeMap<String, Balanced>,
 }
 
@@ -46,8 +46,8 @@ impl Resolver {
 }
 
 impl State {
-    /// Tells all containers on the networks of these endpoints who is there now.
-    pub(super) fn spread_names(&mut self, changed: &[Endpoint]) {
+    /// Updates the DNS zones of all containers on the networks of these endpoints.
+    pub(super) fn update_zones(&mut self, changed: &[Endpoint]) {
         for endpoint in changed
             .iter()
             .filter(|e| e.has_names() && e.driver != Driver::Overlay)
@@ -95,7 +95,7 @@ impl State {
         names
     }
 
-    /// Its own links come first.
+    /// The container's DNS zone. Its own links take precedence.
     fn zone(&self, place: &Place) -> Arc<Zone> {
         let (mut links, mut networks) = (Names::default(), Vec::new());
         for endpoint in place.ranked() {
@@ -144,7 +144,7 @@ impl LocalNetworks {
         let sandbox = state.sandbox(container)?;
         let (place, namespace) = (&sandbox.place, &sandbox.namespace);
         let servers = &place.request.nameservers;
-        // Whoever may not reach the outside may not have it asked either: questions can carry secrets away.
+        // A container without external access must not use the host's servers either: queries can leak secrets.
         let asks_host = servers.is_empty() && place.endpoints().any(|e| !e.internal);
         let (resolver, is_new) = match sandbox.resolver.take() {
             Some(resolver) if resolver.asks_host == asks_host => (resolver, false),
@@ -180,13 +180,13 @@ impl LocalNetworks {
         };
         parts::filter(namespace, &mut resolver.filter, rules).await?;
         if is_new && self.place(container).is_some() {
-            // Programs that keep their socket would go on asking at the last one's port.
+            // Processes that keep their socket would otherwise keep sending to the previous resolver's port.
             parts::forget(namespace, vec![parts::RESOLVER.into()]).await?;
         }
         Ok(())
     }
 
-    /// Writes the rules for names and services again that programs in containers flush, until nobody has these networks.
+    /// Periodically restores DNS and service rules that containers have flushed, until this instance is dropped.
     pub(super) fn start_patrol(&self) {
         let shared = Arc::downgrade(&self.0);
         tokio::spawn(async move {
@@ -214,7 +214,7 @@ impl LocalNetworks {
         }
     }
 
-    /// A container has another name. Nothing for one that does not run.
+    /// Renames a container. Does nothing if it is not running.
     pub async fn rename(&self, container: &str, name: &str) {
         let mut state = self.0.state.lock().await;
         let Ok(sandbox) = state.sandbox(container) else {
@@ -223,11 +223,11 @@ impl LocalNetworks {
         name.clone_into(&mut sandbox.place.request.name);
         let place = Arc::new(sandbox.place.clone());
         note(self.save(&place));
-        state.spread_names(&place.endpoints);
+        state.update_zones(&place.endpoints);
         self.shown().places.insert(container.into(), place);
     }
 
-    /// Takes what is on the cluster's networks now, and the members that are gone from them.
+    /// Applies the current state of the overlay networks. `gone` has the addresses of removed members.
     pub(crate) async fn follow_overlays(
         &self,
         new: BTreeMap<String, Overlay>,

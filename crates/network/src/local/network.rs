@@ -1,4 +1,4 @@
-//! A network as it is asked for, stored and shown.
+//! The definition of a local network, as it is requested, stored and shown.
 
 use super::error::{NetworkError, Result};
 use super::options::{self, Options};
@@ -8,26 +8,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const NONE_ID: &str = "none000000000000000000000000000000000000000000000000000000000000";
-/// The id of the bridge by which containers reach the outside that are on overlay networks alone. Nobody is shown it.
-pub(super) const WAY_OUT: &str = "way-out";
-/// The ids of the bridges that nobody made: they get their subnets from the host as it is.
-pub(super) const BUILT_IN: [&str; 2] = [BRIDGE_NETWORK_ID, WAY_OUT];
+/// The ID of the hidden gateway bridge, which gives external access to containers that are only on overlay networks.
+pub(super) const GATEWAY_BRIDGE: &str = "way-out";
+/// The IDs of the built-in bridges, whose subnets depend on the current state of the host.
+pub(super) const BUILT_IN: [&str; 2] = [BRIDGE_NETWORK_ID, GATEWAY_BRIDGE];
 
-/// What carries a network.
+/// A network driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Driver {
     /// A bridge of this host.
     #[default]
     Bridge,
-    /// The wire of a device, with a hardware address for each container.
+    /// A parent device's link, with a separate MAC address for each container.
     Macvlan,
-    /// The wire of a device, with its hardware address.
+    /// A parent device's link, with the parent's MAC address.
     Ipvlan,
     /// The cluster's data plane.
     Overlay,
     /// The host's own namespace.
     Host,
-    /// Nothing.
+    /// No networking.
     Null,
 }
 
@@ -48,21 +48,21 @@ impl Driver {
 /// A network of this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// Given when it is made.
+    /// Assigned when the network is created.
     pub id: String,
     /// Unique on this host.
     pub name: String,
-    /// When it was made, nanoseconds since 1970.
+    /// The creation time, in nanoseconds since 1970.
     pub created_at: i64,
     /// Its driver.
     pub driver: Driver,
-    /// Containers get an address of IPv4.
+    /// Whether containers get an IPv4 address.
     pub ipv4: bool,
-    /// Containers get an address of IPv6.
+    /// Whether containers get an IPv6 address.
     pub ipv6: bool,
-    /// It leads nowhere else.
+    /// Whether the network has no external access.
     pub internal: bool,
-    /// As it was asked for; any container may join.
+    /// Stored as requested. It has no effect: any container may join.
     pub attachable: bool,
     /// Its subnets.
     pub pools: Vec<Pool>,
@@ -70,12 +70,12 @@ pub struct Network {
     pub options: BTreeMap<String, String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// Its device was there before it, and stays after it.
+    /// Whether the device existed before the network, and so is kept when the network is removed.
     pub borrows_device: bool,
 }
 
 impl Network {
-    /// Those that every host has.
+    /// The networks that every host has.
     pub fn predefined() -> [Network; 3] {
         let network = |id: &str, name: &str, driver| Network {
             id: id.into(),
@@ -91,11 +91,11 @@ impl Network {
         ]
     }
 
-    /// The same as the daemon's settings have them, and [`WAY_OUT`].
+    /// The predefined networks with the daemon's settings applied, and [`GATEWAY_BRIDGE`].
     pub(super) fn built_in(defaults: &NetworkDefaults) -> [Network; 4] {
         let [mut bridge, host, none] = Network::predefined();
-        let mut way_out = Network {
-            id: WAY_OUT.into(),
+        let mut gateway_bridge = Network {
+            id: GATEWAY_BRIDGE.into(),
             name: String::new(),
             ..bridge.clone()
         };
@@ -103,30 +103,32 @@ impl Network {
         bridge.pools.clone_from(&defaults.subnets);
         bridge.options = options::of_default_bridge();
         bridge.options.extend(defaults.options.clone());
-        way_out.options.clone_from(&bridge.options);
-        way_out
+        gateway_bridge.options.clone_from(&bridge.options);
+        gateway_bridge
             .options
             .insert(options::NAME.into(), "starling-gw".into());
-        way_out.options.insert(options::ICC.into(), "false".into());
-        [bridge, host, none, way_out]
+        gateway_bridge
+            .options
+            .insert(options::ICC.into(), "false".into());
+        [bridge, host, none, gateway_bridge]
     }
 
-    /// It is that of containers which name none.
+    /// Whether this is the default bridge, used by containers that specify no network.
     pub fn is_default(&self) -> bool {
         self.id == BRIDGE_NETWORK_ID
     }
 
-    /// Every host has it.
+    /// Whether this is one of the networks that every host has.
     pub fn is_predefined(&self) -> bool {
         [BRIDGE_NETWORK_ID, HOST_NETWORK_ID, NONE_ID].contains(&self.id.as_str())
     }
 
-    /// Its containers reach one another.
+    /// Whether inter-container communication is enabled.
     pub fn has_icc(&self) -> bool {
         Options::of(self).is_ok_and(|options| options.icc)
     }
 
-    /// Its families, as whether each is IPv4.
+    /// The enabled address families: true for IPv4, false for IPv6.
     pub(super) fn families(&self) -> impl Iterator<Item = bool> + use<> {
         [self.ipv4.then_some(true), self.ipv6.then_some(false)]
             .into_iter()
@@ -137,7 +139,7 @@ impl Network {
         self.pools.iter().filter(move |pool| pool.is_v4() == v4)
     }
 
-    /// What can be said against it without looking at the host or at other networks.
+    /// Validates the network on its own, without considering the host or other networks.
     pub(super) fn check(&self) -> Result<()> {
         if !self.ipv4 && !self.ipv6 {
             return Err(NetworkError::Invalid("IPv4 or IPv6 must be enabled".into()));
@@ -169,10 +171,10 @@ impl Network {
 }
 
 impl NetworkDefaults {
-    /// Whether a default bridge can be like this.
+    /// Validates the settings of the default bridge.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if a subnet or an option is invalid.
     pub fn check(&self) -> Result<()> {
         Network::built_in(self).iter().try_for_each(Network::check)
     }

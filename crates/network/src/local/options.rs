@@ -1,4 +1,4 @@
-//! What the options of a network's driver mean. Those that Docker does not know are kept and passed over, as there.
+//! Parses a network's driver options. As in Docker, unknown options are stored and ignored.
 
 use super::error::{NetworkError, Result};
 use super::{Driver, Network, Pool};
@@ -21,35 +21,35 @@ const NOT_BUILT: [&str; 3] = [
     "com.docker.network.host_ipv6",
 ];
 
-/// Bytes of a packet on Ethernet.
+/// The Ethernet MTU.
 const USUAL_MTU: u32 = 1500;
-/// Bytes of a device's name at most.
+/// The maximum length of a device name, in bytes.
 const LONGEST_NAME: usize = 15;
 
-/// Who reaches the containers of a bridge.
+/// The gateway mode, which determines what can reach the containers on a bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     /// The host, and clients of published ports.
     Nat,
-    /// Whoever has a route.
+    /// Anything that has a route to them.
     Unprotected,
-    /// Not even the host.
+    /// Nothing, not even the host.
     Isolated,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Options {
-    /// The bridge, or the parent of what is stacked.
+    /// The bridge, or the parent device for macvlan and ipvlan.
     pub(super) device: String,
     pub(super) stacked: Option<Stacked>,
-    /// The device is a wire of the host.
+    /// Whether the device is a host interface given by the `parent` option.
     pub(super) has_parent: bool,
     pub(super) mtu: u32,
     pub(super) icc: bool,
     pub(super) masquerade: bool,
-    /// The address of published ports that name none.
+    /// The default host address for published ports.
     pub(super) binding: Option<IpAddr>,
-    /// Of devices' names in containers.
+    /// The prefix of device names in containers.
     pub(super) prefix: String,
     inhibit_v4: bool,
     modes: (Mode, Mode),
@@ -69,7 +69,7 @@ impl Options {
             read(
                 network,
                 key,
-                "a device's name has 1 to 15 characters, without blanks, '/', ':' and '%'",
+                "a device name must have 1 to 15 characters, and no spaces, '/', ':' or '%'",
                 name,
             )
         };
@@ -107,14 +107,14 @@ impl Options {
         }
     }
 
-    /// The host has the gateway's address.
+    /// Whether the host holds the gateway address of this pool.
     pub(super) fn is_gateway_of(&self, pool: &Pool) -> bool {
         self.stacked.is_none()
             && self.mode(pool) != Mode::Isolated
             && !(self.inhibit_v4 && pool.is_v4())
     }
 
-    /// The wire and the number of the VLAN that a parent like `eth0.10` stands for.
+    /// The underlying device and the VLAN ID of a parent like `eth0.10`.
     pub(super) fn vlan(&self) -> Option<(&str, u16)> {
         let (wire, id) = self.device.rsplit_once('.').filter(|_| self.has_parent)?;
         Some((wire, id.parse().ok().filter(|id| (1..=4094).contains(id))?))

@@ -1,6 +1,6 @@
-//! What one run of a container has on networks.
+//! The network state of one run of a container.
 
-use super::network::{BUILT_IN, WAY_OUT};
+use super::network::{BUILT_IN, GATEWAY_BRIDGE};
 use super::succession::Duty;
 use super::{Cidr, ContainerPort, Driver, EndpointConfig, NetworkEvent, Request};
 use serde::{Deserialize, Serialize};
@@ -8,27 +8,27 @@ use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-/// A network namespace and all that leads there.
+/// A container's network namespace, with its endpoints and published ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// New for each run.
+    /// Unique to each run.
     pub id: String,
     /// The file on which the namespace is mounted.
     pub namespace: PathBuf,
-    /// Whose it is.
+    /// The container and its network settings.
     pub request: Request,
-    /// In the order in which they came.
+    /// In the order in which they were connected.
     pub(super) endpoints: Vec<Endpoint>,
-    /// The host's ports that it has.
+    /// The host ports bound for the container.
     pub bindings: Vec<Binding>,
     #[serde(default)]
     pub(super) duty: Duty,
 }
 
-/// A container on a network.
+/// A container's connection to one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// New each time.
+    /// Unique to each connection.
     pub id: String,
     /// The network's id.
     pub network_id: String,
@@ -36,50 +36,50 @@ pub struct Endpoint {
     pub network: String,
     /// The network's driver.
     pub driver: Driver,
-    /// The network leads nowhere else.
+    /// Whether the network has no external access.
     pub internal: bool,
-    /// What was asked for.
+    /// The requested settings.
     pub config: EndpointConfig,
     /// The device in the container.
     pub device: String,
-    /// Its hardware address.
+    /// The device's MAC address.
     pub mac: String,
-    /// One of each family of the network.
+    /// One address for each family of the network.
     pub addresses: Vec<Cidr>,
-    /// By whom it reaches the outside; the unspecified address where the device itself does.
+    /// The gateways for external traffic. The unspecified address means a route directly on the device.
     pub gateways: Vec<IpAddr>,
 }
 
-/// A port that is published.
+/// A published port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
-    /// Where it leads.
+    /// The container port.
     pub port: ContainerPort,
-    /// Where it is on the host.
+    /// The host address and port.
     pub host: SocketAddr,
 }
 
 impl Place {
-    /// Those that were asked for.
+    /// The requested endpoints, without the one on the gateway bridge.
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.endpoints
             .iter()
-            .filter(|endpoint| !endpoint.is_way_out())
+            .filter(|endpoint| !endpoint.is_on_gateway_bridge())
     }
 
-    /// The one on the network of this name or id, or that was asked for in these words.
+    /// The endpoint on the network with this name or ID, or that was requested by this string.
     pub fn on(&self, network: &str) -> Option<&Endpoint> {
         self.endpoints().find(|e| {
             e.network_id == network || e.network == network || e.config.network == network
         })
     }
 
-    /// Names are answered at 127.0.0.11.
+    /// Whether the container has a resolver at 127.0.0.11.
     pub fn has_resolver(&self) -> bool {
         self.request.needs_resolver || self.endpoints.iter().any(Endpoint::has_names)
     }
 
-    /// In the order in which they lead outside and answer for names.
+    /// The endpoints in order of priority for the default route and for name resolution.
     pub(super) fn ranked(&self) -> Vec<&Endpoint> {
         let mut all: Vec<&Endpoint> = self.endpoints.iter().collect();
         all.sort_by_key(|endpoint| Reverse(endpoint.config.priority));
@@ -87,19 +87,19 @@ impl Place {
     }
 
     /// The device and the gateway of a family's default route.
-    pub(super) fn way_out(&self, v4: bool) -> Option<(String, IpAddr)> {
+    pub(super) fn default_route(&self, v4: bool) -> Option<(String, IpAddr)> {
         let mut ranked = self.ranked().into_iter();
         ranked.find_map(|endpoint| Some((endpoint.device.clone(), endpoint.gateway(v4)?)))
     }
 
-    /// Where published ports of a family lead.
+    /// The endpoint that receives traffic for published ports of a family.
     pub(super) fn entrance(&self, v4: bool) -> Option<&Endpoint> {
         let mut ranked = self.ranked().into_iter();
         ranked.find(|endpoint| endpoint.driver == Driver::Bridge && endpoint.gateway(v4).is_some())
     }
 
-    /// An overlay network allows it the outside, and no other one leads there.
-    pub(super) fn needs_way_out(&self) -> bool {
+    /// Whether it needs the gateway bridge: an overlay network allows external access that no other provides.
+    pub(super) fn needs_gateway_bridge(&self) -> bool {
         self.endpoints()
             .any(|e| e.driver == Driver::Overlay && !e.internal)
             && self.endpoints().all(|e| e.gateway(true).is_none())
@@ -107,7 +107,7 @@ impl Place {
 }
 
 impl Endpoint {
-    /// Its address of IPv4, or of IPv6.
+    /// The endpoint's IPv4 or IPv6 address.
     pub fn address(&self, v4: bool) -> Option<Cidr> {
         self.addresses
             .iter()
@@ -115,7 +115,7 @@ impl Endpoint {
             .find(|address| address.addr().is_ipv4() == v4)
     }
 
-    /// Its gateway of IPv4, or of IPv6.
+    /// The endpoint's IPv4 or IPv6 gateway.
     pub fn gateway(&self, v4: bool) -> Option<IpAddr> {
         self.gateways
             .iter()
@@ -123,7 +123,7 @@ impl Endpoint {
             .find(|address| address.is_ipv4() == v4)
     }
 
-    /// Its addresses without their lengths.
+    /// The endpoint's addresses without prefix lengths.
     pub fn ips(&self) -> Vec<IpAddr> {
         self.addresses
             .iter()
@@ -131,17 +131,17 @@ impl Endpoint {
             .collect()
     }
 
-    pub(super) fn is_way_out(&self) -> bool {
-        self.network_id == WAY_OUT
+    pub(super) fn is_on_gateway_bridge(&self) -> bool {
+        self.network_id == GATEWAY_BRIDGE
     }
 
-    /// Containers of its network find one another by name.
+    /// Whether containers on this network can resolve one another by name.
     pub(super) fn has_names(&self) -> bool {
         !BUILT_IN.contains(&self.network_id.as_str())
     }
 
-    /// The name of the host's end of its cable.
-    pub(super) fn cable(&self) -> String {
+    /// The name of the host's end of the veth pair.
+    pub(super) fn veth_name(&self) -> String {
         format!("se-{:.12}", self.id)
     }
 

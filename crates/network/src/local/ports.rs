@@ -1,5 +1,5 @@
-//! Published ports. The kernel leads clients to the container; a socket keeps other programs from the port, and over IPv6 it
-//! passes on those that the kernel cannot lead there: from `::1`, and to containers without IPv6.
+//! Published ports. The kernel forwards clients to the container, and a socket reserves the port. For IPv6, the socket
+//! also relays the clients that the kernel cannot forward: those from `::1`, and those to containers without IPv6.
 
 use super::addresses::any;
 use super::error::{NetworkError, Result, note};
@@ -8,38 +8,41 @@ use super::succession::Duty;
 use super::{Binding, LocalNetworks, Place, PortConfig, Sandbox, State};
 use crate::kernel::{Reservation, reserve, sysctl};
 use crate::nft::{self, Forward};
-use crate::plane::relays::{Door, listen};
+use crate::plane::relays::{RelayListener, listen};
 use model::network::Protocol;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use tokio_util::task::AbortOnDropHandle;
 
-/// For those who name no port: Linux's usual range, as in Docker, which lies above that of services.
+/// The range for automatically assigned ports. As in Docker, it is Linux's ephemeral range, above that of services.
 const FREE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 
-/// A port that is ours.
+/// A host port that this daemon has bound.
 pub(super) struct Held {
     binding: Binding,
     _reservation: Option<Reservation>,
-    door: Option<Door>,
-    /// Where the door leads.
+    listener: Option<RelayListener>,
+    /// The listener's relay target, and the task that serves it.
     relay: Option<(SocketAddr, AbortOnDropHandle<()>)>,
 }
 
 impl Held {
-    /// In the present thread's network namespace.
+    /// Binds the port in the current thread's network namespace.
     fn take(binding: Binding) -> io::Result<Held> {
         let (protocol, place) = (binding.port.protocol, binding.host);
-        let (_reservation, door) = match place {
+        let (_reservation, listener) = match place {
             SocketAddr::V4(_) => (Some(reserve(protocol, place)?), None),
             SocketAddr::V6(_) if protocol == Protocol::Sctp => (None, None),
-            SocketAddr::V6(_) => (None, Some(Door::of(protocol, listen(protocol, place)?)?)),
+            SocketAddr::V6(_) => (
+                None,
+                Some(RelayListener::of(protocol, listen(protocol, place)?)?),
+            ),
         };
         Ok(Held {
             binding,
             _reservation,
-            door,
+            listener,
             relay: None,
         })
     }
@@ -74,8 +77,8 @@ impl Sandbox {
         })
     }
 
-    /// Passes on the sockets that its successor wants, so that they are never closed.
-    fn hand_down(&mut self, wanted: &mut [Held]) {
+    /// Hands over the sockets that the successor needs, so that they are never closed.
+    fn hand_over(&mut self, wanted: &mut [Held]) {
         let mut kept = Vec::new();
         for own in self.held.drain(..) {
             match wanted
@@ -94,56 +97,61 @@ impl Sandbox {
         hold(self, kept);
     }
 
-    /// Returns when others can have its ports.
+    /// Releases the ports, and returns once they can be bound again.
     pub(super) async fn release(&mut self) {
         self.place.bindings.clear();
-        let doors: Vec<Door> = self.held.drain(..).filter_map(|held| held.door).collect();
-        for door in doors {
-            door.close().await;
+        let listeners: Vec<RelayListener> = self
+            .held
+            .drain(..)
+            .filter_map(|held| held.listener)
+            .collect();
+        for listener in listeners {
+            listener.close().await;
         }
     }
 }
 
 /// Finds ports for one container.
 struct Search {
-    /// What containers have.
+    /// The bindings of other containers.
     taken: Vec<Binding>,
-    /// What its predecessor has. The sockets follow when all ports are found.
+    /// The predecessor's bindings. Their sockets are handed over once all ports are found.
     inherited: Vec<Binding>,
-    /// For ports that name no address.
+    /// The addresses for ports that specify none.
     addresses: Vec<IpAddr>,
-    /// Free ones are given in turn, so that nobody gets the clients of one who has just left.
+    /// Ports are assigned round-robin, so that a container does not get the clients of one that has just exited.
     last: u16,
 }
 
 impl Search {
-    fn all(&mut self, mut wishes: Vec<PortConfig>) -> std::result::Result<Vec<Held>, String> {
-        // Who has a choice takes nobody's only port.
-        wishes.sort_by_key(|wish| {
-            wish.published
+    fn all(&mut self, mut configs: Vec<PortConfig>) -> std::result::Result<Vec<Held>, String> {
+        // Bind the most constrained ports first, so that a range does not take a port that another mapping requires.
+        configs.sort_by_key(|config| {
+            config
+                .published
                 .as_ref()
                 .map_or(usize::MAX, |ports| ports.len())
         });
         let mut all = Vec::new();
-        for wish in &wishes {
-            let held = self.one(wish)?;
+        for config in &configs {
+            let held = self.one(config)?;
             self.taken.extend(held.iter().map(|held| held.binding));
             all.extend(held);
         }
         Ok(all)
     }
 
-    fn one(&mut self, wish: &PortConfig) -> std::result::Result<Vec<Held>, String> {
-        let (range, last) = (wish.published.clone().unwrap_or(FREE_PORTS), self.last);
+    fn one(&mut self, config: &PortConfig) -> std::result::Result<Vec<Held>, String> {
+        let (range, last) = (config.published.clone().unwrap_or(FREE_PORTS), self.last);
         let has_choice = range.len() > 1;
         for number in range
             .clone()
             .filter(|n| *n > last)
             .chain(range.filter(|n| *n <= last))
         {
-            match self.take(wish, number) {
+            match self.take(config, number) {
                 Ok(held) => {
-                    if wish.published.is_none() {
+                    if config.published.is_none() {
                         self.last = number;
                     }
                     return Ok(held);
@@ -154,19 +162,19 @@ impl Search {
         }
         Err(format!(
             "failed to bind host port for {}: all ports are allocated",
-            wish.port
+            config.port
         ))
     }
 
-    fn take(&self, wish: &PortConfig, number: u16) -> io::Result<Vec<Held>> {
-        let addresses = wish
+    fn take(&self, config: &PortConfig, number: u16) -> io::Result<Vec<Held>> {
+        let addresses = config
             .address
             .as_ref()
             .map_or(&self.addresses[..], std::slice::from_ref);
         let take = |address: &IpAddr| {
             let host = SocketAddr::new(*address, number);
             let binding = Binding {
-                port: wish.port,
+                port: config.port,
                 host,
             };
             if self.taken.iter().any(|other| other.clashes(&binding)) {
@@ -177,12 +185,15 @@ impl Search {
                 return Ok(Held {
                     binding,
                     _reservation: None,
-                    door: None,
+                    listener: None,
                     relay: None,
                 });
             }
             Held::take(binding).map_err(|error| {
-                let (protocol, why) = (wish.port.protocol.name(), error.to_string().to_lowercase());
+                let (protocol, why) = (
+                    config.port.protocol.name(),
+                    error.to_string().to_lowercase(),
+                );
                 io::Error::new(
                     error.kind(),
                     format!("failed to bind host port {host}/{protocol}: {why}"),
@@ -194,7 +205,7 @@ impl Search {
 }
 
 impl LocalNetworks {
-    /// Takes a container's ports when a network leads to it, and gives them up when none does any more.
+    /// Binds a container's ports if one of its networks can forward to it, and releases them otherwise.
     pub(super) async fn bind(&self, state: &mut State, container: &str) -> Result<()> {
         let sandbox = state.sandbox(container)?;
         let place = &sandbox.place;
@@ -213,7 +224,7 @@ impl LocalNetworks {
             None => vec![any(true)],
         };
         let whose = format!("{} ({})", place.request.name, entrance.id);
-        let wishes = place.request.ports.clone();
+        let configs = place.request.ports.clone();
         let predecessor = place.request.succeeds.clone();
         let inherited = state
             .sandbox(&predecessor)
@@ -230,7 +241,7 @@ impl LocalNetworks {
             last: state.last_port,
         };
         let (held, last) = self
-            .on_host(move || (search.all(wishes), search.last))
+            .on_host(move || (search.all(configs), search.last))
             .await?;
         let mut held = held.map_err(|why| {
             NetworkError::Failed(format!(
@@ -239,13 +250,13 @@ impl LocalNetworks {
         })?;
         state.last_port = last;
         if let Ok(old) = state.sandbox(&predecessor) {
-            old.hand_down(&mut held);
+            old.hand_over(&mut held);
         }
         hold(state.sandbox(container)?, held);
         Ok(())
     }
 
-    /// Takes the ports again that an earlier daemon had. What another program has taken meanwhile stays that one's.
+    /// Binds an earlier daemon's ports again, except those that another process has taken in the meantime.
     pub(super) async fn bind_again(&self, sandbox: &mut Sandbox) -> Result<()> {
         let bindings = sandbox.place.bindings.clone();
         if !bindings.is_empty() {
@@ -274,24 +285,24 @@ impl LocalNetworks {
         Ok(self.0.host.run(open).await?)
     }
 
-    /// Makes a container's ports lead to where it is now.
+    /// Forwards a container's ports to its current addresses.
     pub(super) async fn publish(&self, state: &mut State, container: &str) -> Result<()> {
         let Sandbox { place, held, .. } = state.sandbox(container)?;
         if place.request.ports.is_empty() {
             return Ok(());
         }
         for held in held {
-            // Many servers listen on IPv4 alone.
+            // Many servers listen only on IPv4.
             let to = held
                 .binding
                 .target(place, true)
                 .or(held.binding.target(place, false));
             if held.relay.as_ref().map(|(old, _)| *old) != to {
                 held.relay = held
-                    .door
+                    .listener
                     .as_ref()
                     .zip(to)
-                    .map(|(door, to)| (to, door.serve(&self.0.host, to)));
+                    .map(|(listener, to)| (to, listener.serve(&self.0.host, to)));
             }
         }
         self.filter(state).await?;
@@ -299,7 +310,7 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// A client of datagrams that never changes its port would be led the old way for ever.
+    /// Flushes conntrack entries. Otherwise a UDP client with a fixed source port would keep its old destination.
     pub(super) async fn forget_flows(&self, place: &Place) {
         let bindings = place
             .bindings

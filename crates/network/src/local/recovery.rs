@@ -1,4 +1,4 @@
-//! Going on with what an earlier daemon left. Where that was nothing, the host is only looked at.
+//! Recovers the state that an earlier daemon left. If there is none, the host is only inspected.
 
 use super::catalog::now;
 use super::error::{Result, fault, note};
@@ -12,20 +12,20 @@ use std::fs;
 use std::sync::Arc;
 use tokio::sync::broadcast;
 
-/// Events that a listener may be behind.
+/// The number of events that a subscriber may lag behind.
 const QUEUE: usize = 1024;
-/// A file that says that a container of this daemon was on a network since the host started: else devices with our names are
-/// another daemon's.
+/// A marker file: one of this daemon's containers has used a network since boot. Without it, devices with our names
+/// belong to another daemon.
 pub(super) const USED: &str = "bridges.used";
 
 impl LocalNetworks {
-    /// Reads the networks and goes on with all places; [`LocalNetworks::leave`] those of containers that have ended. The host's
-    /// network is that of the calling thread.
+    /// Loads the networks and adopts all sandboxes. Call [`LocalNetworks::leave`] for containers that have exited.
+    /// The calling thread's network namespace is used as the host's.
     ///
     /// # Errors
     /// When the directories or the kernel's network cannot be used.
     pub async fn open(settings: Settings) -> Result<LocalNetworks> {
-        // Before anything is awaited: later it may be another thread.
+        // Do this before any await, which may move the task to another thread.
         let host = Namespace::current()?;
         let stored: Vec<Network> = store::load(&settings.data_dir, store::PRESENT)?;
         let built_in = Network::built_in(&settings.defaults).map(|network| Network {
@@ -77,7 +77,7 @@ impl LocalNetworks {
                 .insert(container.clone(), Arc::new(sandbox.place.clone()));
             state.sandboxes.insert(container, sandbox);
         }
-        // A namespace is made before its place is written down, and is empty until then.
+        // A namespace is created before its sandbox file is saved, and is empty until then.
         for path in fs::read_dir(dir)
             .into_iter()
             .flatten()
@@ -101,7 +101,7 @@ impl LocalNetworks {
         self.0.settings.run_dir.join(USED).exists()
     }
 
-    /// A bridge that nobody made keeps its subnets while containers are on it; else it follows the daemon's settings.
+    /// A built-in bridge keeps its subnets while it has containers. Otherwise it follows the daemon's settings.
     async fn find_subnets(&self, state: &State, id: &str) -> Result<()> {
         let mut network = Network::clone(&*self.get(id)?);
         let Some((_, endpoint)) = state.endpoints_on(id).next() else {
@@ -128,8 +128,8 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// Containers of other networks may know the default bridge's address as the host's: it stays while any runs, unless the
-    /// settings name another one.
+    /// Containers on other networks may use the default bridge's address to reach the host, so the address is kept
+    /// while any container runs, unless the settings specify another one.
     async fn renew_unused(&self, state: &State, mut network: Network) -> Result<()> {
         let name = Options::of(&network)?.device;
         if self.was_used()
@@ -169,7 +169,7 @@ impl LocalNetworks {
         if !self.was_used() && state.sandboxes.is_empty() {
             return;
         }
-        // All of them before the table is written: it must lack none for a moment.
+        // Collect all networks before writing the table, so that none is ever missing from it.
         let mut found = Vec::new();
         for network in self.all() {
             let Ok(options) = Options::of(&network) else {
@@ -194,7 +194,7 @@ impl LocalNetworks {
             .flat_map(|place| place.endpoints.clone())
             .collect();
         endpoints.retain(|endpoint| seen.insert(endpoint.network_id.clone()));
-        state.spread_names(&endpoints);
+        state.update_zones(&endpoints);
         for place in places {
             let container = &place.request.container;
             let names = fault(self.serve_names(state, container).await);

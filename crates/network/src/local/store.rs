@@ -1,4 +1,4 @@
-//! Networks and places as files: one for each, replaced as a whole.
+//! Stores each network and sandbox in its own file, which is replaced atomically.
 
 use crate::kernel::{KernelError, Tried};
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 const FORMAT: u32 = 1;
-/// Endings of files: what is there, a place whose container has ended, and what is being written.
+/// File extensions: a current record, the sandbox of an exited container, and a file being written.
 pub(super) const PRESENT: &str = "json";
 pub(super) const LEFT: &str = "left";
 const UNFINISHED: &str = "new";
@@ -21,7 +21,7 @@ struct Stored<T> {
     content: T,
 }
 
-/// A number that nobody has had; no secret.
+/// A random number. It is not cryptographically secure.
 pub(super) fn chance() -> u64 {
     RandomState::new().hash_one(())
 }
@@ -35,7 +35,7 @@ pub(super) fn file(dir: &Path, id: &str) -> PathBuf {
     dir.join(id).with_extension(PRESENT)
 }
 
-/// Writes it; `durably`, so that it survives a loss of power.
+/// Writes a file atomically. With `durably`, it also survives a power loss.
 pub(super) fn save(
     path: &Path,
     content: &impl Serialize,
@@ -59,19 +59,19 @@ pub(super) fn save(
         .tried(|| format!("write {}", path.display()))
 }
 
-/// Removes it durably.
+/// Removes a file durably.
 pub(super) fn remove(path: &Path) -> Result<(), KernelError> {
     let removed = fs::remove_file(path).and_then(|()| sync_above(path));
     removed.tried(|| format!("remove {}", path.display()))
 }
 
-/// The file's directory may be new, too.
+/// Syncs the file's directory and its parent, because the directory may be new too.
 fn sync_above(path: &Path) -> io::Result<()> {
     let mut above = path.ancestors().skip(1).take(2);
     above.try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
-/// All with this ending. What cannot be read is left as it is.
+/// Loads all files with this extension. Unreadable files are left untouched.
 pub(super) fn load<T: DeserializeOwned>(dir: &Path, ending: &str) -> Result<Vec<T>, KernelError> {
     let tried = || format!("read the directory {}", dir.display());
     DirBuilder::new()
@@ -103,6 +103,6 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
             format: FORMAT,
             content,
         } => Ok(content),
-        _ => Err(io::Error::other("a later version has written it")),
+        _ => Err(io::Error::other("the file was written by a later version")),
     }
 }

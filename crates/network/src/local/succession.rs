@@ -1,42 +1,42 @@
-//! One container takes the place of another without a gap. Both run for a while; only one has the aliases and the published ports.
+//! Replaces a container without downtime. Both run for a while, but only one has the aliases and published ports.
 
 use super::error::{Result, note};
 use super::{LocalNetworks, State};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Whether clients are led to a container. Its own name always leads there.
+/// Whether a container receives new clients. Its own name always resolves to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Duty {
     #[default]
     Serving,
-    /// Not yet: its predecessor serves.
+    /// Its predecessor is still serving.
     Waiting,
-    /// No more: it only answers those who are connected.
+    /// It has been replaced, and only serves existing connections.
     Relieved,
 }
 
 impl LocalNetworks {
-    /// Gives a container its aliases and ports, and takes them from the one that it succeeds. Connections go on where they are.
-    /// It may be repeated.
+    /// Moves the aliases and ports from a container's predecessor to the container. Existing connections are not
+    /// affected. This is idempotent.
     ///
     /// # Errors
-    /// When it does not run, or a port is somebody else's; its predecessor serves on then.
+    /// When the container is not running, or a port is in use. The predecessor keeps serving in that case.
     pub async fn take_over(&self, container: &str) -> Result<()> {
         let mut state = self.0.state.lock().await;
         self.succeed(&mut state, container).await
     }
 
-    /// Nobody waits for one who has ended.
-    pub(super) async fn bequeath(&self, state: &mut State, ended: &str) {
+    /// Promotes the container that is waiting to succeed the exited container `ended`, if any.
+    pub(super) async fn promote_successor(&self, state: &mut State, ended: &str) {
         let mut places = state.sandboxes.values().map(|sandbox| &sandbox.place);
-        let heir = places.find(|p| p.duty == Duty::Waiting && p.request.succeeds == ended);
-        if let Some(heir) = heir.map(|place| place.request.container.clone()) {
-            note(self.succeed(state, &heir).await);
+        let successor = places.find(|p| p.duty == Duty::Waiting && p.request.succeeds == ended);
+        if let Some(successor) = successor.map(|place| place.request.container.clone()) {
+            note(self.succeed(state, &successor).await);
         }
     }
 
-    /// One whose successor has ended serves again.
+    /// Makes a container serve again after its successor has exited.
     pub(super) async fn reinstate(&self, state: &mut State, container: &str) {
         let mut places = state.sandboxes.values().map(|sandbox| &sandbox.place);
         if !places.any(|p| p.duty == Duty::Serving && p.request.succeeds == container)
@@ -63,7 +63,7 @@ impl LocalNetworks {
             if let Ok(sandbox) = state.sandbox(id) {
                 let place = Arc::new(sandbox.place.clone());
                 note(self.save(&place));
-                state.spread_names(&place.endpoints);
+                state.update_zones(&place.endpoints);
                 if let Some(shown) = self.shown().places.get_mut(id) {
                     *shown = place;
                 }

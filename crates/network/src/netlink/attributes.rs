@@ -1,11 +1,11 @@
-//! Attributes of netlink: a length, a number and a value, padded to words, and nested in one another.
+//! Netlink attributes: a length, a type and a value, padded to 4 bytes and possibly nested.
 
-/// Marks an attribute whose value is attributes.
+/// The flag for an attribute whose value is a list of attributes.
 const NESTED: u16 = 0x8000;
-/// Length and number.
+/// The size of the length and type fields.
 const HEADER: usize = 4;
 
-/// Attributes, one after another, as the kernel reads them.
+/// A sequence of attributes in wire format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attributes(Vec<u8>);
 
@@ -40,7 +40,7 @@ impl Attributes {
         self.bytes(kind | NESTED, &inner.0)
     }
 
-    /// These, and then `more`.
+    /// Appends `more`.
     pub(crate) fn and(mut self, more: Attributes) -> Attributes {
         self.0.extend(more.0);
         self
@@ -51,7 +51,7 @@ impl Attributes {
     }
 }
 
-/// Reads attributes: the number and the value of each, as far as they are whole.
+/// Iterates over the type and value of each attribute, stopping at a truncated one.
 pub(crate) fn read(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let length = usize::from(u16_at(bytes, 0)?);
@@ -62,7 +62,7 @@ pub(crate) fn read(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// The value of the first attribute with this number.
+/// The value of the first attribute of this type.
 pub(crate) fn find(bytes: &[u8], kind: u16) -> Option<&[u8]> {
     read(bytes).find_map(|(found, value)| (found == kind).then_some(value))
 }

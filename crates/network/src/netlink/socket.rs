@@ -1,4 +1,4 @@
-//! A way to a part of the kernel.
+//! A netlink socket to one kernel subsystem.
 
 use super::HEADER;
 use super::attributes::{find, u16_at, u32_at};
@@ -14,24 +14,24 @@ use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-/// The kind of reply that carries an error, or 0 as an acknowledgement.
+/// The message type that carries an error, or 0 as an acknowledgement.
 const ERROR: u16 = 2;
-/// The error has attributes behind the header of the message that it is about.
+/// The flag for an error that has attributes after the header of the failed message.
 const HAS_ATTRIBUTES: u16 = 0x200;
-/// Where these attributes begin: behind the error and that header.
+/// The offset of those attributes: after the error code and that header.
 const ATTRIBUTES: usize = 4 + 16;
-/// The attribute with words of the kernel.
+/// The attribute with the kernel's error message.
 const WORDS: u16 = 1;
 
-/// Bytes of the longest datagram that the kernel sends.
+/// The size of the largest datagram that the kernel sends.
 const LONGEST: usize = 32 << 10;
 
 /// A socket in the network namespace of the thread that opens it.
 #[derive(Debug)]
 pub(crate) struct Socket(Option<OwnedFd>);
 
-/// Closes sockets. The kernel ends the closing of one of netfilter only when it has cleared away
-/// what was replaced in its namespace: some ten milliseconds that nobody has to wait for.
+/// Closes sockets in the background. Closing a netfilter socket blocks until the kernel has freed the objects replaced
+/// in its namespace, which takes tens of milliseconds.
 static CLOSER: LazyLock<Option<Sender<OwnedFd>>> = LazyLock::new(|| {
     let (sender, sockets) = channel::<OwnedFd>();
     let close = move || sockets.into_iter().for_each(drop);
@@ -42,18 +42,18 @@ static CLOSER: LazyLock<Option<Sender<OwnedFd>>> = LazyLock::new(|| {
 impl Drop for Socket {
     fn drop(&mut self) {
         if let (Some(socket), Some(closer)) = (self.0.take(), &*CLOSER) {
-            // Without the thread it is closed here.
+            // If the thread has exited, the socket is closed here.
             let _ = closer.send(socket);
         }
     }
 }
 
-/// One message of the kernel.
+/// One message from the kernel.
 pub(crate) struct Reply<'a> {
     pub(crate) kind: u16,
     flags: u16,
     pub(crate) sequence: u32,
-    /// What is behind its header.
+    /// The payload after the header.
     pub(crate) data: &'a [u8],
 }
 
@@ -65,7 +65,7 @@ impl Socket {
             SockFlag::SOCK_CLOEXEC,
             protocol,
         )?;
-        // Errors with words, and without a copy of the whole message.
+        // Request error messages, without a copy of the whole failed message.
         for option in [libc::NETLINK_EXT_ACK, libc::NETLINK_CAP_ACK] {
             let on: libc::c_int = 1;
             // SAFETY: the pointer and the length are those of `on`, which outlives the call.
@@ -83,7 +83,7 @@ impl Socket {
         Ok(Socket(Some(socket)))
     }
 
-    /// Sends it in one piece, however long it is. The kernel has done what it says when this returns.
+    /// Sends `bytes` as one datagram, however long. The kernel has processed it when this returns.
     pub(crate) fn send(&self, bytes: &[u8]) -> io::Result<()> {
         let socket = self.0.as_ref().ok_or(Errno::EBADF)?;
         setsockopt(socket, sockopt::SndBufForce, &bytes.len())?;
@@ -100,7 +100,7 @@ impl Socket {
             match recv(socket.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT) {
                 Ok(length) => replies(buffer.get(..length).unwrap_or_default()).for_each(&mut each),
                 Err(Errno::EAGAIN) => return Ok(()),
-                // There were more errors than fit; the first ones are kept.
+                // The errors overflowed the buffer; the first ones are kept.
                 Err(Errno::EINTR | Errno::ENOBUFS) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -123,13 +123,13 @@ fn replies(mut bytes: &[u8]) -> impl Iterator<Item = Reply<'_>> {
 }
 
 impl Reply<'_> {
-    /// The number of an error; 0 is an acknowledgement.
+    /// The errno of an error reply; 0 is an acknowledgement.
     pub(crate) fn error(&self) -> Option<i32> {
         let error = u32_at(self.data, 0).filter(|_| self.kind == ERROR)?;
         Some((error as i32).wrapping_neg())
     }
 
-    /// What the kernel says to an error.
+    /// The kernel's message for an error.
     pub(crate) fn words(&self) -> Option<String> {
         let attributes = self.data.get(ATTRIBUTES..);
         let attributes = attributes.filter(|_| self.flags & HAS_ATTRIBUTES != 0)?;

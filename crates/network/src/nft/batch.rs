@@ -1,13 +1,13 @@
-//! The messages that make a table, or make one of another, in one batch: the kernel does all of it or nothing.
+//! Encodes the creation or update of a table as one batch, which the kernel applies atomically.
 
 use super::expressions::{Verdict, value};
 use super::table::{Chain, Rule, Set, Table, Value, only_in};
 use crate::netlink::Attributes;
 
-/// The family of tables for IPv4 and IPv6. It can change addresses since Linux 5.2, and containers need a later one.
+/// The table family for both IPv4 and IPv6. It supports NAT since Linux 5.2, and containers need a later kernel anyway.
 pub(super) const INET: u8 = 1;
 
-/// The part of netfilter that is nftables.
+/// The netfilter subsystem ID of nftables.
 const SUBSYSTEM: u16 = 10;
 const BEGIN: u16 = 0x10;
 const END: u16 = 0x11;
@@ -27,22 +27,22 @@ const ACKNOWLEDGE: u16 = 4;
 const CREATE: u16 = 0x400;
 const APPEND: u16 = 0x800;
 
-/// Bytes of a message's header, which has its length first, then its kind and its flags.
+/// The size of a message header, which starts with the length, the type and the flags.
 const HEADER: usize = 16;
 const FLAGS: usize = 6;
 
-/// Bytes of elements in one message. An attribute has 64 KiB at most, and the last element may cross this line.
+/// The bytes of set elements per message. An attribute holds at most 64 KiB, and the last element may exceed this size.
 const ELEMENTS: usize = 32 << 10;
 
-/// What is sent.
+/// An encoded batch.
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) bytes: Vec<u8>,
-    /// What the message of each sequence number is about.
+    /// A description of each message, by sequence number.
     pub(super) about: Vec<String>,
 }
 
-/// Puts a table in the place of the one that may be there.
+/// Creates a table, replacing any existing one.
 pub(super) fn replace(name: &str, table: &Table) -> Message {
     let mut batch = Batch::without(name);
     batch.new_table();
@@ -50,12 +50,12 @@ pub(super) fn replace(name: &str, table: &Table) -> Message {
     batch.finish()
 }
 
-/// Leaves no table of this name.
+/// Removes the table with this name, if it exists.
 pub(super) fn remove(name: &str) -> Message {
     Batch::without(name).finish()
 }
 
-/// Makes the table `new` of `old`, which is there. None when the kernel can only replace it.
+/// Changes the existing table `old` into `new`. Returns `None` if the table must be replaced instead.
 pub(super) fn change(name: &str, old: &Table, new: &Table) -> Option<Message> {
     let like = |new: &Chain, old: &Chain| new.base == old.base;
     let mut chains = new.chains.iter();
@@ -71,7 +71,7 @@ pub(super) fn change(name: &str, old: &Table, new: &Table) -> Option<Message> {
 }
 
 impl Message {
-    /// Nothing differs.
+    /// Whether the batch contains no changes.
     pub(super) fn is_empty(&self) -> bool {
         const BEGIN_AND_END: usize = 2;
         self.about.len() == BEGIN_AND_END
@@ -100,7 +100,7 @@ impl<'a> Batch<'a> {
 
     fn without(table: &'a str) -> Batch<'a> {
         let mut batch = Batch::new(table);
-        // What does not exist cannot be deleted, so that it is made first.
+        // Deleting a missing table is an error, so create it first.
         batch.new_table();
         batch.message(
             DELETE_TABLE,
@@ -116,7 +116,7 @@ impl<'a> Batch<'a> {
         self.message(NEW_TABLE, CREATE, &about, &self.of_table());
     }
 
-    /// What is needed comes before what needs it, and goes after it.
+    /// Objects are created before their dependents, and deleted after them.
     fn change(&mut self, old: &Table, new: &Table) {
         for (name, chain) in &new.chains {
             if !old.chains.contains_key(name) {
@@ -196,7 +196,7 @@ impl<'a> Batch<'a> {
             Some(data) => made.number(6, data.1.0).number(7, 4 * data.0),
             None => made,
         };
-        // The kernel wants a number that no other set of the batch has.
+        // The kernel requires an ID that is unique among the sets in the batch.
         let made = made.number(10, self.about.len() as u32);
         self.message(NEW_SET, CREATE, &format!("set {name}"), &made);
     }
@@ -232,7 +232,7 @@ impl<'a> Batch<'a> {
     }
 
     fn finish(mut self) -> Message {
-        // One acknowledgement shows that the kernel has read everything. Errors come without being asked for.
+        // One acknowledgement shows that the kernel has read everything. Errors are always reported.
         if let Some(flags) = self.bytes.get_mut(self.last + FLAGS) {
             *flags |= ACKNOWLEDGE as u8;
         }

@@ -1,11 +1,11 @@
-//! The table in a container's network namespace: virtual addresses and names.
+//! The table in a container's network namespace: virtual IPs and DNS.
 
 use super::batch::{self, Message};
 use super::expressions::{
     ConnectionState, Family, Verdict, decide, is_answer, is_family, is_from, is_in, is_in_by,
     is_in_state, is_marked, is_port, is_protocol, is_to, is_unmarked, load_connection_mark,
     load_destination, load_neighbour, load_short_neighbour, load_value, mark_connection,
-    mark_packet, redirect, reset, tell_apart, unreachable,
+    mark_packet, redirect, reset, set_conntrack_zone, unreachable,
 };
 use super::spread::{Spread, address_kind};
 use super::table::{Hook, Table, Value};
@@ -17,24 +17,24 @@ use crate::Bag;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Where containers find their name server.
+/// The address of a container's name server.
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 const DNS: u16 = 53;
 
-/// Before conntrack.
+/// The priority before conntrack.
 const RAW: i32 = -300;
-/// Where sources are changed: last.
+/// The priority of source NAT, which runs last.
 const SOURCE_NAT: i32 = 100;
-/// Behind conntrack, before addresses are changed.
+/// The priority after conntrack and before NAT.
 const MANGLE: i32 = -150;
 
-/// How containers reach services: the same for all that are on the same networks.
+/// The rules by which containers reach services. Containers on the same networks share them.
 #[derive(Clone, Debug)]
 pub struct Services {
     table: Table,
     v4: Spread,
     v6: Spread,
-    /// An earlier table, and the batch that makes this one of it.
+    /// An earlier table, and the batch that changes it into this one.
     update: Option<Arc<(Table, Message)>>,
 }
 
@@ -65,8 +65,12 @@ impl Default for Services {
 
         // Only new connections: those of a service that has just lost its last member live on.
         let new = || is_in_state(ConnectionState::New);
-        table.rule("refuse", "at once", [new(), is_protocol(TCP), reset()]);
-        table.rule("refuse", "at once", [new(), unreachable()]);
+        table.rule(
+            "refuse",
+            "reject immediately",
+            [new(), is_protocol(TCP), reset()],
+        );
+        table.rule("refuse", "reject immediately", [new(), unreachable()]);
         table.base_chain("output", "filter", Hook::Output, 0);
         add_keep(&mut table, "output");
         table.base_chain("forward", "filter", Hook::Forward, 0);
@@ -96,14 +100,14 @@ impl Default for Services {
 }
 
 impl Services {
-    /// All services that there are.
+    /// Builds the rules for these services.
     pub fn new(services: &Balanced) -> Services {
         let mut new = Services::default();
         new.follow(&Balanced::default(), services);
         new
     }
 
-    /// Takes what is new in the place of what is there.
+    /// Applies the difference between `old` and `new`.
     pub(crate) fn follow(&mut self, old: &Balanced, new: &Balanced) {
         let none = Bag::default();
         for change in new.since(old) {
@@ -114,7 +118,7 @@ impl Services {
                 .new
                 .unwrap_or(&none)
                 .since(change.old.unwrap_or(&none));
-            // Others cannot be reached by it.
+            // A virtual IP cannot reach members of the other family.
             let [added, removed] = [added, removed].map(|members| {
                 let members = members.into_iter();
                 members
@@ -133,20 +137,20 @@ impl Services {
         }
     }
 
-    /// Encodes the change from `old` once, for all containers that have those.
+    /// Encodes the change from `old` once, for all containers that have those services.
     pub(crate) fn prepare_update(&mut self, old: &Services) {
         let update = batch::change(TABLE, &old.table, &self.table);
         self.update = update.map(|update| Arc::new((old.table.clone(), update)));
     }
 
-    /// What was prepared, if it was for `old`.
+    /// The prepared batch, if it was prepared for `old`.
     pub(super) fn update_from(&self, old: &Services) -> Option<&Message> {
         let (from, update) = self.update.as_deref()?;
         (*from == old.table).then_some(update)
     }
 }
 
-/// The name of the set of virtual addresses that lead to nobody.
+/// The name of the set of virtual IPs without members.
 fn deserted(family: Family) -> String {
     format!("deserted{family}")
 }
@@ -163,7 +167,7 @@ pub(super) fn table(rules: &ContainerRules) -> Result<Table, NftError> {
         add_overlap(&mut table, overlap, rules.mesh.as_ref())?;
     }
     if let Some(mesh) = &rules.mesh {
-        add_ways_back(&mut table, mesh)?;
+        add_return_routes(&mut table, mesh)?;
     }
     if rules.overlap.is_some() || rules.mesh.is_some() {
         add_answers(&mut table);
@@ -171,7 +175,7 @@ pub(super) fn table(rules: &ContainerRules) -> Result<Table, NftError> {
     Ok(table)
 }
 
-/// Without these rules answers to a client with an address of one of the container's own subnets would leave by that subnet.
+/// Without these rules, replies to a client whose address is in one of the container's subnets would go to that subnet.
 fn add_overlap(table: &mut Table, overlap: &Overlap, mesh: Option<&Mesh>) -> Result<(), NftError> {
     let gateway = device(&overlap.device)?;
     let mesh = mesh.map(|mesh| device(&mesh.device)).transpose()?;
@@ -190,7 +194,7 @@ fn add_overlap(table: &mut Table, overlap: &Overlap, mesh: Option<&Mesh>) -> Res
                 mark_connection(0),
             ],
         );
-        // The kernel chooses the source of an answer before the mark changes its route.
+        // The kernel chooses the source address of a reply before the mark changes its route.
         for device in mesh.iter().chain([&gateway]) {
             table.rule(
                 "datagrams",
@@ -208,14 +212,14 @@ fn add_overlap(table: &mut Table, overlap: &Overlap, mesh: Option<&Mesh>) -> Res
     Ok(())
 }
 
-/// Answers have to go by the host that changes their address back. Connections remember it by their first packet, and the
-/// container has a route for each host.
+/// Replies must go through the host that reverses their NAT. Each connection records that host from its first packet,
+/// and the container has a return route for each host.
 ///
-/// A client may use one port for connections to several hosts. Here all of them would be the same.
-fn add_ways_back(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
+/// A client may use one source port for connections to several hosts, which would look identical here.
+fn add_return_routes(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
     let device = device(&mesh.device)?;
     table.base_chain("apart", "filter", Hook::Prerouting, RAW);
-    // Only where such a chain is does the kernel change ports that are taken.
+    // The kernel remaps conflicting ports only if such a chain exists.
     table.base_chain("ports", "nat", Hook::Input, SOURCE_NAT);
     table.base_chain("clients", "filter", Hook::Prerouting, MANGLE);
     for (family, protocol) in SEEN {
@@ -226,12 +230,12 @@ fn add_ways_back(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
         };
         table.rule(
             "apart",
-            "each host's connections for themselves",
-            [comes(), load_short_neighbour(0), tell_apart(0)],
+            "a conntrack zone for each host",
+            [comes(), load_short_neighbour(0), set_conntrack_zone(0)],
         );
         table.rule(
             "clients",
-            "by which host they came",
+            "record the forwarding host",
             [
                 comes(),
                 load_connection_mark(0),
@@ -243,7 +247,7 @@ fn add_ways_back(table: &mut Table, mesh: &Mesh) -> Result<(), NftError> {
     }
     table.rule(
         "clients",
-        "the answer to the first packet",
+        "mark the reply to the first packet",
         [is_in_by(&device), load_connection_mark(0), mark_packet(0)],
     );
     if let Some(address) = mesh.datagrams {
@@ -267,7 +271,7 @@ fn add_answers(table: &mut Table) {
     table.base_chain("answers", "route", Hook::Output, MANGLE);
     table.rule(
         "answers",
-        "back by the same host",
+        "reply through the forwarding host",
         [
             is_answer(),
             load_connection_mark(0),

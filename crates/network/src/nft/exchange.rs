@@ -1,27 +1,27 @@
-//! Sending a batch, and understanding what the kernel says to it.
+//! Sends a batch and interprets the kernel's replies.
 
 use super::{Message, NftError};
 use crate::netlink::Socket;
 use nix::sys::socket::SockProtocol;
 use std::io;
 
-/// What the kernel refused.
+/// A message that the kernel rejected.
 struct Refusal {
     sequence: u32,
     error: i32,
     words: Option<String>,
 }
 
-/// In the network namespace of the calling thread.
+/// Opens a netfilter socket in the calling thread's network namespace.
 pub(super) fn open() -> io::Result<Socket> {
     Socket::open(SockProtocol::NetlinkNetFilter)
 }
 
-/// Returns when the kernel has the whole batch, or nothing of it.
+/// Sends a batch, and returns once the kernel has applied or rejected all of it.
 pub(super) fn exchange(socket: &Socket, message: &Message) -> Result<(), NftError> {
     socket.send(&message.bytes)?;
-    // Messages before a bad one are acknowledged although they are undone: only the absence of errors counts. Those that
-    // come after it often fail because of it.
+    // Messages before a bad one are acknowledged even though they are rolled back, so success means no errors at all.
+    // Later messages often fail because of the first bad one.
     let mut acknowledged = false;
     let mut first: Option<Refusal> = None;
     socket.receive(|reply| match reply.error() {

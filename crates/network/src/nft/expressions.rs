@@ -1,15 +1,15 @@
-//! What rules are made of. An expression loads something into registers, compares them, or acts.
+//! The expressions that rules consist of. An expression loads registers, compares them, or acts.
 //!
-//! Registers are named by their number among 16 words of 4 bytes. What is longer than a word goes on in the next ones.
-//! The numbers are those of the kernel's `linux/netfilter/nf_tables.h`.
+//! Registers are identified by their index among 16 words of 4 bytes. A longer value continues in the following words.
+//! The constants come from the kernel's `linux/netfilter/nf_tables.h`.
 
 use super::{family_of, octets};
 use crate::netlink::Attributes;
 use ipnet::IpNet;
 
-/// What one expression is in the list of a rule's expressions.
+/// The attribute type of one expression in a rule's list.
 const ELEMENT: u16 = 1;
-/// The number of the first word.
+/// The register number of the first word.
 const FIRST_WORD: u32 = 8;
 /// The register of the verdict.
 const VERDICT: u32 = 0;
@@ -24,7 +24,7 @@ pub(super) enum Family {
 impl Family {
     pub(super) const BOTH: [Family; 2] = [Family::V4, Family::V6];
 
-    /// Its number in netfilter.
+    /// The family's number in netfilter.
     fn number(self) -> u8 {
         match self {
             Family::V4 => 2,
@@ -32,7 +32,7 @@ impl Family {
         }
     }
 
-    /// Words of an address.
+    /// The length of an address in words.
     pub(super) fn words(self) -> u32 {
         match self {
             Family::V4 => 1,
@@ -41,11 +41,11 @@ impl Family {
     }
 }
 
-/// Where a packet's fate is decided.
+/// What a rule decides for a packet.
 pub(super) enum Verdict<'a> {
     Drop,
     Accept,
-    /// Comes back when the chain decides nothing.
+    /// Returns to the calling chain if the target chain has no verdict.
     Jump(&'a str),
 }
 
@@ -73,7 +73,7 @@ fn word(word: u32) -> u32 {
     FIRST_WORD + word
 }
 
-/// A value as it stands in comparisons and maps.
+/// Encodes a value for comparisons and maps.
 pub(super) fn value(bytes: &[u8]) -> Attributes {
     Attributes::new().bytes(1, bytes)
 }
@@ -113,17 +113,17 @@ fn mask(register: u32, mask: &[u8]) -> Attributes {
     expression("bitwise", data.nested(5, value(&vec![0; mask.len()])))
 }
 
-/// Loads the protocol that IP carries.
+/// Loads the transport protocol.
 pub(super) fn load_protocol(to: u32) -> Attributes {
     load_meta(16, to)
 }
 
-/// Loads the destination port; only behind a condition on the protocol.
+/// Loads the destination port. Must follow a condition on the protocol.
 pub(super) fn load_port(to: u32) -> Attributes {
     load_payload(2, 2, 2, to)
 }
 
-/// Loads the port that the connection's client has asked for, before it was redirected.
+/// Loads the connection's original destination port, before NAT.
 pub(super) fn load_original_port(to: u32) -> Attributes {
     const DESTINATION_PORT: u32 = 12;
     const ORIGINAL: u8 = 0;
@@ -131,17 +131,17 @@ pub(super) fn load_original_port(to: u32) -> Attributes {
     expression("ct", data.number(2, DESTINATION_PORT).bytes(3, &[ORIGINAL]))
 }
 
-/// Loads the source port; only behind a condition on the protocol.
+/// Loads the source port. Must follow a condition on the protocol.
 pub(super) fn load_source_port(to: u32) -> Attributes {
     load_payload(2, 0, 2, to)
 }
 
-/// Loads the 3 bytes of a VXLAN packet's network id; only behind a condition on its UDP port.
+/// Loads the 3 bytes of a VXLAN packet's VNI. Must follow a condition on its UDP port.
 pub(super) fn load_vni(to: u32) -> Attributes {
     load_payload(2, 12, 3, to)
 }
 
-/// Loads the destination's address; only behind [`is_family`].
+/// Loads the destination address. Must follow [`is_family`].
 pub(super) fn load_destination(family: Family, to: u32) -> Attributes {
     let offset = match family {
         Family::V4 => 16,
@@ -150,7 +150,7 @@ pub(super) fn load_destination(family: Family, to: u32) -> Attributes {
     load_payload(1, offset, 4 * family.words(), to)
 }
 
-/// Loads the source's address; only behind [`is_family`].
+/// Loads the source address. Must follow [`is_family`].
 pub(super) fn load_source(family: Family, to: u32) -> Attributes {
     let offset = match family {
         Family::V4 => 12,
@@ -159,13 +159,12 @@ pub(super) fn load_source(family: Family, to: u32) -> Attributes {
     load_payload(1, offset, 4 * family.words(), to)
 }
 
-/// Loads the last 4 bytes of the neighbour's hardware address by whom a packet came: those of endpoints are their IPv4
-/// address.
+/// Loads the last 4 bytes of the source MAC address. For an endpoint, these are its IPv4 address.
 pub(super) fn load_neighbour(to: u32) -> Attributes {
     load_payload(LINK_LAYER, 8, 4, to)
 }
 
-/// The same with 2 bytes: the address within its subnet.
+/// Loads the last 2 bytes of the source MAC address: the address within its subnet.
 pub(super) fn load_short_neighbour(to: u32) -> Attributes {
     load_payload(LINK_LAYER, 10, 2, to)
 }
@@ -178,32 +177,32 @@ pub(super) fn load_random(modulus: u32, to: u32) -> Attributes {
     expression("numgen", data.number(3, 1).number(4, 0))
 }
 
-/// Loads what the map has for the key in `from`; the rule ends when it has nothing.
+/// Loads the map's value for the key in `from`. The rule does not match if the key is missing.
 pub(super) fn load_from(map: &str, from: u32, to: u32) -> Attributes {
     let data = Attributes::new().text(1, map).number(2, word(from));
     expression("lookup", data.number(3, word(to)))
 }
 
-/// Does what the map says for the key in `from`.
+/// Applies the map's verdict for the key in `from`.
 pub(super) fn dispatch(map: &str, from: u32) -> Attributes {
     let data = Attributes::new().text(1, map).number(2, word(from));
     expression("lookup", data.number(3, VERDICT))
 }
 
-/// The set has what is in `register`.
+/// Matches if the set contains the value in `register`.
 pub(super) fn is_in(set: &str, register: u32) -> Attributes {
     let data = Attributes::new().text(1, set).number(2, word(register));
     expression("lookup", data)
 }
 
-/// The set lacks what is in `register`.
+/// Matches if the set does not contain the value in `register`.
 pub(super) fn is_not_in(set: &str, register: u32) -> Attributes {
     const INVERTED: u32 = 1;
     let data = Attributes::new().text(1, set).number(2, word(register));
     expression("lookup", data.number(5, INVERTED))
 }
 
-/// A neighbour solicitation or advertisement of IPv6, which has no connection.
+/// Matches IPv6 neighbour solicitations and advertisements, which belong to no connection.
 pub(super) fn is_neighbour_discovery() -> Attributes {
     const ICMPV6: u8 = 58;
     const AT_MOST: u32 = 3;
@@ -269,7 +268,7 @@ fn load_subnet(subnet: &IpNet, load: fn(Family, u32) -> Attributes) -> Attribute
         .and(mask(0, &octets(&subnet.netmask())))
 }
 
-/// What 2 stands for among types of addresses: one of this network namespace.
+/// The address type `RTN_LOCAL`: an address of this network namespace.
 const LOCAL: [u8; 4] = 2_u32.to_ne_bytes();
 
 fn load_destination_type() -> Attributes {
@@ -285,12 +284,12 @@ pub(super) fn is_to_local() -> Attributes {
     load_destination_type().and(equal(0, &LOCAL))
 }
 
-/// The destination is no address of this network namespace.
+/// The destination is not an address of this network namespace.
 pub(super) fn is_to_others() -> Attributes {
     load_destination_type().and(differs(0, &LOCAL))
 }
 
-/// It did not come in by the loopback device, whose index is the same everywhere.
+/// The packet did not arrive on the loopback device, whose index is the same in every namespace.
 pub(super) fn is_not_by_loopback() -> Attributes {
     const LOOPBACK: u32 = 1;
     load_meta(4, 0).and(differs(0, &LOOPBACK.to_ne_bytes()))
@@ -317,10 +316,10 @@ pub(super) fn is_not_out_by(device: &DeviceName) -> Attributes {
 pub(super) struct DeviceName([u8; DeviceName::SIZE]);
 
 impl DeviceName {
-    /// With at least one zero at the end.
+    /// Includes at least one trailing zero byte.
     const SIZE: usize = 16;
 
-    /// None when no device can have that name.
+    /// Returns `None` if the name is invalid.
     pub(super) fn new(name: &str) -> Option<DeviceName> {
         let fits = !name.is_empty() && name.len() < DeviceName::SIZE && !name.contains('\0');
         let mut padded = [0; DeviceName::SIZE];
@@ -339,14 +338,14 @@ pub(super) fn is_in_state(states: ConnectionState) -> Attributes {
         .and(differs(0, &[0; 4]))
 }
 
-/// States of connections, as bits.
+/// Connection states, as bits.
 #[derive(Clone, Copy)]
 pub(super) enum ConnectionState {
     EstablishedOrRelated = 2 | 4,
     New = 8,
 }
 
-/// What a connection or a packet is marked with.
+/// The keys of the connection mark and the packet mark.
 const CONNECTION_MARK: u32 = 3;
 const PACKET_MARK: u32 = 3;
 
@@ -362,28 +361,28 @@ pub(super) fn is_marked(register: u32) -> Attributes {
     differs(register, &[0; 4])
 }
 
-/// Tells connections that begin alike apart by the number of 2 bytes in `from`; only before conntrack. What goes back still has
-/// to differ, so that the client's port is changed where it has to be.
-pub(super) fn tell_apart(from: u32) -> Attributes {
+/// Sets the conntrack zone to the 2 bytes in `from`, to separate otherwise identical connections. Must run before
+/// conntrack. The reply direction must still be unique, so the client's port is remapped where necessary.
+pub(super) fn set_conntrack_zone(from: u32) -> Attributes {
     const ZONE: u32 = 17;
     const OF_QUESTIONS: u8 = 0;
     let data = Attributes::new().number(2, ZONE).bytes(3, &[OF_QUESTIONS]);
     expression("ct", data.number(4, word(from)))
 }
 
-/// Marks the connection with what is in `from`.
+/// Sets the connection mark to the value in `from`.
 pub(super) fn mark_connection(from: u32) -> Attributes {
     let data = Attributes::new().number(2, CONNECTION_MARK);
     expression("ct", data.number(4, word(from)))
 }
 
-/// Marks the packet with what is in `from`.
+/// Sets the packet mark to the value in `from`.
 pub(super) fn mark_packet(from: u32) -> Attributes {
     let data = Attributes::new().number(2, PACKET_MARK);
     expression("meta", data.number(3, word(from)))
 }
 
-/// The packet is on its way back to who began the connection.
+/// The packet travels in the reply direction of its connection.
 pub(super) fn is_answer() -> Attributes {
     const DIRECTION: u32 = 1;
     load_conntrack(DIRECTION, 0).and(equal(0, &[1]))
@@ -399,7 +398,7 @@ pub(super) fn is_redirected() -> Attributes {
     load_redirected().and(differs(0, &[0; 4]))
 }
 
-/// The connection goes where its client wanted.
+/// The connection's destination was not changed.
 pub(super) fn is_not_redirected() -> Attributes {
     load_redirected().and(equal(0, &[0; 4]))
 }
@@ -429,17 +428,17 @@ pub(super) fn redirect(family: Family, address: u32, port: Option<u32>) -> Attri
     expression("nat", data)
 }
 
-/// Changes the source to the address of the device by which the packet leaves.
+/// Changes the source to the address of the outgoing device.
 pub(super) fn masquerade() -> Attributes {
     expression("masq", Attributes::new())
 }
 
-/// Answers that nothing listens there, in the way of TCP.
+/// Rejects the packet with a TCP reset.
 pub(super) fn reset() -> Attributes {
     expression("reject", Attributes::new().number(1, 1).bytes(2, &[0]))
 }
 
-/// Answers that nothing listens there, by ICMP of either family.
+/// Rejects the packet with an ICMP or ICMPv6 "port unreachable".
 pub(super) fn unreachable() -> Attributes {
     expression("reject", Attributes::new().number(1, 2).bytes(2, &[1]))
 }

@@ -1,4 +1,4 @@
-//! What conntrack remembers of members.
+//! Deletes stale conntrack entries.
 
 use super::exchange::open;
 use super::{NftError, TCP, UDP, octets};
@@ -7,53 +7,53 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
-/// The part of netfilter that is conntrack.
+/// The netfilter subsystem ID of conntrack.
 const SUBSYSTEM: u16 = 1;
 const GET: u16 = SUBSYSTEM << 8 | 1;
-/// Without the addresses of a flow this would delete all that there are.
+/// Without a flow's addresses, this request would delete all flows.
 const DELETE: u16 = SUBSYSTEM << 8 | 2;
 
 /// Both families.
 const ANY: &[u8] = &[0; 4];
 
-/// Attributes of a flow: what its first datagram looks like, what an answer looks like, and its number.
+/// Attributes of a flow: the original tuple, the reply tuple, the status and the ID.
 const ORIGINAL: u16 = 1;
 const ANSWER: u16 = 2;
 const STATUS: u16 = 3;
-/// The bit of the status that says that there was an answer.
+/// The status bit that is set once a reply was seen.
 const ANSWERED: u32 = 2;
-/// The bits of the status that say which addresses were changed.
+/// The status bits for source and destination NAT.
 const SOURCE_CHANGED: u32 = 0x10;
 const DESTINATION_CHANGED: u32 = 0x20;
 const ID: u16 = 12;
-/// Attributes of both looks.
+/// Attributes of both tuples.
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
-/// The source of either family among the addresses.
+/// The source address attributes of IPv4 and IPv6.
 const SOURCES: [u16; 2] = [1, 3];
 const PROTOCOL_NUMBER: u16 = 1;
 
-/// Bytes before a reply's attributes.
+/// The size of the header before a reply's attributes.
 const HEADER: usize = 4;
 
-/// Deletes the flows to members that do not end by themselves: those of datagrams, and connections that were never answered,
-/// whose clients try again.
+/// Deletes the flows to members that do not end on their own: UDP flows, and unanswered connections whose clients keep
+/// retrying.
 pub(super) fn forget(members: &[IpAddr]) -> Result<(), NftError> {
     let members: BTreeSet<Vec<u8>> = members.iter().map(octets).collect();
     delete(|flow| is_to_member(flow, &members))
 }
 
-/// Deletes the flows of datagrams to these ports, but for those of containers to the outside.
+/// Deletes the UDP flows to these ports, except for outbound flows of containers.
 pub(super) fn forget_ports(ports: &[u16]) -> Result<(), NftError> {
     delete_datagrams(ports, |changed| changed != SOURCE_CHANGED)
 }
 
-/// Deletes the flows of datagrams to these ports that were led nowhere.
+/// Deletes the UDP flows to these ports that were not translated.
 pub(super) fn forget_untranslated(ports: &[u16]) -> Result<(), NftError> {
     delete_datagrams(ports, |changed| changed == 0)
 }
 
-/// `is_meant` is told which of a flow's addresses were changed.
+/// `is_meant` receives a flow's NAT status bits.
 fn delete_datagrams(ports: &[u16], is_meant: fn(u32) -> bool) -> Result<(), NftError> {
     const DESTINATION_PORT: u16 = 3;
     delete(|flow| {
@@ -81,7 +81,7 @@ fn delete(is_meant: impl Fn(&[u8]) -> Option<bool>) -> Result<(), NftError> {
         socket.send(&deletion)?;
     }
     socket.receive(|reply| errors.extend(reply.error()))?;
-    // A flow may have ended by itself meanwhile.
+    // A flow may have expired in the meantime.
     errors.retain(|error| *error != libc::ENOENT);
     match errors.first() {
         None => Ok(()),
@@ -89,7 +89,7 @@ fn delete(is_meant: impl Fn(&[u8]) -> Option<bool>) -> Result<(), NftError> {
     }
 }
 
-/// Nothing goes on in this network namespace. To list its flows the kernel looks at those of all namespaces, which takes a
+/// Whether this network namespace has no flows. To list flows, the kernel scans those of all namespaces, which takes a
 /// millisecond or more.
 fn is_quiet() -> bool {
     let count = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_count");
@@ -107,7 +107,7 @@ fn is_to_member(flow: &[u8], members: &BTreeSet<Vec<u8>>) -> Option<bool> {
     Some(goes_on && members.contains(source))
 }
 
-/// The message that deletes the flow, if it is meant.
+/// The message that deletes the flow, if it matches.
 fn deletion(reply: &Reply<'_>, is_meant: impl Fn(&[u8]) -> Option<bool>) -> Option<Vec<u8>> {
     let flow = reply.data.get(HEADER..)?;
     if !is_meant(flow)? {

@@ -1,7 +1,7 @@
-//! Other tables of the packet filter that may drop what ours lets pass: a verdict to drop is final, wherever it falls.
+//! Checks other nftables tables that may drop what ours accepts. A drop verdict in any table is final.
 //!
-//! Firewalls keep their last word, a drop policy or a final reject rule, also when they were opened for our bridges. So a
-//! packet is traced through their rules on paper; nothing is sent.
+//! Firewalls keep a drop policy or a final reject rule even after they are opened for our bridges. So this module
+//! simulates a packet's path through their rules; nothing is sent.
 
 mod rule;
 
@@ -14,31 +14,31 @@ use rule::Step;
 use std::ffi::CStr;
 use std::io;
 
-/// Questions to nftables. Each is answered with messages of the number before it.
+/// The nftables request types. Each reply has the preceding type number.
 const GET_CHAIN: u16 = 0xa << 8 | 4;
 const GET_RULE: u16 = 0xa << 8 | 7;
 const GET_SET: u16 = 0xa << 8 | 10;
 const GET_ELEMENT: u16 = 0xa << 8 | 13;
 
-/// Families of tables beside [`INET`].
+/// The table families other than [`INET`].
 const IP: u8 = 2;
 const IP6: u8 = 10;
 
-/// Bytes before a reply's attributes; the first one is the family.
+/// The size of the header before a reply's attributes. Its first byte is the family.
 const HEADER: usize = 4;
-/// The kernel's own limit for chains that lead to one another.
+/// The kernel's limit on the depth of chain jumps.
 const DEEPEST: usize = 16;
 
-/// A chain of somebody else that all forwarded packets meet.
+/// A third-party base chain on the forward hook.
 pub(crate) struct ForeignChain {
     family: u8,
     table: String,
     name: String,
-    /// It drops what no rule has accepted.
+    /// Whether its policy is to drop.
     drops: bool,
 }
 
-/// Those in the network namespace of the calling thread.
+/// The third-party forward chains in the calling thread's network namespace.
 pub(crate) fn forward_chains() -> Result<Vec<ForeignChain>, NftError> {
     let chains = ask(&open()?, GET_CHAIN, ALL, 0, &Attributes::new())?;
     Ok(chains
@@ -47,7 +47,7 @@ pub(crate) fn forward_chains() -> Result<Vec<ForeignChain>, NftError> {
         .collect())
 }
 
-/// The expressions of each rule of a chain; none when there is no such chain.
+/// The expressions of each rule in a chain. Empty if the chain does not exist.
 pub(super) fn rules(
     socket: &Socket,
     family: u8,
@@ -61,7 +61,7 @@ pub(super) fn rules(
     Ok(rules.iter().filter_map(expressions).collect())
 }
 
-/// The answers to a question. One about something that does not exist has none.
+/// Sends a request and returns the replies. There are none if the object does not exist.
 fn ask(
     socket: &Socket,
     kind: u16,
@@ -108,7 +108,7 @@ impl ForeignChain {
         })
     }
 
-    /// As `nft list chain` wants it: `ip filter FORWARD`.
+    /// The name in the form that `nft list chain` takes: `ip filter FORWARD`.
     pub(crate) fn name(&self) -> String {
         let family = match self.family {
             IP => "ip",
@@ -118,8 +118,8 @@ impl ForeignChain {
         format!("{family} {} {}", self.table, self.name)
     }
 
-    /// Whether it drops a flow for want of a rule about it. A rule that picks the flow out is the operator's will. To be called
-    /// in the chain's network namespace.
+    /// Whether the chain drops a flow by default. A rule that drops the flow explicitly is taken to be intentional.
+    /// Call this in the chain's network namespace.
     pub(crate) fn blocks(&self, flow: &Flow) -> Result<bool, NftError> {
         if ![INET, flow.family()].contains(&self.family) {
             return Ok(false);
@@ -128,7 +128,7 @@ impl ForeignChain {
         Ok(blocked.unwrap_or(self.drops))
     }
 
-    /// None when the chain decides nothing.
+    /// Returns `None` if the chain has no verdict.
     fn trace(
         &self,
         socket: &Socket,
@@ -157,7 +157,7 @@ impl ForeignChain {
         Ok(None)
     }
 
-    /// The attributes of a set's element whose key `registers` begin with.
+    /// The attributes of the set element whose key is a prefix of `registers`.
     fn element(&self, socket: &Socket, set: &str, registers: &[u8]) -> Option<Vec<u8>> {
         const KEY_LENGTH: u16 = 5;
         const ELEMENTS: u16 = 3;

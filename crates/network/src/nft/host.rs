@@ -1,4 +1,4 @@
-//! The table in the host's network namespace: published ports, and the way outside.
+//! The table in the host's network namespace: published ports and outbound traffic.
 
 use super::expressions::{
     DeviceName, Family, Verdict, decide, is_family, is_from, is_in, is_in_by, is_not_by_loopback,
@@ -17,9 +17,9 @@ use ipnet::{IpNet, Ipv4Net};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Before conntrack, which would take time for what is dropped.
+/// The priority before conntrack, so that it spends no time on dropped packets.
 pub(super) const RAW: i32 = -300;
-/// Where sources are changed: last.
+/// The priority of source NAT, which runs last.
 pub(super) const SOURCE_NAT: i32 = 100;
 
 pub(super) const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
@@ -30,7 +30,7 @@ pub(super) const PORT_KIND: Kind = Kind(2, Shown::PROTOCOL.and(Shown::PORT));
 pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError> {
     let mut table = Table::default();
     table.base_chain("raw", "filter", Hook::Prerouting, RAW);
-    // Redirected connections from the host to itself need `route_localnet`, which would let neighbours in, too.
+    // Redirected connections from the host to itself need `route_localnet`, which would also admit neighbours.
     table.rule(
         "raw",
         "loopback addresses from outside",
@@ -45,7 +45,7 @@ pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError>
     }
     let outside = outside(rules)?;
     for (bridge, subnet) in &outside {
-        add_way_inside(&mut table, bridge, subnet);
+        block_direct_access(&mut table, bridge, subnet);
     }
     table.base_chain("forward", "filter", Hook::Forward, 0);
     isolation::protect_host(&mut table, rules)?;
@@ -62,12 +62,12 @@ pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError>
             ],
         );
     }
-    for leg in &rules.legs {
+    for host_endpoint in &rules.host_endpoints {
         table.rule(
             "forward",
-            "this host is no way into networks but by published ports",
+            "only published ports are forwarded into overlay networks",
             [
-                is_out_by(&device(&leg.device)?),
+                is_out_by(&device(&host_endpoint.device)?),
                 is_not_redirected(),
                 decide(&Verdict::Drop),
             ],
@@ -77,16 +77,16 @@ pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError>
     add_published(&mut table, rules, ports);
     table.base_chain("masquerade", "nat", Hook::Postrouting, SOURCE_NAT);
     for (bridge, subnet) in &outside {
-        add_way_outside(&mut table, bridge, subnet);
+        add_outbound_nat(&mut table, bridge, subnet);
     }
-    add_way_back(&mut table, rules, &outside)?;
+    add_return_nat(&mut table, rules, &outside)?;
     if !rules.hidden.is_empty() {
         add_hidden(&mut table, rules, &outside);
     }
     Ok(table)
 }
 
-/// Members on this host would see their clients otherwise.
+/// Masquerades the clients of hidden ports, which members on this host would otherwise see.
 fn add_hidden(table: &mut Table, rules: &HostRules, outside: &[(DeviceName, IpNet)]) {
     table.set("hidden", PORT_KIND, None);
     for (protocol, port) in &rules.hidden {
@@ -109,8 +109,8 @@ fn add_hidden(table: &mut Table, rules: &HostRules, outside: &[(DeviceName, IpNe
     }
 }
 
-/// Whoever reaches this host could write into encrypted networks otherwise; and without the device their packets would look
-/// for another way.
+/// Restricts the port to the tunnel device. Otherwise any sender could inject packets into encrypted networks, and
+/// their packets would take another route if the device were missing.
 fn add_seal(table: &mut Table, port: u16, tunnels: &DeviceName) {
     table.base_chain("sealed", "filter", Hook::Output, 0);
     for (chain, is_elsewhere) in [
@@ -132,7 +132,7 @@ fn add_seal(table: &mut Table, port: u16, tunnels: &DeviceName) {
 
 fn add_published(table: &mut Table, rules: &HostRules, ports: &Ports) {
     table.chain("published");
-    // The kernel brings no answer from elsewhere to ::1.
+    // The kernel does not deliver replies from other addresses to ::1.
     table.rule(
         "published",
         "not for ::1",
@@ -170,7 +170,7 @@ fn add_published(table: &mut Table, rules: &HostRules, ports: &Ports) {
     }
 }
 
-/// Ports of one address lead to one member.
+/// Adds the ports that are published on a single address. Each has one member.
 fn add_bound(table: &mut Table, rules: &HostRules) {
     const NAME: &str = "published-at";
     let family = Family::V4;
@@ -210,8 +210,8 @@ fn outside(rules: &HostRules) -> Result<Vec<(DeviceName, IpNet)>, NftError> {
         .collect()
 }
 
-/// Neighbours of the host that have a route to containers would reach ports that are not published.
-fn add_way_inside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
+/// Stops neighbours of the host that have a route to containers from reaching unpublished ports.
+fn block_direct_access(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
     table.rule(
         "raw",
         "containers are reached by published ports",
@@ -224,20 +224,19 @@ fn add_way_inside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
     );
 }
 
-pub(super) fn add_way_outside(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
+pub(super) fn add_outbound_nat(table: &mut Table, bridge: &DeviceName, subnet: &IpNet) {
     table.rule(
         "masquerade",
-        "the way outside",
+        "outbound traffic",
         [is_from(subnet), is_not_out_by(bridge), masquerade()],
     );
 }
 
-/// Answers of published ports have to come back through this host, which changes them back.
+/// Replies from published ports must pass through this host, which reverses their NAT.
 ///
-/// On a network over several hosts members may answer directly, so that clients are hidden from them. Behind a bridge of the
-/// way outside they answer through this host anyway, but for neighbours on the bridge and for the host's own loopback
-/// addresses.
-fn add_way_back(
+/// On an overlay network, members could reply directly, so clients are masqueraded. Behind a gateway bridge, members
+/// reply through this host anyway, except to neighbours on the bridge and to the host's loopback addresses.
+fn add_return_nat(
     table: &mut Table,
     rules: &HostRules,
     outside: &[(DeviceName, IpNet)],
@@ -247,9 +246,13 @@ fn add_way_back(
         .iter()
         .map(|published| device(&published.device))
         .collect();
-    let shown = rules.legs.iter().filter(|leg| leg.shows_clients);
-    let shows_clients: Result<BTreeSet<DeviceName>, NftError> =
-        shown.map(|leg| device(&leg.device)).collect();
+    let shown = rules
+        .host_endpoints
+        .iter()
+        .filter(|host_endpoint| host_endpoint.shows_clients);
+    let shows_clients: Result<BTreeSet<DeviceName>, NftError> = shown
+        .map(|host_endpoint| device(&host_endpoint.device))
+        .collect();
     let shows_clients = shows_clients?;
     for device in devices? {
         let subnets = outside.iter().filter(|(bridge, _)| *bridge == device);
@@ -257,7 +260,7 @@ fn add_way_back(
         if subnets.is_empty() {
             if shows_clients.contains(&device) {
                 for (family, protocol) in SEEN {
-                    // Connections of this host from its loopback device have no address that anybody could answer.
+                    // Members cannot reply to this host's loopback addresses.
                     let has_address = match family {
                         Family::V4 => is_not_from(&LOOPBACK),
                         Family::V6 => is_redirected(),

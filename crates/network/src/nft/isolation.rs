@@ -1,4 +1,4 @@
-//! What a host and its containers do not take from overlay networks, and from whom the host takes VXLAN packets.
+//! Restricts what a host and its containers accept from overlay networks, and the sources of VXLAN packets.
 
 use super::expressions::{
     DeviceName, Family, Verdict, decide, has_packet_mark, is_answer, is_family, is_in, is_in_by,
@@ -15,20 +15,20 @@ use super::{
 };
 use crate::kernel::LAYER2_GROUP;
 
-/// An operator's own rule admits VXLAN packets from a further address by giving them this mark.
+/// An operator's rule can admit VXLAN packets from another address by setting this mark.
 const ADMITTED: u32 = 4789;
 
-/// Adds to the host's table. It comes before all other rules of the chain `forward`.
+/// Adds rules to the host's table. They must precede all other rules in the chain `forward`.
 pub(super) fn protect_host(table: &mut Table, rules: &HostRules) -> Result<(), NftError> {
     table.base_chain("input", "filter", Hook::Input, 0);
-    // Not before routing: with `bridge-nf-call-iptables` frames between containers pass there, too.
+    // Not at prerouting: with `bridge-nf-call-iptables`, frames between containers pass that hook too.
     let comment = "the host is not on overlay networks";
     let comes = || is_in_by_group(LAYER2_GROUP);
     let check = || decide(&Verdict::Jump("from-overlay"));
     table.rule("input", comment, [comes(), check()]);
     let is_routed = is_not_out_by_group(LAYER2_GROUP);
     table.rule("forward", comment, [comes(), is_routed, check()]);
-    // With that setting the bridge itself passes up an answer whose destination is changed back.
+    // With that setting, the bridge itself passes a reply up to the host when its destination is translated back.
     table.rule(
         "from-overlay",
         "answers of published ports",
@@ -36,13 +36,13 @@ pub(super) fn protect_host(table: &mut Table, rules: &HostRules) -> Result<(), N
     );
     table.rule("from-overlay", comment, [decide(&Verdict::Drop)]);
 
-    for leg in &rules.legs {
+    for host_endpoint in &rules.host_endpoints {
         for chain in ["input", "forward"] {
             table.rule(
                 chain,
                 "tasks only answer on the ingress network",
                 [
-                    is_in_by(&device(&leg.device)?),
+                    is_in_by(&device(&host_endpoint.device)?),
                     decide(&Verdict::Jump("from-ingress")),
                 ],
             );
@@ -57,7 +57,7 @@ pub(super) fn protect_host(table: &mut Table, rules: &HostRules) -> Result<(), N
     Ok(())
 }
 
-/// Ends a chain: it drops what begins a connection.
+/// Adds the final rules of a chain, which drop new connections.
 fn add_answers_only(table: &mut Table, chain: &str) {
     add_keep(table, chain);
     let accept = decide(&Verdict::Accept);
@@ -65,8 +65,8 @@ fn add_answers_only(table: &mut Table, chain: &str) {
     table.rule(chain, "nothing else", [decide(&Verdict::Drop)]);
 }
 
-/// VXLAN has no authentication: whoever reaches the port writes into the networks. Other ids on the same port are other
-/// programs' business.
+/// VXLAN has no authentication, so any sender that reaches the port can inject packets. Other VNIs on the same port
+/// belong to other software and are left alone.
 fn add_senders(table: &mut Table, senders: &Senders, gateways: &[DeviceName]) {
     let is_vxlan = || is_protocol(UDP).and(is_port(senders.port));
     let drop = || decide(&Verdict::Drop);
@@ -86,7 +86,7 @@ fn add_senders(table: &mut Table, senders: &Senders, gateways: &[DeviceName]) {
         ],
     );
     for gateway in gateways {
-        table.rule("vxlan", "a task is no node", [is_in_by(gateway), drop()]);
+        table.rule("vxlan", "a task is not a node", [is_in_by(gateway), drop()]);
     }
     let accept = decide(&Verdict::Accept);
     table.rule(
@@ -114,7 +114,7 @@ fn add_senders(table: &mut Table, senders: &Senders, gateways: &[DeviceName]) {
         for from in gateways.iter().map(is_in_by).chain([from_other()]) {
             table.rule(
                 "forward",
-                "a container is no node",
+                "a container is not a node",
                 [
                     is_vxlan(),
                     is_family(family),
@@ -128,7 +128,7 @@ fn add_senders(table: &mut Table, senders: &Senders, gateways: &[DeviceName]) {
     }
 }
 
-/// Adds to a container's table. All services that publish a port are on the ingress network, whatever else they share.
+/// Adds rules to a container's table. All services that publish a port share the ingress network, even unrelated ones.
 pub(super) fn protect_container(table: &mut Table, ingress: &Ingress) -> Result<(), NftError> {
     let device = device(&ingress.device)?;
     table.set("targets", PORT_KIND, None);
@@ -154,7 +154,7 @@ pub(super) fn protect_container(table: &mut Table, ingress: &Ingress) -> Result<
         ],
     );
     add_answers_only(table, "from-ingress");
-    // A server may answer a datagram from another address than it came to, which conntrack takes for a new flow.
+    // A server may reply to a datagram from a different address, which conntrack treats as a new flow.
     table.rule(
         "output",
         "answers of published ports",

@@ -1,11 +1,11 @@
-//! The table of a host's own networks: who reaches their bridges, the way outside, and containers' published ports.
+//! The table for local networks: access to their bridges, outbound traffic and published ports.
 
 use super::expressions::{
     Family, Verdict, decide, is_family, is_from, is_in_by, is_not_by_loopback, is_not_redirected,
     is_out_by, is_redirected, is_to, is_to_local, load_destination, load_from, load_port,
     load_protocol, masquerade, redirect,
 };
-use super::host::{LOOPBACK, RAW, SOURCE_NAT, add_way_outside, member_octets, port_key};
+use super::host::{LOOPBACK, RAW, SOURCE_NAT, add_outbound_nat, member_octets, port_key};
 use super::spread::address_kind;
 use super::table::{Hook, Kind, Shown, Table, Value};
 use super::{DESTINATION_NAT, NftError, add_keep, device, family_of, octets, protocol_number};
@@ -23,16 +23,16 @@ pub(crate) struct LocalRules {
 pub(crate) struct Bridge {
     pub(crate) device: String,
     pub(crate) subnets: Vec<IpNet>,
-    /// Those that anybody reaches who has a route to them.
+    /// The subnets that are open to any sender with a route to them.
     pub(crate) unprotected: Vec<IpNet>,
-    /// Nothing is routed from it or to it.
+    /// Whether routing to and from the bridge is blocked.
     pub(crate) internal: bool,
-    /// Its containers reach one another.
+    /// Whether its containers can reach one another.
     pub(crate) icc: bool,
     pub(crate) masquerade: bool,
 }
 
-/// A port of the host, at one address or all of a family, that leads to a container's of the same family.
+/// A host port, on one address or all of a family, that is forwarded to a container port of the same family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Forward {
     pub(crate) protocol: Protocol,
@@ -52,7 +52,7 @@ pub(super) fn table(rules: &LocalRules) -> Result<Table, NftError> {
     table.base_chain("forward", "filter", Hook::Forward, 0);
     add_keep(&mut table, "forward");
     table.base_chain("masquerade", "nat", Hook::Postrouting, SOURCE_NAT);
-    // What may not leave is dropped before another bridge lets it in.
+    // Internal bridges come first, so that their traffic is dropped before another bridge accepts it.
     for internal in [true, false] {
         for bridge in rules
             .bridges
@@ -95,7 +95,7 @@ fn add_bridge(table: &mut Table, bridge: &Bridge) -> Result<(), NftError> {
         [goes(), is_not_redirected(), drop()],
     );
     for subnet in bridge.subnets.iter().filter(|_| bridge.masquerade) {
-        add_way_outside(table, &device, subnet);
+        add_outbound_nat(table, &device, subnet);
     }
     for subnet in bridge.subnets.iter().chain([&LOOPBACK]) {
         table.rule(
@@ -107,9 +107,9 @@ fn add_bridge(table: &mut Table, bridge: &Bridge) -> Result<(), NftError> {
     Ok(())
 }
 
-/// Ports are elements of maps: to publish one changes no rule.
+/// Ports are map elements, so publishing one changes no rule.
 fn add_published(table: &mut Table, forwards: &[Forward]) {
-    // The kernel brings no answer from elsewhere to ::1.
+    // The kernel does not deliver replies from other addresses to ::1.
     let own = IpAddr::from(Ipv6Addr::LOCALHOST).into();
     table.rule(
         "published",

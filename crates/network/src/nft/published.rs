@@ -1,5 +1,5 @@
-//! The part of the host's table that leads published ports to their members. It is kept from one change to the next, since a
-//! port may have thousands of them.
+//! The part of the host's table that forwards published ports to their members. It is updated incrementally, because a
+//! port may have thousands of members.
 
 use super::expressions::{Family, load_port, load_protocol};
 use super::host::{PORT_KIND, member_octets, port_key};
@@ -10,7 +10,7 @@ use crate::Bag;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// Protocol, port and device; and which of the entries that have these.
+/// The protocol, port and device, and an index among the entries that share them.
 type Key = (u8, u16, String, usize);
 
 /// Ports that are published on all addresses of the host.
@@ -42,7 +42,7 @@ impl Default for Ports {
 }
 
 impl Ports {
-    /// Takes these in the place of the last ones.
+    /// Replaces the published ports.
     pub(super) fn follow(&mut self, published: &[Published]) {
         let mut old = std::mem::take(&mut self.members);
         for entry in published.iter().filter(|entry| entry.address.is_none()) {

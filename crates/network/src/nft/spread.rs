@@ -1,4 +1,4 @@
-//! The part that both tables share: connections to a key go to a random one of its members.
+//! Load balancing for both tables: each connection to a key goes to a random member of that key.
 
 use super::expressions::{Family, dispatch, is_family, load_from, load_random, redirect};
 use super::table::{Kind, Shown, Table, Value};
@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 
 /// A map from keys to members.
 ///
-/// There is one chain for each number of members, not one for each key: it draws a number, and one map has the member
-/// for key and number. So a thousand services take three sets and a few chains.
+/// There is one chain per member count, not one per key. The chain picks a random number, and a single map gives the
+/// member for the key and the number. So a thousand services need three sets and a few chains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Spread {
-    /// Of the map from keys to chains; other names begin with it.
+    /// The name of the map from keys to chains, and the prefix of the other names.
     name: String,
     family: Family,
     key: Kind,
     /// Loads the key into the first registers.
     load_key: Attributes,
-    /// Members have a port behind their address.
+    /// Whether members have a port after their address.
     ports: bool,
-    /// How many keys have so many members.
+    /// For each member count, the number of keys that have it.
     counts: BTreeMap<usize, usize>,
     /// How many members each key has.
     sizes: Shards<Vec<u8>, usize>,
@@ -29,8 +29,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Adds an empty one to the table. New connections that are in one of `chains` go to a member from then on, if their key
-    /// has any.
+    /// Adds an empty load balancer to the table. New connections in any of `chains` then go to a member, if their key
+    /// has one.
     pub(super) fn new(
         table: &mut Table,
         name: String,
@@ -67,8 +67,8 @@ impl Spread {
         spread
     }
 
-    /// Adds members to a key, and removes some. Those that stay keep their numbers, but for the last ones, which take the places
-    /// of those that go: a change is small, however many there are. A member that was added twice has to be removed twice.
+    /// Adds and removes members of a key. The last members fill the gaps and all others keep their numbers, so a change
+    /// is small however many members there are. A member that was added twice must be removed twice.
     pub(super) fn change(
         &mut self,
         table: &mut Table,
@@ -112,7 +112,7 @@ impl Spread {
         }
     }
 
-    /// Leads a key to the chain for its new number of members.
+    /// Points a key at the chain for its new member count.
     fn resize(&mut self, table: &mut Table, key: &[u8], old: usize, new: usize) {
         if new == 0 {
             self.sizes.remove(key);
@@ -164,7 +164,7 @@ impl Spread {
     }
 }
 
-/// An address, with a port or without.
+/// The type of an address, with or without a port.
 pub(super) fn address_kind(family: Family, port: bool) -> Kind {
     let shown = match family {
         Family::V4 => Shown::IPV4,

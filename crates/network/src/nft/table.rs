@@ -1,11 +1,11 @@
-//! What a table consists of: chains of rules, and the sets and maps that they look into.
+//! The model of a table: chains of rules, and the sets and maps that they use.
 
 use crate::Shards;
 use crate::netlink::Attributes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How `nft list` shows a key or a value; the kernel does not care.
+/// The data type that `nft list` uses to display a key or a value. The kernel ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shown(pub(super) u32);
 
@@ -16,20 +16,20 @@ impl Shown {
     pub(super) const PORT: Shown = Shown(13);
     /// A number in the host's byte order.
     pub(super) const NUMBER: Shown = Shown(19);
-    /// The kernel does care about this one.
+    /// The only type that the kernel interprets.
     pub(super) const VERDICT: Shown = Shown(0xffff_ff00);
 
-    /// This, and then `next`.
+    /// The concatenation of this type and `next`.
     pub(super) const fn and(self, next: Shown) -> Shown {
         Shown(self.0 << 6 | next.0)
     }
 }
 
-/// A key or a value of a set: its length in words, and how it is shown.
+/// The type of a set's key or value: its length in words, and its display type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Kind(pub(super) u32, pub(super) Shown);
 
-/// Where a chain meets packets.
+/// A netfilter hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hook {
     Prerouting = 0,
@@ -39,7 +39,7 @@ pub(super) enum Hook {
     Postrouting = 4,
 }
 
-/// What makes a chain one that packets meet.
+/// The type, hook and priority of a base chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Base {
     pub(super) kind: &'static str,
@@ -49,37 +49,37 @@ pub(super) struct Base {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rule {
-    /// What it does, for whoever lists the rules, and for errors.
+    /// A description for rule listings and error messages.
     pub(super) comment: &'static str,
     pub(super) does: Attributes,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// None for one that others lead to.
+    /// `None` for a regular chain, which is only a jump target.
     pub(super) base: Option<Base>,
     pub(super) rules: Vec<Rule>,
 }
 
-/// What a set has for a key.
+/// The value of a set element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Value {
-    /// It is there.
+    /// No value: the element of a plain set.
     Nothing,
     Bytes(Vec<u8>),
-    /// The name of the chain to go on with; one that decides nothing comes back.
+    /// The name of the chain to jump to. Evaluation returns if that chain has no verdict.
     Chain(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Set {
     pub(super) key: Kind,
-    /// None for a set of keys.
+    /// The value type of a map, or `None` for a plain set.
     pub(super) data: Option<Kind>,
     pub(super) elements: Shards<Vec<u8>, Value>,
 }
 
-/// What the others do not have, or have otherwise.
+/// The entries of `these` that are missing or different in `others`.
 pub(super) fn only_in<'a, K: Ord, V: PartialEq>(
     these: &'a BTreeMap<K, V>,
     others: &'a BTreeMap<K, V>,
@@ -88,7 +88,7 @@ pub(super) fn only_in<'a, K: Ord, V: PartialEq>(
     these.filter(|(key, value)| others.get(*key) != Some(*value))
 }
 
-/// A table. What tables of several containers have in common is there once.
+/// A table. The tables of several containers share their common parts in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Table {
     pub(super) chains: BTreeMap<String, Arc<Chain>>,
@@ -96,12 +96,12 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// A chain that others lead to.
+    /// Adds a regular chain.
     pub(super) fn chain(&mut self, name: &str) {
         self.chains.entry(name.to_owned()).or_default();
     }
 
-    /// A chain that packets meet at a hook. It accepts what it does not decide.
+    /// Adds a base chain with the policy "accept".
     pub(super) fn base_chain(&mut self, name: &str, kind: &'static str, hook: Hook, priority: i32) {
         let chain = self.chains.entry(name.to_owned()).or_default();
         Arc::make_mut(chain).base = Some(Base {
@@ -123,7 +123,7 @@ impl Table {
         Arc::make_mut(chain).rules.push(Rule { comment, does });
     }
 
-    /// An empty set of keys, or a map.
+    /// Adds an empty set or map.
     pub(super) fn set(&mut self, name: &str, key: Kind, data: Option<Kind>) {
         let elements = Shards::default();
         let set = Set {
@@ -134,7 +134,7 @@ impl Table {
         self.sets.insert(name.to_owned(), Arc::new(set));
     }
 
-    /// Adds the sets and chains of another table. Its rules come behind those that a chain has here.
+    /// Adds the sets and chains of another table. Its rules are appended to those of existing chains.
     pub(super) fn include(&mut self, other: &Table) {
         self.sets.extend(other.sets.clone());
         for (name, chain) in &other.chains {
@@ -145,12 +145,12 @@ impl Table {
         }
     }
 
-    /// Takes an element out of a set, and returns it.
+    /// Removes an element from a set and returns its value.
     pub(super) fn take_element(&mut self, set: &str, key: &[u8]) -> Option<Value> {
         Arc::make_mut(self.sets.get_mut(set)?).elements.take(key)
     }
 
-    /// Puts an element into a set, or takes it out.
+    /// Inserts an element into a set, or removes it if `value` is `None`.
     pub(super) fn element(&mut self, set: &str, key: Vec<u8>, value: Option<Value>) {
         if let Some(set) = self.sets.get_mut(set) {
             let elements = &mut Arc::make_mut(set).elements;

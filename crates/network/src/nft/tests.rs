@@ -1,4 +1,4 @@
-//! These need root, and the programs `ip` and `nft`. Each network namespace is the test's own.
+//! These tests need root, and the commands `ip` and `nft`. Each test has its own network namespaces.
 
 mod bytes;
 mod container;

@@ -1,4 +1,4 @@
-//! Who may send what to this host and its containers, as the facts say. A fact costs the same however many there are.
+//! Derives from the facts which traffic this host and its containers accept. Each fact costs the same at any scale.
 
 use crate::nft::Senders;
 use model::network::{Fact, FactKey, Facts, Network, Protocol};
@@ -19,7 +19,7 @@ pub(super) struct Access {
 #[derive(Default)]
 struct Known {
     network: Option<Arc<Network>>,
-    /// Each with its host, and with its service if that host is this one.
+    /// Each member's host, and its service if the member is on this host.
     members: BTreeMap<TaskId, (Host, Option<ServiceId>)>,
     targets: BTreeMap<ServiceId, Targets>,
 }
@@ -31,7 +31,7 @@ struct Host {
     sends_from_it: bool,
 }
 
-/// What a task takes from the ingress network.
+/// The ports on which a task accepts traffic from the ingress network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Exposure {
     pub(super) network: NetworkId,
@@ -126,7 +126,7 @@ impl Access {
         last.is_here.then_some(last.address)
     }
 
-    /// Who may send packets of the networks that `is_ours` picks. None while a node's packets may come from an unknown address.
+    /// The allowed senders for the networks that `is_ours` selects. `None` if a node may send from an unknown address.
     pub(super) fn senders(&self, is_ours: impl Fn(&NetworkId) -> bool) -> Option<Senders> {
         if !self.hosts.keys().all(|host| host.sends_from_it) {
             return None;
@@ -141,7 +141,7 @@ impl Access {
         })
     }
 
-    /// That of a task of this host on the ingress network `network`. No port leads to one that is not known.
+    /// The exposure of a local task on the ingress network `network`. An unknown task has no open ports.
     pub(super) fn exposure(&self, network: &NetworkId, task: &TaskId) -> Exposure {
         let targets = self.networks.get(network).and_then(|known| {
             let (_, service) = known.members.get(task)?;

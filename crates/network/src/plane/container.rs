@@ -1,4 +1,4 @@
-//! One container: its namespace and the cables into it.
+//! A task's container: its namespace and veth pairs.
 
 use super::access::{Access, Exposure};
 use super::outside::{self, Outside};
@@ -7,8 +7,8 @@ use super::plan;
 use super::record::Record;
 use super::view::View;
 use super::{Joining, PlaneError};
-use crate::dns::{Keeping, Sockets, Upstreams};
-use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, Veth, WayBack, sysctl};
+use crate::dns::{SocketStore, Sockets, Upstreams};
+use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, ReturnRoute, Veth, sysctl};
 use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
 use ipnet::IpNet;
 use model::{NetworkId, TaskId};
@@ -17,30 +17,30 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-/// How names of the hosts' ends of cables begin.
-pub(crate) const CABLE: &str = "sc";
+/// The name prefix of the host's ends of the veth pairs.
+pub(crate) const VETH_PREFIX: &str = "sc";
 
 const DNS_PORT: u16 = 53;
 
-/// A container that is attached.
+/// An attached container.
 #[derive(Debug)]
 pub(crate) struct Container {
     pub(crate) record: Record,
     namespace: Namespace,
-    /// Its devices have their addresses. False after a restart, for the last daemon may not have got that far.
-    furnished: bool,
-    /// Those of its resolver, as an earlier daemon left them.
+    /// Whether its devices have their addresses. False after a restart: the previous daemon may not have got that far.
+    configured: bool,
+    /// The resolver sockets inherited from an earlier daemon.
     sockets: Option<Sockets>,
     names: Option<Names>,
-    /// What its rules and its resolver were told last.
+    /// The view last applied to its rules and resolver.
     view: Option<Arc<View>>,
     filter: Filter,
-    /// What it takes from the ingress network, if it is on that.
+    /// What it accepts from the ingress network, if it is on that network.
     exposure: Option<Exposure>,
 }
 
-/// A connection to a bridge of the host.
-struct Cable<'a> {
+/// A veth pair between the container and a bridge on the host.
+struct ContainerVeth<'a> {
     bridge: &'a Link,
     /// The host's end.
     end: String,
@@ -49,19 +49,19 @@ struct Cable<'a> {
     mac: Mac,
     addresses: Vec<IpNet>,
     gateway: Option<Ipv4Addr>,
-    /// Its port exchanges no frames with those of other containers.
+    /// Whether its bridge port is isolated from those of other containers.
     isolated: bool,
 }
 
 impl Container {
-    /// Makes the namespace, with nothing in it.
-    pub(crate) async fn make(record: Record, place: &Path) -> Result<Container, KernelError> {
-        let namespace = Namespace::make(place).await?;
+    /// Creates an empty namespace.
+    pub(crate) async fn make(record: Record, path: &Path) -> Result<Container, KernelError> {
+        let namespace = Namespace::make(path).await?;
         namespace.run(settings).await??;
         Ok(Container::adopt(record, namespace, None))
     }
 
-    /// Goes on with one that is there, and with its resolver's sockets if they are.
+    /// Adopts an existing container, and its resolver's sockets if they were kept.
     pub(crate) fn adopt(
         record: Record,
         namespace: Namespace,
@@ -71,7 +71,7 @@ impl Container {
             record,
             namespace,
             sockets,
-            furnished: false,
+            configured: false,
             names: None,
             view: None,
             filter: Filter::default(),
@@ -85,7 +85,7 @@ impl Container {
         attachments.map(|attachment| &attachment.network)
     }
 
-    /// Its hardware addresses there.
+    /// Its MAC addresses on those networks.
     pub(crate) fn macs(&self) -> impl Iterator<Item = Mac> {
         let attachments = self.record.joining.attachments.iter();
         attachments.filter_map(|attachment| {
@@ -102,13 +102,13 @@ impl Container {
     pub(crate) fn devices(&self) -> Vec<String> {
         let mut names: Vec<String> = self.networks().map(plan::bridge).collect();
         names.extend(self.record.outside.map(|_| outside::BRIDGE.to_owned()));
-        let cables = cables_of(&self.record.joining.task);
-        let ends = (0..names.len()).map(|number| format!("{cables}{number}"));
+        let prefix = veth_prefix(&self.record.joining.task);
+        let ends = (0..names.len()).map(|number| format!("{prefix}{number}"));
         names.extend(ends.collect::<Vec<_>>());
         names
     }
 
-    /// Takes note of the ports that are published for it, for the next [`Container::follow`].
+    /// Records the container's published ports for the next [`Container::follow`].
     pub(super) fn expose(&mut self, access: &Access) {
         // The ingress network may be gone from the facts before the container is.
         let known = self.exposure.as_ref().map(|exposure| &exposure.network);
@@ -120,7 +120,7 @@ impl Container {
         }
     }
 
-    /// Whether its own programs have flushed its rules. The next [`Container::follow`] writes them again then.
+    /// Whether its processes have flushed its rules. If so, the next [`Container::follow`] rewrites them.
     pub(super) fn notice_flush(&mut self) -> bool {
         let was_flushed = self.filter.was_flushed();
         if was_flushed {
@@ -142,8 +142,8 @@ impl Container {
         })
     }
 
-    /// The way back by its gateway, if it has published ports and other routes that could take answers to their clients.
-    fn overlap(&self) -> Option<(Overlap, WayBack)> {
+    /// The return route through its gateway, if it has published ports and other routes could capture the replies.
+    fn overlap(&self) -> Option<(Overlap, ReturnRoute)> {
         let attachments = &self.record.joining.attachments;
         let addresses = attachments.iter().flat_map(|on| &on.addresses);
         let addresses = addresses.filter_map(|address| match address {
@@ -151,26 +151,30 @@ impl Container {
             IpNet::V6(_) => None,
         });
         let gateway = Outside::of(self.record.outside?).gateway();
-        let way = WayBack::by(&[gateway.into()]).next()?;
+        let route = ReturnRoute::by(&[gateway.into()]).next()?;
         let overlap = Overlap {
             device: inside(attachments.len()),
-            mark: way.mark,
+            mark: route.mark,
             addresses: addresses.collect(),
         };
-        (self.publishes() && !overlap.addresses.is_empty()).then_some((overlap, way))
+        (self.publishes() && !overlap.addresses.is_empty()).then_some((overlap, route))
     }
 
-    async fn answer_by_gateway(&self, device: String, way: WayBack) -> Result<(), KernelError> {
+    async fn answer_by_gateway(
+        &self,
+        device: String,
+        route: ReturnRoute,
+    ) -> Result<(), KernelError> {
         let links = Links::open(&self.namespace).await?;
         links
-            .add_way_back_by_gateway(&links.named(&device).await?, way)
+            .add_return_route_by_gateway(&links.named(&device).await?, route)
             .await?;
         self.namespace
-            .run(move || sysctl::let_anyone_in(&device))
+            .run(move || sysctl::loosen_rp_filter(&device))
             .await?
     }
 
-    /// Makes what is missing of it. `all` are the host's devices, or those that it needs.
+    /// Creates whatever the container is missing. `all` has the host's devices, or at least those that it needs.
     pub(crate) async fn follow(
         &mut self,
         links: &Links,
@@ -178,18 +182,18 @@ impl Container {
         view: &Arc<View>,
         outside: Option<&Outside>,
         host: &Upstreams,
-        keeping: &Keeping,
+        socket_store: &SocketStore,
     ) -> Result<(), PlaneError> {
-        let cables = self.cables(all, outside);
-        for cable in &cables {
-            let ready = plug(links, all.get(&cable.end), cable, &self.namespace).await;
-            self.furnished &= matches!(ready, Ok(true));
+        let veths = self.veths(all, outside);
+        for veth in &veths {
+            let ready = plug(links, all.get(&veth.end), veth, &self.namespace).await;
+            self.configured &= matches!(ready, Ok(true));
             ready?;
         }
-        if !self.furnished {
-            furnish(&self.namespace, &cables).await?;
-            self.furnished = true;
-            // Routes have gone with the old devices.
+        if !self.configured {
+            configure(&self.namespace, &veths).await?;
+            self.configured = true;
+            // The routes were removed with the old devices.
             self.view = None;
         }
         if self.update(view) {
@@ -200,7 +204,7 @@ impl Container {
                 Some(sockets) => sockets,
                 None => {
                     let sockets = Names::open(&self.namespace).await?;
-                    keeping.keep(&self.record.joining.task, &sockets).await;
+                    socket_store.keep(&self.record.joining.task, &sockets).await;
                     sockets
                 }
             };
@@ -210,19 +214,20 @@ impl Container {
             names.follow(&view.zone);
             names.port
         });
-        // If this does not get to its end, all of it is done again.
-        let told = self.view.take();
+        // If this is interrupted, the next call repeats all of it.
+        let applied = self.view.take();
         let mesh = match &view.mesh {
-            Some((network, gates)) => {
-                let told = told.as_ref().and_then(|told| told.mesh.as_ref());
-                self.answer_by(network, gates, told.map(|(_, made)| made))
+            Some((network, return_routes)) => {
+                let applied = applied.as_ref().and_then(|applied| applied.mesh.as_ref());
+                self.answer_by(network, return_routes, applied.map(|(_, made)| made))
                     .await?
             }
             None => None,
         };
         let overlap = self.overlap();
-        if let (Some((overlap, way)), None) = (&overlap, &told) {
-            self.answer_by_gateway(overlap.device.clone(), *way).await?;
+        if let (Some((overlap, route)), None) = (&overlap, &applied) {
+            self.answer_by_gateway(overlap.device.clone(), *route)
+                .await?;
         }
         let rules = ContainerRules {
             services: view.services.clone(),
@@ -236,19 +241,19 @@ impl Container {
         Ok(())
     }
 
-    /// Takes a view in which only names and services differ from the last one, without entering its namespace. False when it
-    /// takes [`Container::follow`].
+    /// Applies a view that differs from the last only in names and services, without entering the namespace. Returns
+    /// false if [`Container::follow`] is needed.
     pub(crate) fn update(&mut self, view: &Arc<View>) -> bool {
         if self.record.joining.is_alone() {
-            return self.furnished;
+            return self.configured;
         }
-        let (Some(told), Some(names)) = (&self.view, &self.names) else {
+        let (Some(applied), Some(names)) = (&self.view, &self.names) else {
             return false;
         };
-        if Arc::ptr_eq(told, view) {
+        if Arc::ptr_eq(applied, view) {
             return true;
         }
-        if told.mesh != view.mesh || !self.filter.update_services(&view.services) {
+        if applied.mesh != view.mesh || !self.filter.update_services(&view.services) {
             return false;
         }
         names.follow(&view.zone);
@@ -256,12 +261,12 @@ impl Container {
         true
     }
 
-    /// Makes the ways by which it answers clients of published ports: by each host.
+    /// Sets up a return route through each host, for replies to clients of published ports.
     async fn answer_by(
         &self,
         mesh: &NetworkId,
-        gates: &BTreeSet<WayBack>,
-        made: Option<&BTreeSet<WayBack>>,
+        return_routes: &BTreeSet<ReturnRoute>,
+        made: Option<&BTreeSet<ReturnRoute>>,
     ) -> Result<Option<Mesh>, KernelError> {
         let Some(number) = self.networks().position(|network| network == mesh) else {
             return Ok(None);
@@ -271,10 +276,12 @@ impl Container {
         let link = links.named(&device).await?;
         let none = BTreeSet::new();
         let made = made.unwrap_or(&none);
-        links.follow_ways_back(&link, gates, made).await?;
+        links
+            .follow_return_routes(&link, return_routes, made)
+            .await?;
         let name = device.clone();
         let allow = move || {
-            sysctl::let_anyone_in(&name)?;
+            sysctl::loosen_rp_filter(&name)?;
             sysctl::answer_with_marks()
         };
         self.namespace.run(allow).await??;
@@ -284,7 +291,7 @@ impl Container {
         }))
     }
 
-    /// Those that were on its networks.
+    /// The addresses in `gone` that were on this container's networks.
     pub(crate) fn neighbours_among(
         &self,
         gone: &BTreeMap<NetworkId, BTreeSet<IpAddr>>,
@@ -293,14 +300,14 @@ impl Container {
         gone.flatten().copied().collect()
     }
 
-    /// Who knows the names that are on none of its networks.
+    /// The servers for names outside its networks.
     fn upstreams(&self, host: &Upstreams) -> Upstreams {
         let Joining {
             nameservers,
             outside,
             ..
         } = &self.record.joining;
-        // Whoever may not reach the outside may not have it asked either: questions can carry secrets away.
+        // A container without external access must not use the host's servers either: queries can leak secrets.
         if nameservers.is_empty() && *outside {
             return host.clone();
         }
@@ -310,12 +317,12 @@ impl Container {
         Upstreams::given(servers).asked_from(self.namespace.clone())
     }
 
-    /// To all bridges that there are: when one is missing, its network is gone, and its container will be.
-    fn cables<'a>(
+    /// The veth pairs to all existing bridges. A missing bridge means its network is gone; the container is next.
+    fn veths<'a>(
         &self,
         all: &'a BTreeMap<String, Link>,
         outside: Option<&Outside>,
-    ) -> Vec<Cable<'a>> {
+    ) -> Vec<ContainerVeth<'a>> {
         let task = &self.record.joining.task;
         let attachments = self.record.joining.attachments.iter();
         let networks = attachments.map(|attachment| {
@@ -326,43 +333,43 @@ impl Container {
             let gateway = Some(outside.gateway());
             (outside::BRIDGE.to_owned(), vec![address.into()], gateway)
         });
-        let cables = networks.chain(outside).enumerate();
-        let cables = cables.filter_map(|(number, (bridge, addresses, gateway))| {
+        let veths = networks.chain(outside).enumerate();
+        let veths = veths.filter_map(|(number, (bridge, addresses, gateway))| {
             let ips: Vec<IpAddr> = addresses.iter().map(IpNet::addr).collect();
             let bridge = all.get(&bridge)?;
-            Some(Cable {
+            Some(ContainerVeth {
                 bridge,
-                // On the way outside containers have nothing to do with one another.
+                // Containers must not reach one another over the gateway bridge.
                 isolated: gateway.is_some() && !(bridge.filtered && self.publishes()),
-                end: format!("{}{number}", cables_of(task)),
+                end: format!("{}{number}", veth_prefix(task)),
                 inside: inside(number),
                 mac: Mac::of_endpoint(&ips)?,
                 addresses,
                 gateway,
             })
         });
-        cables.collect()
+        veths.collect()
     }
 }
 
-/// The container's own name of a device.
+/// The name of a device inside the container.
 fn inside(number: usize) -> String {
     format!("eth{number}")
 }
 
-/// How the names of a container's cables begin on the host.
-fn cables_of(task: &TaskId) -> String {
-    format!("{CABLE}{}-", plan::short(task.as_str()))
+/// The name prefix of a container's veth devices on the host.
+fn veth_prefix(task: &TaskId) -> String {
+    format!("{VETH_PREFIX}{}-", plan::short(task.as_str()))
 }
 
-/// The hosts' ends of a container's cables. `all` may have other devices, too.
+/// The host's ends of a container's veth pairs. `all` may contain other devices too.
 fn ends<'a>(all: &'a BTreeMap<String, Link>, task: &TaskId) -> impl Iterator<Item = &'a Link> {
-    let cables = cables_of(task);
+    let prefix = veth_prefix(task);
     let veths = all.values().filter(|link| link.kind == Kind::Veth);
-    veths.filter(move |link| link.name.starts_with(&cables))
+    veths.filter(move |link| link.name.starts_with(&prefix))
 }
 
-/// Lets nothing pass by the cables of a container.
+/// Disables the bridge ports of a container.
 pub(crate) async fn close(
     links: &Links,
     all: &BTreeMap<String, Link>,
@@ -374,7 +381,7 @@ pub(crate) async fn close(
     Ok(())
 }
 
-/// Pulls all cables of a container.
+/// Removes all veth pairs of a container.
 pub(crate) async fn unplug(
     links: &Links,
     all: &BTreeMap<String, Link>,
@@ -386,52 +393,52 @@ pub(crate) async fn unplug(
     Ok(())
 }
 
-/// For all devices of a container, before it has one.
+/// Applies the sysctls for all of a container's devices, before any device exists.
 fn settings() -> Result<(), KernelError> {
     // As in Docker: a container's user may listen on port 80 and use ping.
     sysctl::set("ipv4/ip_unprivileged_port_start", "0")?;
     sysctl::set("ipv4/ping_group_range", "0 2147483647")?;
-    // Also for addresses that a container gives itself: with the check they are of no use for a second.
+    // This also covers addresses that the container adds itself: duplicate address detection delays them by a second.
     sysctl::set_if_there("ipv6/conf/all/accept_dad", "0")?;
     sysctl::set_if_there("ipv6/conf/default/accept_dad", "0")?;
-    // Devices without an IPv6 address that was given to them have none.
+    // A device has no IPv6 address unless it is assigned one.
     sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
 }
 
-/// Connects a container to a bridge. False when the container's end has to be looked after, too.
+/// Connects a container to a bridge. Returns false if the container's end also needs to be configured.
 async fn plug(
     links: &Links,
     there: Option<&Link>,
-    cable: &Cable<'_>,
+    veth: &ContainerVeth<'_>,
     inside: &Namespace,
 ) -> Result<bool, KernelError> {
-    let bridge = cable.bridge;
+    let bridge = veth.bridge;
     let Some(link) = there else {
-        let veth = Veth {
-            name: &cable.end,
-            peer: &cable.inside,
-            mac: cable.mac,
+        let pair = Veth {
+            name: &veth.end,
+            peer: &veth.inside,
+            mac: veth.mac,
             mtu: bridge.mtu,
             bridge: bridge.index,
         };
-        links.make_veth(&veth, inside).await?;
-        let link = links.named(&cable.end).await?;
-        if cable.gateway.is_some() {
-            isolate(links, &link, cable).await?;
+        links.make_veth(&pair, inside).await?;
+        let link = links.named(&veth.end).await?;
+        if veth.gateway.is_some() {
+            isolate(links, &link, veth).await?;
         }
-        links.switch_on_silently(&link).await?;
+        links.bring_up_silently(&link).await?;
         return Ok(false);
     };
     if link.bridge != Some(bridge.index) {
         links.set_bridge(link, bridge.index).await?;
     }
-    if cable.gateway.is_some()
-        && (link.bridge != Some(bridge.index) || link.isolated != cable.isolated)
+    if veth.gateway.is_some()
+        && (link.bridge != Some(bridge.index) || link.isolated != veth.isolated)
     {
-        isolate(links, link, cable).await?;
+        isolate(links, link, veth).await?;
     }
     if !link.up {
-        links.switch_on_silently(link).await?;
+        links.bring_up_silently(link).await?;
     }
     let fits = link.mtu == bridge.mtu;
     if !fits {
@@ -440,20 +447,20 @@ async fn plug(
     Ok(fits)
 }
 
-async fn isolate(links: &Links, port: &Link, cable: &Cable<'_>) -> Result<(), KernelError> {
-    match cable.isolated {
-        true => links.keep_apart(port).await,
+async fn isolate(links: &Links, port: &Link, veth: &ContainerVeth<'_>) -> Result<(), KernelError> {
+    match veth.isolated {
+        true => links.isolate_port(port).await,
         false => links.allow_hairpin(port).await,
     }
 }
 
-/// Gives the container's ends of its cables their addresses, and switches them on. What is there already stays.
-async fn furnish(namespace: &Namespace, cables: &[Cable<'_>]) -> Result<(), KernelError> {
-    let with_v6 = cables.iter().filter(|cable| {
-        let mut addresses = cable.addresses.iter();
+/// Assigns addresses to the container's ends of its veth pairs and brings them up, keeping what already exists.
+async fn configure(namespace: &Namespace, veths: &[ContainerVeth<'_>]) -> Result<(), KernelError> {
+    let with_v6 = veths.iter().filter(|veth| {
+        let mut addresses = veth.addresses.iter();
         addresses.any(|address| address.addr().is_ipv6())
     });
-    let with_v6: Vec<String> = with_v6.map(|cable| cable.inside.clone()).collect();
+    let with_v6: Vec<String> = with_v6.map(|veth| veth.inside.clone()).collect();
     if !with_v6.is_empty() {
         let allow = move || {
             let mut devices = with_v6.iter();
@@ -462,20 +469,20 @@ async fn furnish(namespace: &Namespace, cables: &[Cable<'_>]) -> Result<(), Kern
         namespace.run(allow).await??;
     }
     let links = Links::open(namespace).await?;
-    links.switch_on(&links.named("lo").await?).await?;
-    // Answers to clients from outside may leave by another cable than the one by which their route leads.
-    let smallest = cables.iter().map(|cable| cable.bridge.mtu).min();
-    for cable in cables {
-        let link = links.named(&cable.inside).await?;
-        if link.mtu != cable.bridge.mtu {
-            links.set_mtu(&link, cable.bridge.mtu).await?;
+    links.bring_up(&links.named("lo").await?).await?;
+    // Replies to external clients may leave through a different device than the one in their route.
+    let smallest = veths.iter().map(|veth| veth.bridge.mtu).min();
+    for veth in veths {
+        let link = links.named(&veth.inside).await?;
+        if link.mtu != veth.bridge.mtu {
+            links.set_mtu(&link, veth.bridge.mtu).await?;
         }
-        for address in &cable.addresses {
+        for address in &veth.addresses {
             links.add_address(&link, *address).await?;
         }
-        links.switch_on(&link).await?;
-        if let Some(gateway) = cable.gateway {
-            let mtu = smallest.unwrap_or(cable.bridge.mtu);
+        links.bring_up(&link).await?;
+        if let Some(gateway) = veth.gateway {
+            let mtu = smallest.unwrap_or(veth.bridge.mtu);
             links.add_default_route(&link, gateway, mtu).await?;
         }
     }

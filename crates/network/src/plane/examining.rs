@@ -1,4 +1,4 @@
-//! What of an examination concerns this host's own tunnels and containers.
+//! The diagnostic checks of this host's tunnels and containers.
 
 use super::{DataPlane, PlaneError};
 use crate::doctor;
@@ -12,32 +12,32 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Containers that are asked. They all have the same resolver of this process, each with sockets and a rule of its own.
+/// The maximum number of containers probed. All use this process's resolver, each with its own sockets and rule.
 const MOST: usize = 32;
-/// Where containers ask, as in Docker.
+/// The address that containers query, as in Docker.
 const RESOLVER: &str = "127.0.0.11:53";
-/// Nobody else has to be asked for the answer, so it takes no time.
+/// The timeout can be short, because the reply needs no upstream server.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A busy host may drop a datagram.
 const ATTEMPTS: usize = 2;
-/// A question for the state of the server, which is refused: no other server is bothered with it.
+/// A server status query. The resolver rejects it without contacting any other server.
 const QUESTION: [u8; 12] = [0, 1, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 impl DataPlane {
-    /// Speaks through tunnels with all hosts that do the same now. Takes some seconds, and leaves nothing behind.
+    /// Exchanges probes through tunnels with all hosts doing the same. Takes seconds and leaves nothing behind.
     ///
     /// # Errors
-    /// When this host can have no tunnels; the error says what is in the way.
+    /// Fails if this host cannot set up tunnels.
     pub async fn try_tunnels(&self, examination: &Examination) -> Result<Tunnels, PlaneError> {
         let (own, start) = (self.0.tunnels()?.address, Instant::now());
         {
             let mut state = self.0.state.lock().await;
             state.examination = Some(examination.clone());
-            // A packet filter that fails is among the problems.
+            // An nftables failure is reported as a problem.
             let _ = self.0.filter(&mut state).await;
         }
         let tunnels = doctor::try_tunnels(&self.0.host, own, examination, start).await;
-        // The answer does not wait for other work.
+        // Clean up in the background, so that the result does not wait for other work.
         let plane = self.clone();
         let number = examination.number;
         tokio::spawn(async move {
@@ -53,8 +53,8 @@ impl DataPlane {
         tunnels
     }
 
-    /// Speaks inside of the encrypted tunnels with the hosts that do the same now: what is decrypted meets the host's firewall a
-    /// second time.
+    /// Exchanges probes inside the encrypted tunnels with the hosts that are doing the same. Decrypted packets pass the
+    /// host's firewall a second time.
     pub async fn try_decrypted(&self, examination: &Examination) -> Decrypted {
         let start = Instant::now();
         let secure = self.0.state.lock().await.secure().cloned();
@@ -70,31 +70,31 @@ impl DataPlane {
         };
         let hosts: Vec<Option<IpAddr>> = examination.hosts.iter().map(inner).collect();
         let inside = Examination {
-            // What is sent to a host without a tunnel stays here.
+            // Probes for a host without a tunnel stay on this host.
             hosts: hosts.iter().map(|host| host.unwrap_or(own)).collect(),
             data_port: secure.inside,
             ..examination.clone()
         };
-        // Tunnels that cannot be made are among the problems.
+        // A failure to create the tunnels is reported as a problem.
         let tunnels = doctor::try_tunnels(&self.0.host, own, &inside, start).await;
         let heard = tunnels.unwrap_or_default().heard;
-        let peers = (0..heard.len()).filter(|place| hosts[*place].is_some());
-        let has_come = |place: &usize| heard[*place] != Heard::default();
+        let peers = (0..heard.len()).filter(|index| hosts[*index].is_some());
+        let has_come = |index: &usize| heard[*index] != Heard::default();
         Decrypted {
             heard: peers.clone().filter(has_come).collect(),
             peers: peers.collect(),
         }
     }
 
-    /// Asks at the port of encrypted tunnels of all hosts that do the same now, and returns who asked here, by place. None when
-    /// this host has no such tunnels: what is not needed may be closed.
+    /// Probes the encrypted tunnel port of all hosts that are doing the same, and returns which of them probed this
+    /// host, by index. Returns `None` if this host has no such tunnels, because an unused port may be blocked.
     pub async fn try_encrypted(&self, examination: &Examination) -> Option<Vec<bool>> {
         let own = self.0.tunnels().ok()?.address;
         let (port, questions) = self.0.secure.questions(&self.0.host).await?;
         doctor::ask_encrypted(&self.0.host, own, port, questions, &examination.hosts).await
     }
 
-    /// Asks the resolvers of some containers, as their programs do. Returns how many were asked, and those that are silent.
+    /// Queries the resolvers from inside some containers. Returns how many were queried, and those that did not reply.
     pub async fn silent_resolvers(&self) -> (usize, Vec<TaskId>) {
         let containers: Vec<(TaskId, Namespace)> = {
             let state = self.0.state.lock().await;
@@ -107,7 +107,7 @@ impl DataPlane {
         };
         let silent = join_all(containers.into_iter().map(ask)).await;
         let mut silent: Vec<TaskId> = silent.into_iter().flatten().collect();
-        // One that has just ended has no resolver any more.
+        // A container that has just exited no longer has a resolver.
         let state = self.0.state.lock().await;
         silent.retain(|task| state.namespace(task).is_some());
         (asked, silent)

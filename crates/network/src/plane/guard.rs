@@ -1,4 +1,4 @@
-//! Repairs what others have changed of this host's networks.
+//! Repairs external changes to this host's networks.
 
 use super::outside;
 use super::problems::Topic;
@@ -8,20 +8,20 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// Between a change and the look at what is different: changes come in groups, our own ones among them.
+/// The delay between a change and the check for differences. Changes come in bursts, which include our own.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A look costs as much as the networks are large, and tasks that come and go ask for one after the other. The next one waits
-/// so many times as long as the last one took, up to a limit.
+/// The cost of a check grows with the networks, and task churn triggers one check after another. So the next check
+/// waits this many times as long as the last one took, up to a limit.
 const REST_FACTOR: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(10);
-/// After an error, before the kernel is listened to again.
+/// The delay after an error before reading kernel notifications again.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Between two looks at what the kernel does not announce to us: settings, and the rules inside of containers. To listen in
-/// each container would make it copy every change of ours to us.
+/// The interval for polling what the kernel does not notify us of: sysctls, and the rules inside containers.
+/// Subscribing in each container would send us a copy of each of our own changes.
 pub(crate) const PATROL_PERIOD: Duration = Duration::from_secs(5);
 
-/// Looks after them until nobody else has them any more.
+/// Starts the repair tasks, which run until the data plane is dropped.
 pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
     tokio::spawn(patrol(Arc::downgrade(shared)));
     let changes = shared.changes().await?;
@@ -39,17 +39,17 @@ async fn patrol(shared: Weak<Shared>) {
         let was_flushed = state.notice_flushes();
         let is_due =
             was_flushed || shared.problems.has(Topic::Networks) || is_filtering_new(&shared).await;
-        // What fails is among the problems.
+        // Failures are reported as problems.
         if is_due && state.knows() && shared.follow(&mut state).await.is_ok() && was_flushed {
             tracing::warn!(
-                "a container has flushed its packet filter: the rules for names and services are repaired"
+                "a container flushed its nftables rules: repaired the rules for DNS and services"
             );
             shared.repairs.send_modify(|repairs| *repairs += 1);
         }
     }
 }
 
-/// Somebody has changed the host's `bridge-nf-call-iptables`.
+/// Whether the host's `bridge-nf-call-iptables` has changed.
 async fn is_filtering_new(shared: &Shared) -> bool {
     let Ok(bridge) = shared.links.named(outside::BRIDGE).await else {
         return false;
@@ -65,7 +65,7 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
         match &heard {
             Ok(Ok(_)) => sleep_until(rested.max(Instant::now() + PAUSE)).await,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "changes of this host's networks are not seen");
+                tracing::warn!(%error, "cannot watch this host's networks for changes");
                 sleep(RETRY).await;
             }
             Err(_) => {}
@@ -75,13 +75,13 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
         };
         let mut state = shared.state.lock().await;
         let Ok(first) = heard else {
-            // Ports that others had may be free.
+            // Ports that other processes had bound may be free now.
             if state.lacks_ports() {
                 let _ = shared.filter(&mut state).await;
             }
             continue;
         };
-        // A task that starts is dozens of changes. One look is enough for all that have come by now.
+        // Starting a task causes dozens of changes. One check covers all that have arrived so far.
         let mut all = vec![first];
         while all.last().is_some_and(Result::is_ok)
             && let Ok(next) = timeout(Duration::ZERO, changes.next()).await
@@ -89,7 +89,7 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
             all.push(next);
         }
         let is_filter = all.iter().any(|one| matches!(one, Ok(Changed::Filter)));
-        // Then anything may have changed.
+        // After an error, anything may have changed.
         let is_unknown = all.iter().any(Result::is_err);
         if is_filter || is_unknown {
             state.distrust_filter();
@@ -99,12 +99,12 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
         }
         if state.knows() {
             let (was_whole, before) = (!state.is_behind, shared.links.made());
-            // What fails is in the log, and is tried again with the next change.
+            // Failures are logged, and retried on the next change.
             let began = Instant::now();
             let _ = shared.follow(&mut state).await;
             rested = Instant::now() + (began.elapsed() * REST_FACTOR).min(LONGEST_REST);
             if was_whole && (is_filter || shared.links.made() > before) {
-                tracing::warn!("somebody has changed this host's networks: they are repaired");
+                tracing::warn!("repaired an external change to this host's networks");
                 shared.repairs.send_modify(|repairs| *repairs += 1);
             }
         }

@@ -1,9 +1,9 @@
-//! Makes the host's own devices follow the plan.
+//! Reconciles the host's devices with the plan.
 
 use super::PlaneError;
-use super::leg;
+use super::host_endpoint;
 use super::outside;
-use super::plan::{self, Plan, Remote, Segment};
+use super::plan::{self, HostPlan, Remote, Segment};
 use super::problems::Failed;
 use crate::kernel::{
     Forwarding, KernelError, Kind, LAYER2_GROUP, Link, Links, Mac, Namespace, Neighbour, Vxlan,
@@ -20,16 +20,16 @@ use std::sync::Arc;
 /// What VXLAN adds to a packet: Ethernet 14, VXLAN 8, UDP 8, and the outer IP header.
 const OVERHEAD_V4: u32 = 50;
 const OVERHEAD_V6: u32 = 70;
-/// The loopback device promises 65,536 bytes, one more than an IP packet can have.
+/// The loopback device has an MTU of 65,536 bytes, one more than the largest IP packet.
 const LARGEST_PACKET: u32 = 65_535;
 
-/// The kernel gives no address of IPv6 to a device with smaller packets.
+/// The kernel assigns no IPv6 address to a device with a smaller MTU.
 const LEAST_OF_V6: u32 = 1280;
-/// With what VXLAN adds, as encrypted tunnels have to carry them.
+/// The minimum MTU of encrypted tunnels: the IPv6 minimum plus the VXLAN overhead.
 pub(crate) const LEAST_OF_TUNNELS: u32 = LEAST_OF_V6 + OVERHEAD_V6;
 
-/// Entries that are on their way to the kernel. The answers to all of them have to fit into a socket's buffer of 200 KiB, at
-/// about 1 KiB each.
+/// The maximum number of concurrent netlink requests. Their replies, at about 1 KiB each, must fit in a socket buffer
+/// of 200 KiB.
 const AT_ONCE: usize = 64;
 
 /// Our end of all tunnels.
@@ -38,28 +38,28 @@ pub(crate) struct Tunnels {
     pub(crate) address: IpAddr,
 }
 
-/// Neighbours that the kernel remembers, of all containers together: when to begin to forget some, when to hurry, and the
-/// most. Its own limit of 1,024 is reached by some hundred containers; these are Docker's.
+/// The neighbour table's garbage collection thresholds, shared by all containers: start, soft limit and hard limit. A
+/// few hundred containers reach the kernel's default limit of 1,024. These values are Docker's.
 const NEIGHBOURS: [(&str, u32); 3] = [
     ("gc_thresh1", 8_192),
     ("gc_thresh2", 49_152),
     ("gc_thresh3", 65_536),
 ];
 
-/// What holds for the whole host before the first bridge. `all` are its devices.
+/// Applies the host-wide settings that must precede the first bridge. `all` has the host's devices.
 pub(crate) async fn prepare(
     host: &Namespace,
     all: &BTreeMap<String, Link>,
-    plan: Option<&Plan>,
+    plan: Option<&HostPlan>,
 ) -> Result<(), KernelError> {
     let segments = plan.iter().flat_map(|plan| plan.networks.values());
-    let mut own = segments.flat_map(|segment| &segment.leg);
+    let mut own = segments.flat_map(|segment| &segment.host_endpoint);
     let passes_v6 = own.any(|address| address.addr().is_ipv6());
     let is_others = |link: &Link| link.kind == Kind::Bridge && !is_ours(link);
     let has_others = all.values().any(is_others);
     let set = move || {
-        // Bridged frames would pass the filter for routed packets, which knows nothing of containers' networks and
-        // would change addresses a second time. Others may count on just that for bridges of their own.
+        // Bridged frames would pass the hooks for routed packets, which know nothing of container networks and would
+        // apply NAT a second time. But other software may rely on this for its own bridges.
         for family in ["iptables", "ip6tables", "arptables"] {
             if !has_others {
                 sysctl::set_if_there(&format!("bridge/bridge-nf-call-{family}"), "0")?;
@@ -86,7 +86,7 @@ fn is_ours(bridge: &Link) -> bool {
         || bridge.mac.is_some_and(Mac::is_local_bridge)
 }
 
-/// Gives the devices that are there the protection which new ones get when they are made: versions up to 0.2 gave none.
+/// Gives existing devices the protection that new ones get when they are created. Versions up to 0.2 gave none.
 pub(crate) async fn protect_devices(links: &Links) -> Result<(), KernelError> {
     let all = links.all().await?;
     let bridges = all
@@ -96,9 +96,10 @@ pub(crate) async fn protect_devices(links: &Links) -> Result<(), KernelError> {
     for link in all.values().filter(|link| link.group != LAYER2_GROUP) {
         let is_layer2 =
             is_overlay(link) || link.bridge.is_some_and(|bridge| bridges.contains(&bridge));
-        let is_leg = link.name.starts_with(plan::LEG) && link.mac.is_some_and(Mac::is_endpoint);
+        let is_host_endpoint =
+            link.name.starts_with(plan::HOST_ENDPOINT) && link.mac.is_some_and(Mac::is_endpoint);
         if is_layer2
-            || is_leg
+            || is_host_endpoint
             || [outside::BRIDGE, crate::secure::NAME].contains(&link.name.as_str())
         {
             links.ignore_routers(link).await?;
@@ -113,7 +114,7 @@ pub(crate) async fn protect_devices(links: &Links) -> Result<(), KernelError> {
     Ok(())
 }
 
-/// The largest packet of the device that has the tunnels' address.
+/// The MTU of the device that has the local tunnel address.
 pub(crate) async fn underlay_mtu(
     links: &Links,
     all: &BTreeMap<String, Link>,
@@ -129,7 +130,7 @@ pub(crate) async fn underlay_mtu(
     Ok(device.mtu.min(LARGEST_PACKET))
 }
 
-/// How much fits into a packet between containers.
+/// The MTU between containers.
 pub(crate) fn inner_mtu(underlay: u32, tunnels: Tunnels) -> u32 {
     let overhead = if tunnels.address.is_ipv4() {
         OVERHEAD_V4
@@ -141,19 +142,19 @@ pub(crate) fn inner_mtu(underlay: u32, tunnels: Tunnels) -> u32 {
 
 /// What this host's containers are attached to.
 pub(crate) struct Attached<'a> {
-    /// They stay though the plan has them no more.
+    /// These networks are kept even if they are no longer in the plan.
     pub(crate) networks: BTreeSet<&'a NetworkId>,
-    /// They are here, even if the plan still has them elsewhere.
+    /// These endpoints are local, even if the plan still has them on another host.
     pub(crate) macs: BTreeSet<Mac>,
 }
 
-/// Makes what is missing, changes what differs, removes what nobody needs. A network that fails holds up no other one; the
-/// first failure is the answer. `tunnels` are the plain ones, or those of encrypted networks; `written` is what this wrote last
-/// of where tasks are, if nobody else may have changed it.
+/// Creates missing devices, updates those that differ and removes unused ones. A failing network does not block the
+/// others; the first failure is returned. `tunnels` returns the plain or the encrypted tunnels. `written` has the task
+/// locations last written, unless something else may have changed them.
 pub(crate) async fn follow(
     links: &Links,
     host: &Namespace,
-    plan: &Plan,
+    plan: &HostPlan,
     mut tunnels: impl FnMut(bool) -> Result<Tunnels, PlaneError>,
     attached: &Attached<'_>,
     written: &mut Option<Tables>,
@@ -163,13 +164,10 @@ pub(crate) async fn follow(
     let all = links.known().await?;
     let mut failure = None;
     let mut note = |error: PlaneError| {
-        tracing::warn!(
-            error = &error as &dyn Error,
-            "a network is not as it should be"
-        );
+        tracing::warn!(error = &error as &dyn Error, "cannot configure a network");
         failure.get_or_insert(error);
     };
-    remove_strays(links, &all, plan, &attached.networks, &mut note).await;
+    remove_unused(links, &all, plan, &attached.networks, &mut note).await;
     let mut want = Tables::default();
     for encrypted in [false, true] {
         let networks = plan.networks.iter();
@@ -178,14 +176,14 @@ pub(crate) async fn follow(
         if networks.is_empty() {
             continue;
         }
-        let way = match tunnels(encrypted) {
+        let found = match tunnels(encrypted) {
             Ok(tunnels) => underlay_mtu(links, &all, tunnels)
                 .await
                 .map(|mtu| (tunnels, mtu)),
             Err(error) => Err(error),
         };
-        let (tunnels, underlay) = match way {
-            Ok(way) => way,
+        let (tunnels, underlay) = match found {
+            Ok(found) => found,
             Err(error) => {
                 networks.iter().for_each(|(id, _)| failed.note(id, &error));
                 note(error);
@@ -194,9 +192,9 @@ pub(crate) async fn follow(
         };
         let mtu = inner_mtu(underlay, tunnels);
         for (network, segment) in networks {
-            // More than fits into the tunnels would be lost.
+            // Packets larger than the tunnel's MTU would be lost.
             let mut mtu = segment.mtu.map_or(mtu, |asked| asked.min(mtu));
-            // The kernel sends what is too large for the wire in pieces, but not over IPv6.
+            // The kernel fragments packets that are too large for the underlay, but not over IPv6.
             if segment.has_v6 && (tunnels.address.is_ipv4() || encrypted) {
                 mtu = mtu.max(LEAST_OF_V6);
             }
@@ -212,8 +210,9 @@ pub(crate) async fn follow(
                     continue;
                 }
             };
-            let leg = leg::follow(links, host, &all, network, segment, &devices.bridge);
-            let leg = leg.await.unwrap_or_else(|error| {
+            let host_endpoint =
+                host_endpoint::follow(links, host, &all, network, segment, &devices.bridge);
+            let host_endpoint = host_endpoint.await.unwrap_or_else(|error| {
                 let error = PlaneError::from(error);
                 failed.note(network, &error);
                 note(error);
@@ -221,7 +220,7 @@ pub(crate) async fn follow(
             });
             let table = Table::new(
                 (devices.bridge.index, devices.tunnel),
-                leg,
+                host_endpoint,
                 segment,
                 &attached.macs,
             );
@@ -233,15 +232,15 @@ pub(crate) async fn follow(
     {
         note(error.into());
     }
-    // What was left out may still have entries.
+    // A network that was skipped may still have entries.
     *written = failure.is_none().then_some(want);
     failure.map_or(Ok(()), Err)
 }
 
-async fn remove_strays(
+async fn remove_unused(
     links: &Links,
     all: &BTreeMap<String, Link>,
-    plan: &Plan,
+    plan: &HostPlan,
     keep: &BTreeSet<&NetworkId>,
     note: &mut impl FnMut(PlaneError),
 ) {
@@ -255,9 +254,9 @@ async fn remove_strays(
                 link.name.strip_prefix(plan::BRIDGE)
             }
             Kind::Vxlan { .. } => link.name.strip_prefix(plan::TUNNEL),
-            // Hosts' own cables have addresses like containers; other people's devices have others.
+            // Host endpoints have MAC addresses like containers do; third-party devices do not.
             Kind::Veth if link.mac.is_some_and(Mac::is_endpoint) => {
-                link.name.strip_prefix(plan::LEG)
+                link.name.strip_prefix(plan::HOST_ENDPOINT)
             }
             _ => None,
         };
@@ -270,7 +269,7 @@ async fn remove_strays(
     }
 }
 
-/// The bridge and the tunnels' device of a network.
+/// The bridge and the VXLAN device of a network.
 struct Devices {
     bridge: Link,
     tunnel: u32,
@@ -331,11 +330,11 @@ async fn devices(
         }
     }
     if !tunnel.up || tunnel.bridge != Some(bridge.index) {
-        links.quieten_tunnel(&tunnel).await?;
-        links.switch_on_silently(&tunnel).await?;
+        links.disable_flooding(&tunnel).await?;
+        links.bring_up_silently(&tunnel).await?;
     }
     if !bridge.up {
-        links.switch_on_silently(&bridge).await?;
+        links.bring_up_silently(&bridge).await?;
     }
     Ok(Devices {
         bridge: Link { mtu, ..bridge },
@@ -343,7 +342,7 @@ async fn devices(
     })
 }
 
-/// Where the tasks of other hosts are, for all networks.
+/// The locations of remote tasks, for all networks.
 #[derive(Default)]
 pub(crate) struct Tables(BTreeMap<NetworkId, Table>);
 
@@ -351,15 +350,15 @@ struct Table {
     bridge: u32,
     tunnel: u32,
     remote: Shards<Mac, Remote>,
-    /// The host's own device on the network, and the tasks to which it has routes by it.
-    leg: Option<Link>,
+    /// The host endpoint's device, and the tasks to which the host has routes through it.
+    host_endpoint: Option<Link>,
     targets: Bag<IpAddr>,
 }
 
 impl Table {
     fn new(
         (bridge, tunnel): (u32, u32),
-        leg: Option<Link>,
+        host_endpoint: Option<Link>,
         segment: &Segment,
         attached: &BTreeSet<Mac>,
     ) -> Table {
@@ -369,35 +368,43 @@ impl Table {
             bridge,
             tunnel,
             remote,
-            leg,
+            host_endpoint,
             targets: segment.targets.clone(),
         }
     }
 
-    /// Leaves the host routes to the tasks, and to nobody else there.
+    /// Adds host routes to the target tasks, and removes all other routes on the host endpoint.
     async fn route(&self, links: &Links, last: Option<&Table>) -> Result<(), KernelError> {
-        let Some(leg) = &self.leg else {
+        let Some(host_endpoint) = &self.host_endpoint else {
             return Ok(());
         };
-        let last = last.filter(|last| last.leg.as_ref().is_some_and(|l| l.index == leg.index));
+        let last = last.filter(|last| {
+            last.host_endpoint
+                .as_ref()
+                .is_some_and(|l| l.index == host_endpoint.index)
+        });
         let there = match last {
             Some(last) => last.targets.clone(),
-            None => links.ways_by(leg).await?.into_iter().collect(),
+            None => links
+                .host_routes(host_endpoint)
+                .await?
+                .into_iter()
+                .collect(),
         };
         let (new, old) = self.targets.since(&there);
         let new: Vec<_> = new
             .into_iter()
-            .map(|new| links.add_way(leg, *new))
+            .map(|new| links.add_host_route(host_endpoint, *new))
             .collect();
         together(new.into_iter()).await?;
         for old in old {
-            links.remove_way(leg, *old).await?;
+            links.remove_host_route(host_endpoint, *old).await?;
         }
         Ok(())
     }
 }
 
-/// What the kernel has of some tasks.
+/// The kernel's neighbour and forwarding entries for some tasks.
 #[derive(Default)]
 struct Entries {
     neighbours: BTreeSet<Neighbour>,
@@ -405,16 +412,21 @@ struct Entries {
 }
 
 impl Tables {
-    /// Writes what differs in a plan that needs the same devices, without a look at the kernel.
+    /// Writes the differences for a plan that needs the same devices, without reading the kernel's state.
     pub(crate) async fn update(
         self,
         links: &Links,
-        plan: &Plan,
+        plan: &HostPlan,
         attached: &BTreeSet<Mac>,
     ) -> Result<Tables, KernelError> {
         let new = self.0.iter().filter_map(|(network, old)| {
             let segment = plan.networks.get(network)?;
-            let new = Table::new((old.bridge, old.tunnel), old.leg.clone(), segment, attached);
+            let new = Table::new(
+                (old.bridge, old.tunnel),
+                old.host_endpoint.clone(),
+                segment,
+                attached,
+            );
             Some((network.clone(), new))
         });
         let new = Tables(new.collect());
@@ -422,8 +434,8 @@ impl Tables {
         Ok(new)
     }
 
-    /// Writes what differs from the last ones, or from what there is. What is new comes first: an entry replaces the one that it
-    /// contradicts.
+    /// Writes the differences from `last`, or else from the kernel's state. New entries are written first, because each
+    /// replaces the one that it conflicts with.
     async fn write(&self, links: &Links, last: Option<Tables>) -> Result<(), KernelError> {
         for (network, table) in &self.0 {
             let last = last.as_ref().and_then(|last| last.0.get(network));
@@ -435,7 +447,7 @@ impl Tables {
                 let none = Shards::default();
                 for (network, table) in &self.0 {
                     let last = last.0.get(network);
-                    // New devices have nothing.
+                    // New devices have no entries.
                     let last = last
                         .filter(|last| (last.bridge, last.tunnel) == (table.bridge, table.tunnel));
                     let last = last.map_or(&none, |last| &last.remote);
@@ -485,14 +497,14 @@ impl Entries {
         };
         self.neighbours
             .extend(remote.addresses.iter().map(neighbour));
-        // The bridge has to know the port, the port the host.
+        // The bridge needs an entry for the port, and the port needs one for the host.
         let device = table.tunnel;
         let forwarding = [None, Some(remote.host)].map(|host| Forwarding { device, mac, host });
         self.forwarding.extend(forwarding);
     }
 }
 
-/// Does not wait for an answer before the next question.
+/// Pipelines the requests instead of waiting for each reply.
 async fn together(
     writes: impl Iterator<Item = impl Future<Output = Result<(), KernelError>>>,
 ) -> Result<(), KernelError> {
@@ -503,7 +515,7 @@ async fn together(
     Ok(())
 }
 
-/// An entry that was replaced is gone before it is removed.
+/// Ignores "not found", because an entry that was replaced no longer exists.
 fn gone(removed: Result<(), KernelError>) -> Result<(), KernelError> {
     match removed {
         Err(error) if error.is(libc::ENOENT) => Ok(()),

@@ -1,4 +1,4 @@
-//! The way out of containers: one bridge on each host, with addresses that only this host knows.
+//! The gateway bridge, which gives containers external access. Each host has one, with addresses local to that host.
 
 use super::PlaneError;
 use crate::kernel::{Link, Links, Mac, Namespace, sysctl};
@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 pub(crate) const BRIDGE: &str = "starling0";
-/// Larger packets would have to be cut somewhere outside.
+/// Larger packets would be fragmented somewhere outside the host.
 const LARGEST_PACKET: u32 = 1500;
 
-/// The subnet of the bridge, and who had its last address.
+/// The bridge's subnet, and the address last allocated from it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outside {
     pub(crate) subnet: Ipv4Net,
@@ -18,7 +18,7 @@ pub(crate) struct Outside {
 }
 
 impl Outside {
-    /// With the subnet that this address of a container or of the bridge is in.
+    /// Uses the subnet of this container or bridge address.
     pub(crate) fn of(address: Ipv4Net) -> Outside {
         let subnet = address.trunc();
         Outside {
@@ -32,7 +32,7 @@ impl Outside {
         gateway(self.subnet)
     }
 
-    /// A free address: the next one, not the lowest, so that nobody gets packets that were meant for one who just left.
+    /// Allocates addresses round-robin, so that a container does not get packets meant for one that has just exited.
     pub(crate) fn next(&mut self, used: &BTreeSet<Ipv4Addr>) -> Result<Ipv4Net, PlaneError> {
         let (first, end) = (
             u32::from(self.gateway()) + 1,
@@ -46,7 +46,7 @@ impl Outside {
             .map_err(|_| PlaneError::NoAddress(self.subnet))
     }
 
-    /// Makes the bridge if it is missing.
+    /// Creates the bridge if it is missing.
     pub(crate) async fn follow(
         &self,
         links: &Links,
@@ -78,8 +78,8 @@ impl Outside {
             links.add_address(&bridge, address).await?;
         }
         if !bridge.up {
-            host.run(|| sysctl::let_loopback_out(BRIDGE)).await??;
-            links.switch_on_silently(&bridge).await?;
+            host.run(|| sysctl::enable_route_localnet(BRIDGE)).await??;
+            links.bring_up_silently(&bridge).await?;
         }
         links.pin_filtering(&bridge).await?;
         Ok(())
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_go_round() {
+    fn addresses_are_allocated_round_robin() {
         let mut outside = Outside::of("172.18.0.1/29".parse().unwrap());
         let mut used = BTreeSet::new();
         let mut next =

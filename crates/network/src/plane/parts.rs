@@ -1,4 +1,4 @@
-//! The resolver and the packet filter of one container, as the data plane uses them.
+//! Helpers for a container's resolver and nftables table.
 
 use super::PlaneError;
 use crate::dns::{Resolver, Sockets, Upstreams, Zone};
@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Makes the host's table follow these rules.
+/// Applies these rules to the host's table.
 pub(crate) async fn filter_host(
     host: &Namespace,
     filter: &mut Filter,
@@ -17,7 +17,7 @@ pub(crate) async fn filter_host(
     write(host, filter, move |filter| filter.follow_host(&rules)).await
 }
 
-/// Makes a container's table follow these rules.
+/// Applies these rules to a container's table.
 pub(crate) async fn filter(
     namespace: &Namespace,
     filter: &mut Filter,
@@ -29,20 +29,20 @@ pub(crate) async fn filter(
     .await
 }
 
-/// Changes a table inside of its namespace.
+/// Changes a table inside its namespace.
 pub(crate) async fn write(
     namespace: &Namespace,
     filter: &mut Filter,
     write: impl FnOnce(&mut Filter) -> Result<(), NftError> + Send + 'static,
 ) -> Result<(), PlaneError> {
-    // Nobody knows what is in the table if this is given up half-way.
+    // If this is cancelled, the table's contents are unknown.
     let mut taken = std::mem::take(filter);
     let written = namespace.run(move || write(&mut taken).map(|()| taken));
     *filter = written.await??;
     Ok(())
 }
 
-/// Lets datagrams find other members than these, which are gone for good.
+/// Deletes the conntrack entries of these permanently removed members, so that UDP flows are balanced again.
 pub(crate) async fn forget(namespace: &Namespace, members: Vec<IpAddr>) -> Result<(), PlaneError> {
     if !members.is_empty() {
         namespace.run(move || nft::forget(&members)).await??;
@@ -50,7 +50,7 @@ pub(crate) async fn forget(namespace: &Namespace, members: Vec<IpAddr>) -> Resul
     Ok(())
 }
 
-/// Where containers ask, as in Docker.
+/// The address that containers query, as in Docker.
 pub(crate) const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// The resolver of a container.
@@ -63,13 +63,13 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// Opens its sockets inside of `namespace`.
+    /// Opens the resolver's sockets in `namespace`.
     pub(crate) async fn open(namespace: &Namespace) -> Result<Sockets, PlaneError> {
         let open = || Sockets::open(IpAddr::from(RESOLVER));
         Ok(namespace.run(open).await??)
     }
 
-    /// Starts it, knowing nothing yet. `upstreams` are asked from the host.
+    /// Starts the resolver with an empty zone. `upstreams` are queried from the host.
     pub(crate) fn start(sockets: Sockets, upstreams: Upstreams) -> Result<Names, PlaneError> {
         let port = sockets.port();
         let (zone, changes) = watch::channel(Arc::default());
@@ -80,7 +80,7 @@ impl Names {
         })
     }
 
-    /// What it answers from now on.
+    /// Replaces the resolver's zone.
     pub(crate) fn follow(&self, zone: &Arc<Zone>) {
         self.zone.send_replace(Arc::clone(zone));
     }

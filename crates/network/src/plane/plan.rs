@@ -1,8 +1,8 @@
-//! What should be there.
+//! The desired state of this host's overlay networks.
 
 use super::ports::Opening;
 use crate::dns::Names;
-use crate::kernel::{Mac, WayBack};
+use crate::kernel::{Mac, ReturnRoute};
 use crate::nft::Balanced;
 use crate::secure::Peers;
 use crate::{Bag, Shards};
@@ -12,23 +12,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// How much of a network's id is in the names of its devices, which have 15 characters.
+/// The number of ID characters in a device name, which is limited to 15 characters.
 const ID_IN_NAMES: usize = 10;
-/// All networks of this host.
+/// The desired state of all overlay networks on this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
-    /// Each stays the same one as long as nothing on its network changes.
+pub(crate) struct HostPlan {
+    /// Each `Arc` stays the same as long as nothing on its network changes.
     pub(crate) networks: BTreeMap<NetworkId, Arc<Segment>>,
     /// What encrypted networks need, if there are any.
     pub(crate) secure: Option<SecurePlan>,
 }
 
-/// Tunnels of this host in which nobody reads.
+/// The desired state of this host's encrypted tunnels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SecurePlan {
     /// The UDP port of the tunnels on all hosts.
     pub(crate) port: u16,
-    /// The UDP port of encrypted networks inside of the tunnels, at which nothing may come in by another way.
+    /// The VXLAN port of encrypted networks inside the tunnels. It must not accept packets from any other device.
     pub(crate) inside: u16,
     pub(crate) peers: Peers,
 }
@@ -37,13 +37,13 @@ pub(crate) struct SecurePlan {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Segment {
     pub(crate) vni: u32,
-    /// Its packets are in encrypted tunnels.
+    /// Whether its packets use the encrypted tunnels.
     pub(crate) encrypted: bool,
-    /// Where other hosts take its packets.
+    /// The UDP port on which other hosts receive its packets.
     pub(crate) port: u16,
-    /// Packets of it are no larger.
+    /// The configured MTU, if any.
     pub(crate) mtu: Option<u32>,
-    /// It has a subnet of IPv6.
+    /// Whether it has an IPv6 subnet.
     pub(crate) has_v6: bool,
     /// All addresses of tasks.
     pub(crate) members: Bag<IpAddr>,
@@ -51,10 +51,10 @@ pub(crate) struct Segment {
     pub(crate) remote: Shards<Mac, Remote>,
     /// Tasks that the host has to reach for published ports.
     pub(crate) targets: Bag<IpAddr>,
-    /// The addresses that the host itself has there.
-    pub(crate) leg: Vec<IpNet>,
-    /// How tasks answer clients of published ports that they see: by the host that was asked.
-    pub(crate) gates: BTreeSet<WayBack>,
+    /// The host endpoint's addresses.
+    pub(crate) host_endpoint: Vec<IpNet>,
+    /// The return routes by which tasks reply to clients of published ports, through the forwarding host.
+    pub(crate) return_routes: BTreeSet<ReturnRoute>,
     pub(crate) services: Balanced,
     pub(crate) names: Arc<Names>,
     /// Ports that hosts publish, by service.
@@ -74,60 +74,69 @@ pub(crate) fn bridge(network: &NetworkId) -> String {
     format!("{BRIDGE}{}", short(network.as_str()))
 }
 
-/// The device of a network's tunnels.
+/// The name of a network's VXLAN device.
 pub(crate) fn tunnel(network: &NetworkId) -> String {
     format!("{TUNNEL}{}", short(network.as_str()))
 }
 
-/// The host's end of its own cable to a network.
-pub(crate) fn leg(network: &NetworkId) -> String {
-    format!("{LEG}{}", short(network.as_str()))
+/// The name of the host's end of the host endpoint's veth pair.
+pub(crate) fn host_endpoint(network: &NetworkId) -> String {
+    format!("{HOST_ENDPOINT}{}", short(network.as_str()))
 }
 
-/// The other end of that cable, a port of the bridge.
-pub(crate) fn leg_port(network: &NetworkId) -> String {
-    format!("{LEG_PORT}{}", short(network.as_str()))
+/// The name of the other end, which is a port of the bridge.
+pub(crate) fn host_endpoint_port(network: &NetworkId) -> String {
+    format!("{HOST_ENDPOINT_PORT}{}", short(network.as_str()))
 }
 
-/// How names of hosts' own cables begin.
-pub(crate) const LEG: &str = "sh";
-const LEG_PORT: &str = "sp";
-/// How names of bridges begin.
+/// The name prefixes of the host endpoint's devices.
+pub(crate) const HOST_ENDPOINT: &str = "sh";
+const HOST_ENDPOINT_PORT: &str = "sp";
+/// The name prefix of bridges.
 pub(crate) const BRIDGE: &str = "sb";
-/// How names of tunnels begin.
+/// The name prefix of VXLAN devices.
 pub(crate) const TUNNEL: &str = "sv";
 
-/// What devices carry of an id.
+/// The part of an ID that is used in device names.
 pub(crate) fn short(id: &str) -> String {
     id.chars().take(ID_IN_NAMES).collect()
 }
 
 impl Segment {
-    /// Tasks there see the clients that this host passes on to them.
+    /// Whether tasks on this network see the addresses of the clients that this host forwards.
     pub(crate) fn shows_clients(&self) -> bool {
-        let mut own = self.leg.iter().map(IpNet::addr);
-        own.any(|own| self.gates.iter().any(|gate| gate.host == own))
+        let mut own = self.host_endpoint.iter().map(IpNet::addr);
+        own.any(|own| self.return_routes.iter().any(|route| route.host == own))
     }
 }
 
-impl Plan {
+impl HostPlan {
     /// Ports that hosts publish.
     pub(crate) fn openings(&self) -> impl Iterator<Item = &Opening> {
         let networks = self.networks.values();
         networks.flat_map(|segment| segment.openings.values().flatten())
     }
 
-    /// Both need the same devices and tunnels: at most members and services differ.
-    pub(crate) fn has_devices_of(&self, other: &Plan) -> bool {
-        let devices = |s: &Segment| (s.vni, s.encrypted, s.port, s.mtu, s.has_v6, s.leg.clone());
+    /// Whether both plans need the same devices and tunnels, so that at most members and services differ.
+    pub(crate) fn has_devices_of(&self, other: &HostPlan) -> bool {
+        let devices = |s: &Segment| {
+            (
+                s.vni,
+                s.encrypted,
+                s.port,
+                s.mtu,
+                s.has_v6,
+                s.host_endpoint.clone(),
+            )
+        };
         let mut both = self.networks.values().zip(other.networks.values());
         self.secure == other.secure
             && self.networks.keys().eq(other.networks.keys())
             && both.all(|(a, b)| Arc::ptr_eq(a, b) || devices(a) == devices(b))
     }
 
-    /// The members that this plan had and `new` has not, by network.
-    pub(crate) fn gone(&self, new: &Plan) -> BTreeMap<NetworkId, Vec<IpAddr>> {
+    /// The members that are in this plan but not in `new`, by network.
+    pub(crate) fn gone(&self, new: &HostPlan) -> BTreeMap<NetworkId, Vec<IpAddr>> {
         let gone = self.networks.iter().map(|(id, old)| {
             let none = Bag::default();
             let new = new.networks.get(id).map_or(&none, |new| &new.members);

@@ -1,10 +1,10 @@
-//! Makes the plan of a host from facts alone. A change of a task costs the same however many tasks and services there are; a
-//! change of a service costs as much as its tasks.
+//! Computes a host's plan from facts alone. The cost of a task change does not depend on the number of tasks and
+//! services. The cost of a service change is proportional to its tasks.
 
-use super::plan::{Plan, SecurePlan, Segment};
+use super::plan::{HostPlan, SecurePlan, Segment};
 use super::share::{Change, Shares, Users};
 use crate::dns::Names;
-use crate::kernel::WayBack;
+use crate::kernel::ReturnRoute;
 use crate::secure::Peers;
 use ipnet::IpNet;
 use model::network::{Fact, FactKey, Facts, MemberFact, Network, ServiceFact};
@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// From the port of plain tunnels to that of encrypted ones, and to that of the networks inside of these.
+/// Offsets from the plain VXLAN port: to the port of encrypted tunnels, and to the VXLAN port inside them.
 const SECURE: u16 = 1;
 const INSIDE: u16 = 2;
-/// The kernel looks through a container's ways back one by one, some nanoseconds for each. Tasks see the clients of so many
-/// hosts; what comes by one more comes with that host's address.
-const MOST_GATES: usize = 256;
+/// The kernel searches a container's return routes linearly, at a few nanoseconds each. Tasks see the clients of this
+/// many hosts; connections through any further host have that host's address.
+const MAX_RETURN_HOSTS: usize = 256;
 /// Hosts are members without a service.
 const HOSTS: &str = "";
 
@@ -27,7 +27,7 @@ pub(crate) struct Planner {
     here: NodeId,
     facts: BTreeMap<FactKey, Fact>,
     networks: BTreeMap<NetworkId, Known>,
-    plan: Plan,
+    plan: HostPlan,
 }
 
 /// What is known of a network.
@@ -38,7 +38,7 @@ struct Known {
     users: Users,
 }
 
-/// What has changed on a network, as it was before; none for what is new.
+/// The changes on a network, each with its previous value, or `None` if it is new.
 #[derive(Default)]
 struct News {
     itself: bool,
@@ -47,7 +47,7 @@ struct News {
     members: BTreeMap<TaskId, Option<MemberFact>>,
 }
 
-/// What a host has to know that has no IPv6.
+/// Removes IPv6 from a fact, for a host without IPv6.
 pub(crate) fn without_v6(fact: &mut Fact) {
     match fact {
         Fact::Network(network) => {
@@ -63,17 +63,17 @@ pub(crate) fn without_v6(fact: &mut Fact) {
 }
 
 impl Planner {
-    /// Knows nothing yet, for the host that is the node `here`.
+    /// Creates an empty planner for the node `here`.
     pub(crate) fn new(here: NodeId) -> Planner {
         Planner {
             here,
             facts: BTreeMap::new(),
             networks: BTreeMap::new(),
-            plan: Plan::default(),
+            plan: HostPlan::default(),
         }
     }
 
-    pub(crate) fn plan(&self) -> &Plan {
+    pub(crate) fn plan(&self) -> &HostPlan {
         &self.plan
     }
 
@@ -87,7 +87,7 @@ impl Planner {
         networks.flat_map(|network| network.subnets.iter().map(|subnet| subnet.net))
     }
 
-    /// Makes the plan follow what is new.
+    /// Updates the plan from new facts.
     pub(crate) fn learn(&mut self, facts: Facts) {
         let changed = facts.update(&mut self.facts);
         let mut news: BTreeMap<NetworkId, News> = BTreeMap::new();
@@ -144,15 +144,15 @@ impl Planner {
         let mut rebuild = news.itself || known.users.is_disputed;
         if rebuild || news.hosts {
             let hosts: Vec<&MemberFact> = facts.members_of(HOSTS).collect();
-            let leg = own_addresses(network, &hosts, &self.here);
-            // Which tasks a published port can lead to depends on them.
-            rebuild |= leg != segment.leg;
+            let host_endpoint = own_addresses(network, &hosts, &self.here);
+            // The host's addresses determine which tasks a published port can reach.
+            rebuild |= host_endpoint != segment.host_endpoint;
             if rebuild {
                 (*segment, known.users) = (empty(network), Users::default());
             }
-            segment.leg = leg;
-            segment.gates = match network.spec.ingress && !network.spec.hides_clients() {
-                true => gates(&hosts),
+            segment.host_endpoint = host_endpoint;
+            segment.return_routes = match network.spec.ingress && !network.spec.hides_clients() {
+                true => return_routes(&hosts),
                 false => BTreeSet::new(),
             };
         }
@@ -214,7 +214,7 @@ impl OnNetwork<'_> {
         }
     }
 
-    /// Puts new shares in the place of old ones. First all that is old goes: what one had may be another's now.
+    /// Replaces old contributions with new ones. All old ones are removed first, because an address may have moved.
     fn replace(&self, news: &News, shares: &mut Shares<'_>) {
         let unchanged = |task: &&MemberFact| !news.members.contains_key(&task.task);
         for old in news.members.values().flatten() {
@@ -284,7 +284,7 @@ fn as_service(fact: &Fact) -> Option<&ServiceFact> {
     }
 }
 
-/// A network without anything on it.
+/// A segment without members or services.
 fn empty(network: &Network) -> Segment {
     let encrypted = network.spec.is_encrypted();
     Segment {
@@ -306,12 +306,12 @@ fn empty(network: &Network) -> Segment {
     }
 }
 
-/// The same ones for as long as they are there: hosts that come later have later addresses.
-fn gates(hosts: &[&MemberFact]) -> BTreeSet<WayBack> {
+/// The return routes through hosts. The selection is stable, because hosts that join later have higher addresses.
+fn return_routes(hosts: &[&MemberFact]) -> BTreeSet<ReturnRoute> {
     let mut hosts: Vec<&[IpAddr]> = hosts.iter().map(|host| host.addresses.as_slice()).collect();
     hosts.sort();
-    let hosts = hosts.into_iter().take(MOST_GATES);
-    hosts.flat_map(WayBack::by).collect()
+    let hosts = hosts.into_iter().take(MAX_RETURN_HOSTS);
+    hosts.flat_map(ReturnRoute::by).collect()
 }
 
 fn own_addresses(network: &Network, hosts: &[&MemberFact], here: &NodeId) -> Vec<IpNet> {

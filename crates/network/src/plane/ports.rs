@@ -1,8 +1,8 @@
-//! Published ports: which tasks a port of this host leads to, and by which device.
+//! Published ports: the tasks that each host port is forwarded to, and the device to use.
 
 use super::outside::{self, Outside};
-use super::plan::{self, Plan, Segment};
-use crate::nft::{HostRules, Leg, Published};
+use super::plan::{self, HostPlan, Segment};
+use crate::nft::{HostEndpoint, HostRules, Published};
 use crate::{Bag, Shards};
 use ipnet::IpNet;
 use model::network::{MemberFact, Port, Protocol, ServiceFact};
@@ -18,19 +18,19 @@ pub(crate) struct Opening {
     protocol: Protocol,
     published: u16,
     target: u16,
-    /// The tasks that take connections, with their addresses among `members`.
+    /// The tasks that accept connections, with their addresses in `members`.
     tasks: Shards<TaskId, Vec<IpAddr>>,
-    /// Where these listen, as far as this host has an address on the network for their answers.
+    /// The tasks' socket addresses, limited to subnets in which this host has an address for their replies.
     members: Bag<SocketAddr>,
 }
 
 impl Opening {
-    /// What hosts listen on.
+    /// The protocol and the published port.
     pub(crate) fn port(&self) -> (Protocol, u16) {
         (self.protocol, self.published)
     }
 
-    /// A task takes connections. `own` are the addresses of this host on the network.
+    /// Adds a task as a backend. `own` has this host's addresses on the network.
     pub(super) fn add(&mut self, task: &MemberFact, own: &[IpNet]) {
         let addresses = task.addresses.iter().copied();
         let reached = addresses.filter(|address| own.iter().any(|own| own.contains(address)));
@@ -41,7 +41,7 @@ impl Opening {
         self.tasks.insert(task.task.clone(), reached);
     }
 
-    /// It takes none any more.
+    /// Removes a task as a backend.
     pub(super) fn remove(&mut self, task: &TaskId) {
         for address in self.tasks.take(task).into_iter().flatten() {
             self.members.remove(&SocketAddr::new(address, self.target));
@@ -49,7 +49,7 @@ impl Opening {
     }
 }
 
-/// The ports of a service, which lead to no task yet.
+/// The published ports of a service, without backends.
 pub(crate) fn openings(service: &ServiceFact) -> Vec<Opening> {
     let opening = |port: &Port| Opening {
         network: service.network.clone(),
@@ -66,13 +66,13 @@ pub(crate) fn openings(service: &ServiceFact) -> Vec<Opening> {
         .collect()
 }
 
-/// What the host's table has to do. `here` are the addresses that our containers have on the bridge of the way outside, with
-/// the ports that lead to each alone.
+/// The rules for the host's table. `here` has each local container's address on the gateway bridge and its host-mode
+/// ports.
 ///
-/// A task on this host is reached by that bridge, but for IPv6; one on another host by the network of published ports, if this
-/// host has an address there for the answers.
+/// A local task is reached through that bridge, except over IPv6. A remote task is reached through the ingress network,
+/// if this host has an address there for the replies.
 pub(crate) fn host_rules(
-    plan: &Plan,
+    plan: &HostPlan,
     outside: Option<&Outside>,
     here: &BTreeMap<&TaskId, (Ipv4Addr, &[Port])>,
 ) -> HostRules {
@@ -84,16 +84,16 @@ pub(crate) fn host_rules(
                 continue;
             };
             near.add(SocketAddr::new((*own).into(), opening.target));
-            // The bridge of the way outside has no IPv6.
+            // The gateway bridge has no IPv6.
             for address in addresses.iter().filter(|address| address.is_ipv4()) {
                 far.remove(&SocketAddr::new(*address, opening.target));
             }
         }
-        let ways = [
+        let paths = [
             (near, outside::BRIDGE.to_owned()),
-            (far, plan::leg(&opening.network)),
+            (far, plan::host_endpoint(&opening.network)),
         ];
-        for (members, device) in ways {
+        for (members, device) in paths {
             if !members.is_empty() {
                 published.push(Published {
                     protocol: opening.protocol,
@@ -115,8 +115,13 @@ pub(crate) fn host_rules(
         }));
     }
     let outside = outside.map(|outside| (outside::BRIDGE.to_owned(), outside.subnet.into()));
-    let legs = plan.networks.iter().filter(|(_, s)| !s.leg.is_empty());
-    let hides = |segment: &&Arc<Segment>| !segment.leg.is_empty() && segment.gates.is_empty();
+    let host_endpoints = plan
+        .networks
+        .iter()
+        .filter(|(_, s)| !s.host_endpoint.is_empty());
+    let hides = |segment: &&Arc<Segment>| {
+        !segment.host_endpoint.is_empty() && segment.return_routes.is_empty()
+    };
     let hidden = plan.networks.values().filter(hides);
     HostRules {
         has_overlays: !plan.networks.is_empty(),
@@ -124,9 +129,9 @@ pub(crate) fn host_rules(
             .flat_map(|segment| segment.openings.values().flatten())
             .map(Opening::port)
             .collect(),
-        legs: legs
-            .map(|(network, segment)| Leg {
-                device: plan::leg(network),
+        host_endpoints: host_endpoints
+            .map(|(network, segment)| HostEndpoint {
+                device: plan::host_endpoint(network),
                 shows_clients: segment.shows_clients(),
             })
             .collect(),
@@ -140,7 +145,7 @@ pub(crate) fn host_rules(
     }
 }
 
-/// UDP ports that lead to a member by the `new` rules, and led nowhere before, at least in one family or at one address.
+/// The UDP ports that have a member under the `new` rules but had none before, in at least one family or address.
 pub(crate) fn opened_udp(old: Option<&HostRules>, new: &HostRules) -> Vec<u16> {
     let open = |rules: &HostRules| {
         let mut open = BTreeSet::new();

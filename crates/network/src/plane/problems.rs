@@ -1,4 +1,4 @@
-//! What this host could not set up, for `info` and `swarm doctor`. They do not wait for the work that is under way.
+//! This host's setup failures, for `info` and `swarm doctor`. Reading them does not wait for work in progress.
 
 use super::access::Access;
 use super::work::Shared;
@@ -10,37 +10,37 @@ use model::doctor::Problem;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// What is looked after together: each result replaces the last one.
+/// A group of problems that are updated together: each result replaces the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     /// Devices, rules and containers, as [`Shared::follow`] leaves them.
     Networks,
-    /// The bridge by which tasks reach the outside.
+    /// The gateway bridge.
     Gateway,
     Ports,
-    /// The protection of devices that an earlier version has made.
+    /// The protection of devices that an earlier version created.
     Upgrade,
-    /// The watch over what others change.
+    /// The watcher for external changes.
     Repairs,
 }
 
 #[derive(Default)]
 pub(super) struct Problems(Mutex<BTreeMap<Topic, Vec<Problem>>>);
 
-/// Networks whose devices are not as they should be.
+/// The networks whose devices could not be set up.
 #[derive(Default)]
 pub(crate) struct Failed(BTreeMap<NetworkId, Failure>);
 
 struct Failure {
     cause: String,
-    /// Another program has its VXLAN id or port.
+    /// Whether other software uses the network's VNI or port.
     is_taken: bool,
 }
 
 impl Failed {
     pub(super) fn note(&mut self, network: &NetworkId, error: &PlaneError) {
         let is_taken = matches!(error, PlaneError::TunnelTaken(_));
-        let cause = error.told();
+        let cause = error.with_causes();
         self.0.insert(network.clone(), Failure { cause, is_taken });
     }
 
@@ -48,16 +48,16 @@ impl Failed {
         self.0.get(network).is_some_and(|failure| failure.is_taken)
     }
 
-    /// One for each network, or else one for the `first` error of all that was done.
+    /// One problem for each failed network, or else one for the `first` error of the whole pass.
     pub(super) fn problems(&self, access: &Access, first: Option<&PlaneError>) -> Vec<Problem> {
         const RETRIED: &str = "remove the cause; the daemon keeps trying";
         const OTHER_PORT: &str = "remove the other VXLAN device or program ('ip -d link show type vxlan' lists such devices); \
-            beside a Docker swarm, make this one with another port, as in 'starling swarm init --data-path-port 4799'";
+            next to a Docker swarm, create this swarm with another port, as in 'starling swarm init --data-path-port 4799'";
         if self.0.is_empty() {
             let problem = |error: &PlaneError| {
                 format!(
                     "the cluster's networks are not set up completely ({})",
-                    error.told()
+                    error.with_causes()
                 )
             };
             return Vec::from_iter(
@@ -88,11 +88,11 @@ impl Problems {
         self.lock().insert(topic, problems.into_iter().collect());
     }
 
-    /// Notes the outcome of something that has one way to fail.
+    /// Records the outcome of an operation that has a single failure mode.
     pub(super) fn note(&self, topic: Topic, error: Option<&PlaneError>, what: &str, remedy: &str) {
         let problem = |error: &PlaneError| Problem {
             severe: topic == Topic::Gateway,
-            ..Problem::warning("host", format!("{what} ({})", error.told()), remedy)
+            ..Problem::warning("host", format!("{what} ({})", error.with_causes()), remedy)
         };
         self.set(topic, error.map(problem));
     }
@@ -104,12 +104,12 @@ impl Problems {
     }
 }
 
-/// Tells what is wrong with a [`DataPlane`]. It does not keep that alive, with its ports and repairs.
+/// Reports the problems of a [`DataPlane`], without keeping it or its ports and repair tasks alive.
 #[derive(Clone)]
 pub struct Diagnostics(Weak<Shared>);
 
 impl Diagnostics {
-    /// All that is known to be wrong with the cluster's networks on this host, now.
+    /// The currently known problems of the overlay networks on this host.
     pub async fn problems(&self) -> Vec<Problem> {
         let Some(plane) = self.0.upgrade().map(DataPlane) else {
             return Vec::new();
@@ -122,7 +122,7 @@ impl Diagnostics {
             .flatten()
             .cloned()
             .collect();
-        // Not by the plane's own connection, which may be listing something.
+        // Use a separate connection, because the plane's own may be in the middle of a dump.
         if let Ok(links) = Links::open(&plane.0.host).await {
             all.extend(plane.0.subnet_rules().misplaced(&links).await);
         }
@@ -132,12 +132,12 @@ impl Diagnostics {
 }
 
 impl DataPlane {
-    /// For whoever asks what is wrong.
+    /// Returns a handle for querying problems.
     pub fn diagnostics(&self) -> Diagnostics {
         Diagnostics(Arc::downgrade(&self.0))
     }
 
-    /// The problems that the host's firewall causes, which no error tells of, in words for the user.
+    /// Messages for the user about problems caused by the host's firewall, which produce no errors.
     pub async fn warnings(&self) -> Vec<String> {
         self.firewall()
             .await

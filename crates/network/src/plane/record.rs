@@ -1,6 +1,6 @@
-//! What a container was attached to, written beside its namespace, so that a new daemon can go on with it.
+//! A container's attachments, saved next to its namespace so that a new daemon can adopt it.
 //!
-//! One thing on a line, `KIND VALUE...`; kinds that this version does not know are passed over.
+//! The format is one `KIND VALUE...` entry per line. Unknown kinds are ignored.
 
 use super::Joining;
 use crate::kernel::{KernelError, Namespace, Tried};
@@ -18,40 +18,40 @@ const EXTENSION: &str = "joined";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) joining: Joining,
-    /// Its address on the bridge that leads outside.
+    /// Its address on the gateway bridge.
     pub(crate) outside: Option<Ipv4Net>,
 }
 
-/// Where the namespace of a container is.
-pub(crate) fn place(dir: &Path, task: &TaskId) -> PathBuf {
+/// The path of a container's namespace.
+pub(crate) fn namespace_path(dir: &Path, task: &TaskId) -> PathBuf {
     dir.join(task.as_str())
 }
 
 impl Record {
-    /// Writes it; whole, or not at all.
+    /// Writes the record atomically.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), KernelError> {
-        let path = place(dir, &self.joining.task).with_extension(EXTENSION);
+        let path = namespace_path(dir, &self.joining.task).with_extension(EXTENSION);
         let new = path.with_extension("new");
         let saved = fs::write(&new, self.text()).and_then(|()| fs::rename(&new, &path));
         saved.tried(|| format!("write {}", path.display()))
     }
 
-    /// Something was begun for `task`.
+    /// Whether `task` has a record, which means that its setup was started.
     pub(crate) fn is_there(dir: &Path, task: &TaskId) -> bool {
-        place(dir, task).with_extension(EXTENSION).exists()
+        namespace_path(dir, task).with_extension(EXTENSION).exists()
     }
 
-    /// Removes that of `task`, if there is one.
+    /// Removes the record of `task`, if it exists.
     pub(crate) fn remove(dir: &Path, task: &TaskId) -> Result<(), KernelError> {
-        let path = place(dir, task).with_extension(EXTENSION);
+        let path = namespace_path(dir, task).with_extension(EXTENSION);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.tried(|| format!("remove {}", path.display())),
         }
     }
 
-    /// All containers whose namespaces are still there. What an earlier boot has left is removed; what cannot be read
-    /// stays as it is.
+    /// All containers whose namespaces still exist. Leftovers from an earlier boot are removed, and unreadable records
+    /// are left untouched.
     pub(crate) fn all(dir: &Path) -> Result<Vec<(Record, Namespace)>, KernelError> {
         let tried = || format!("read the directory {}", dir.display());
         let mut all = Vec::new();
@@ -67,8 +67,8 @@ impl Record {
                 continue;
             };
             let task = TaskId::from(task);
-            let Some(namespace) = Namespace::open(&place(dir, &task))? else {
-                Namespace::remove(&place(dir, &task))?;
+            let Some(namespace) = Namespace::open(&namespace_path(dir, &task))? else {
+                Namespace::remove(&namespace_path(dir, &task))?;
                 Record::remove(dir, &task)?;
                 continue;
             };
@@ -77,7 +77,7 @@ impl Record {
                 Some(record) => all.push((record, namespace)),
                 None => tracing::warn!(
                     path = %path.display(),
-                    "this record of a container's network cannot be read: the container keeps what it has"
+                    "a container's network record cannot be read: leaving its network unchanged"
                 ),
             }
         }

@@ -1,7 +1,7 @@
-//! Published ports over IPv6 where the kernel cannot lead to a member: on `::1`, to which it brings no answer from elsewhere, and
-//! on all addresses when the members have none of IPv6, as usual: many servers listen on IPv4 alone. This process passes on what
-//! comes there: members see the host, and connections end with the process. The sockets themselves outlive it, so that new
-//! connections wait for the next one.
+//! A userspace proxy for published ports over IPv6, where the kernel cannot forward to a member: on `::1`, to which it
+//! delivers no replies from other addresses, and on all addresses if the members have no IPv6 (the usual case: many
+//! servers listen only on IPv4). Members see the host as the client, and relayed connections close when this process
+//! exits. The listening sockets outlive it, so new connections wait for the next daemon.
 
 mod budget;
 mod datagrams;
@@ -20,18 +20,18 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Connections that wait to be taken.
+/// The listen backlog.
 const BACKLOG: i32 = 1024;
-/// How names of held sockets begin.
+/// The prefix of the names under which the sockets are held.
 const NAME: &str = "published";
 
 type Port = (Protocol, u16);
 
-/// Listeners end with what holds them; connections live on.
+/// The relay listeners. Dropping this stops them, but open connections continue.
 #[derive(Default)]
 pub(crate) struct Relays {
     listening: BTreeMap<Port, AbortOnDropHandle<()>>,
-    /// Other programs have them for IPv6 alone.
+    /// The ports that other processes have bound for IPv6 only.
     busy: BTreeSet<Port>,
     /// Sockets of an earlier daemon.
     left: BTreeMap<Port, OwnedFd>,
@@ -39,7 +39,7 @@ pub(crate) struct Relays {
 }
 
 impl Relays {
-    /// Goes on with what an earlier daemon listened on, out of all that was `kept`.
+    /// Takes an earlier daemon's listening sockets out of `kept`.
     pub(crate) fn open(
         holder: Option<Arc<dyn Holder>>,
         kept: &mut Vec<(String, OwnedFd)>,
@@ -53,7 +53,7 @@ impl Relays {
         }
     }
 
-    /// Listens for what is published. A port that another program has there is left to it, and is taken out of the rules.
+    /// Listens on the published ports. If another process has bound one, its IPv6 members are removed from the rules.
     pub(crate) async fn follow(
         &mut self,
         host: &Namespace,
@@ -95,7 +95,7 @@ impl Relays {
         if let Some(holder) = &self.holder
             && let Err(error) = holder.forget(&name(port)).await
         {
-            tracing::debug!(%error, "the socket of a published port stays");
+            tracing::debug!(%error, "cannot release the socket of a published port");
         }
     }
 
@@ -106,14 +106,14 @@ impl Relays {
     ) -> Result<(), KernelError> {
         for (port, left) in &missing {
             if left.is_none() {
-                // One that is held all the same would be in the way, and nobody would hear what comes to it.
+                // A socket that is still held would block the port without anything serving it.
                 self.forget(*port).await;
             }
         }
         let open = move || {
             let each = missing.into_iter().map(|(port, left)| {
-                let place = (Ipv6Addr::UNSPECIFIED, port.1).into();
-                let socket = left.map_or_else(|| listen(port.0, place), |left| Ok(left.into()));
+                let address = (Ipv6Addr::UNSPECIFIED, port.1).into();
+                let socket = left.map_or_else(|| listen(port.0, address), |left| Ok(left.into()));
                 (port, socket)
             });
             each.collect::<Vec<(Port, io::Result<Socket>)>>()
@@ -126,10 +126,10 @@ impl Relays {
                     if let Some(holder) = &self.holder
                         && let Err(error) = holder.keep(&name(port), socket.as_fd()).await
                     {
-                        tracing::debug!(%error, "the socket of a published port does not outlive this daemon");
+                        tracing::debug!(%error, "cannot keep the socket of a published port for the next daemon");
                     }
                     let server = (Ipv4Addr::LOCALHOST, number).into();
-                    Door::of(protocol, socket).map(|door| door.serve(host, server))
+                    RelayListener::of(protocol, socket).map(|listener| listener.serve(host, server))
                 }
                 Err(error) => Err(error),
             };
@@ -138,7 +138,7 @@ impl Relays {
                 Err(error) => {
                     if !self.busy.contains(&port) {
                         let protocol = protocol.name();
-                        tracing::warn!(%error, "{number}/{protocol} is published, but this host cannot take it over IPv6");
+                        tracing::warn!(%error, "{number}/{protocol} is published, but this host cannot bind it for IPv6");
                     }
                     busy.insert(port);
                 }
@@ -148,18 +148,18 @@ impl Relays {
         Ok(())
     }
 
-    /// A port that is published belongs to another program.
+    /// Whether another process has bound a published port.
     pub(crate) fn lacks_some(&self) -> bool {
         !self.busy.is_empty()
     }
 
-    /// The same in words for the user.
+    /// Reports those ports as problems.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         self.busy.iter().map(|(protocol, number)| {
             Problem::warning(
                 "published ports",
-                format!("port {number}/{} is published, but cannot be taken over IPv6", protocol.name()),
-                format!("stop the program that has it ('ss -6 -lnp sport = :{number}' names it), or publish another port"),
+                format!("port {number}/{} is published, but cannot be bound for IPv6", protocol.name()),
+                format!("stop the program that uses it ('ss -6 -lnp sport = :{number}' names it), or publish another port"),
             )
         })
     }
@@ -175,14 +175,14 @@ fn port(name: &str) -> Option<Port> {
     Some((Protocol::named(words.next()?)?, port))
 }
 
-/// What is published on all addresses.
+/// The ports that are published on all addresses.
 fn ports(rules: &HostRules) -> BTreeSet<Port> {
     let published = rules.published.iter();
     let published = published.filter(|p| p.protocol != Protocol::Sctp && p.address.is_none());
     let published = published.filter(|published| !published.members.is_empty());
     published
         .map(|published| (published.protocol, published.port))
-        // Clients are passed on to 127.0.0.1. Another program there is not meant to be reached from outside.
+        // Clients are relayed to 127.0.0.1. Another process on that address must not become reachable from outside.
         .filter(|port| {
             rules
                 .shared
@@ -192,57 +192,59 @@ fn ports(rules: &HostRules) -> BTreeSet<Port> {
         .collect()
 }
 
-/// Listens at an address of IPv6, in the present thread's network namespace.
-pub(crate) fn listen(protocol: Protocol, place: SocketAddr) -> io::Result<Socket> {
+/// Listens on an IPv6 address, in the current thread's network namespace.
+pub(crate) fn listen(protocol: Protocol, address: SocketAddr) -> io::Result<Socket> {
     let is_stream = protocol == Protocol::Tcp;
     let kind = if is_stream { Type::STREAM } else { Type::DGRAM };
     let socket = Socket::new(Domain::IPV6, kind, None)?;
-    // That of IPv4 is reserved.
+    // The IPv4 port is reserved separately.
     socket.set_only_v6(true)?;
     socket.set_reuse_address(is_stream)?;
-    socket.bind(&place.into())?;
+    socket.bind(&address.into())?;
     if is_stream {
         socket.listen(BACKLOG)?;
     }
     Ok(socket)
 }
 
-/// A socket whose clients are passed on.
-pub(crate) enum Door {
+/// A listening socket whose clients are relayed.
+pub(crate) enum RelayListener {
     Streams(Arc<tokio::net::TcpListener>),
     Datagrams(Arc<datagrams::Asked>),
 }
 
-impl Door {
-    pub(crate) fn of(protocol: Protocol, socket: Socket) -> io::Result<Door> {
-        // What an earlier daemon left may have been changed.
+impl RelayListener {
+    pub(crate) fn of(protocol: Protocol, socket: Socket) -> io::Result<RelayListener> {
+        // The flags of an inherited socket may have been changed.
         socket.set_nonblocking(true)?;
         Ok(match protocol {
             Protocol::Tcp => {
-                Door::Streams(tokio::net::TcpListener::from_std(socket.into())?.into())
+                RelayListener::Streams(tokio::net::TcpListener::from_std(socket.into())?.into())
             }
             Protocol::Udp | Protocol::Sctp => {
-                Door::Datagrams(datagrams::Asked::of(socket.into())?.into())
+                RelayListener::Datagrams(datagrams::Asked::of(socket.into())?.into())
             }
         })
     }
 
-    /// Passes them on to `server`, as `host` reaches it.
+    /// Relays clients to `server`, connecting from the namespace `host`.
     pub(crate) fn serve(&self, host: &Namespace, server: SocketAddr) -> AbortOnDropHandle<()> {
         let host = host.clone();
         AbortOnDropHandle::new(match self {
-            Door::Streams(socket) => tokio::spawn(streams::serve(host, Arc::clone(socket), server)),
-            Door::Datagrams(socket) => {
+            RelayListener::Streams(socket) => {
+                tokio::spawn(streams::serve(host, Arc::clone(socket), server))
+            }
+            RelayListener::Datagrams(socket) => {
                 tokio::spawn(datagrams::serve(host, Arc::clone(socket), server))
             }
         })
     }
 
-    /// Returns when its port is free. Serving must have been given up: the runtime drops what is aborted at its next turn.
+    /// Waits until the port is free. The serving task must already be aborted; the runtime drops it on its next turn.
     pub(crate) async fn close(self) {
         let holders = || match &self {
-            Door::Streams(socket) => Arc::strong_count(socket),
-            Door::Datagrams(socket) => Arc::strong_count(socket),
+            RelayListener::Streams(socket) => Arc::strong_count(socket),
+            RelayListener::Datagrams(socket) => Arc::strong_count(socket),
         };
         while holders() > 1 {
             tokio::task::yield_now().await;

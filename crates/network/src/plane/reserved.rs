@@ -1,4 +1,4 @@
-//! The ports that this host publishes, as far as no other program has them.
+//! Reserves this host's published ports, unless another process has bound them.
 
 use super::PlaneError;
 use crate::kernel::{KernelError, Namespace, Reservation, reserve};
@@ -10,31 +10,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-type Place = (Protocol, SocketAddr);
+type PortAddress = (Protocol, SocketAddr);
 
 #[derive(Default)]
 pub(crate) struct Reserved {
-    ours: BTreeMap<Place, Reservation>,
-    /// Other programs have them, or the host has no such address.
-    busy: BTreeMap<Place, io::ErrorKind>,
-    /// Those of them that are wanted at all addresses, and are free at some.
-    shared: BTreeMap<Place, Shared>,
+    ours: BTreeMap<PortAddress, Reservation>,
+    /// The ports that another process has bound, or whose address the host does not have.
+    busy: BTreeMap<PortAddress, io::ErrorKind>,
+    /// The busy ports that are published on all addresses and are free on some.
+    shared: BTreeMap<PortAddress, Shared>,
 }
 
-/// A port that another program has at single addresses, as systemd-resolved has 53 at 127.0.0.53.
+/// A port that another process has bound on specific addresses, as systemd-resolved does with 127.0.0.53:53.
 struct Shared {
     ours: BTreeMap<Ipv4Addr, Reservation>,
     theirs: Vec<Ipv4Addr>,
 }
 
 impl Shared {
-    /// Takes the port at each address of the present thread's network namespace where it is free.
-    fn take((protocol, place): Place) -> Option<Shared> {
+    /// Reserves the port on each address of the current thread's network namespace where it is free.
+    fn take((protocol, socket_addr): PortAddress) -> Option<Shared> {
         let addresses = getifaddrs().ok()?;
         let addresses = addresses.filter_map(|own| Some(own.address?.as_sockaddr_in()?.ip()));
         let (mut ours, mut theirs) = (BTreeMap::new(), Vec::new());
         for address in addresses.collect::<BTreeSet<Ipv4Addr>>() {
-            match reserve(protocol, (address, place.port()).into()) {
+            match reserve(protocol, (address, socket_addr.port()).into()) {
                 Ok(reservation) => _ = ours.insert(address, reservation),
                 Err(_) => theirs.push(address),
             }
@@ -44,27 +44,31 @@ impl Shared {
 }
 
 impl Reserved {
-    /// Takes what the rules publish and gives up the rest. What others have is taken out of the rules: it stays theirs.
+    /// Reserves the published ports and releases the rest. Ports bound by other processes are removed from the rules.
     pub(crate) async fn follow(
         &mut self,
         host: &Namespace,
         rules: &mut HostRules,
     ) -> Result<(), KernelError> {
         let published = rules.published.iter();
-        let wanted: BTreeSet<Place> = published.map(Published::place).collect();
+        let wanted: BTreeSet<PortAddress> = published.map(Published::socket_addr).collect();
         self.ours.retain(|port, _| wanted.contains(port));
-        // They would be in the way of the next try for all addresses.
+        // These reservations would block the next attempt to bind all addresses.
         self.shared.clear();
         let missing = wanted.iter().filter(|port| !self.ours.contains_key(port));
-        let missing: Vec<Place> = missing.copied().collect();
+        let missing: Vec<PortAddress> = missing.copied().collect();
         let mut busy = BTreeMap::new();
         if !missing.is_empty() {
             let take = move || {
                 let each = missing.into_iter();
-                let taken = each.map(|place| {
-                    let taken = reserve(place.0, place.1);
-                    let is_wide = taken.is_err() && place.1.ip().is_unspecified();
-                    (place, taken, is_wide.then(|| Shared::take(place)).flatten())
+                let taken = each.map(|socket_addr| {
+                    let taken = reserve(socket_addr.0, socket_addr.1);
+                    let is_wide = taken.is_err() && socket_addr.1.ip().is_unspecified();
+                    (
+                        socket_addr,
+                        taken,
+                        is_wide.then(|| Shared::take(socket_addr)).flatten(),
+                    )
                 });
                 taken.collect::<Vec<_>>()
             };
@@ -74,8 +78,8 @@ impl Reserved {
                     Ok(socket) => _ = self.ours.insert(port, socket),
                     Err(error) => {
                         if !self.busy.contains_key(&port) && !self.shared.contains_key(&port) {
-                            let (protocol, place) = (port.0.name(), port.1);
-                            tracing::warn!(%error, "{place} ({protocol}) is published, but this host cannot take it: another program keeps it, or there is no such address");
+                            let (protocol, socket_addr) = (port.0.name(), port.1);
+                            tracing::warn!(%error, "{socket_addr} ({protocol}) is published, but this host cannot bind it: another program uses it, or there is no such address");
                         }
                         busy.insert(port, error.kind());
                     }
@@ -84,19 +88,21 @@ impl Reserved {
         }
         self.busy = busy;
         rules.published.retain(|p| {
-            !self.busy.contains_key(&p.place()) || self.shared.contains_key(&p.place())
+            !self.busy.contains_key(&p.socket_addr()) || self.shared.contains_key(&p.socket_addr())
         });
-        for ((protocol, place), shared) in &self.shared {
+        for ((protocol, socket_addr), shared) in &self.shared {
             let addresses = shared.ours.keys().copied().collect();
-            rules.shared.insert((*protocol, place.port()), addresses);
+            rules
+                .shared
+                .insert((*protocol, socket_addr.port()), addresses);
         }
         Ok(())
     }
 
-    /// The published ports that do not answer at an address of this host.
+    /// Reports the published ports that are unavailable on an address of this host.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
-        self.busy.iter().filter_map(|(key @ (protocol, place), error)| {
-            let (number, name) = (place.port(), protocol.name());
+        self.busy.iter().filter_map(|(key @ (protocol, socket_addr), error)| {
+            let (number, name) = (socket_addr.port(), protocol.name());
             let (at, severe) = match self.shared.get(key) {
                 Some(Shared { theirs, .. }) if theirs.is_empty() => return None,
                 Some(Shared { theirs, .. }) => {
@@ -111,7 +117,7 @@ impl Reserved {
                     format!("stop that program ('ss -lnp sport = :{number}' names it), or publish another port"),
                 ),
                 error => (
-                    format!("port {number}/{name} is published, but cannot be taken at {} ({error})", place.ip()),
+                    format!("port {number}/{name} is published, but cannot be bound on {} ({error})", socket_addr.ip()),
                     "publish it at an address that this host has".to_owned(),
                 ),
             };
@@ -127,11 +133,11 @@ impl Reserved {
         !self.busy.is_empty()
     }
 
-    /// Why a port of one container is not published, if it is not.
+    /// The reason why a host-mode port could not be published, if any.
     pub(crate) fn fault(&self, port: &Port) -> Option<PlaneError> {
         let address = port.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let place = (port.protocol, SocketAddr::new(address, port.published));
-        Some(match self.busy.get(&place)? {
+        let socket_addr = (port.protocol, SocketAddr::new(address, port.published));
+        Some(match self.busy.get(&socket_addr)? {
             io::ErrorKind::AddrNotAvailable => PlaneError::NoSuchAddress(address),
             _ => PlaneError::PortInUse(port.published, port.protocol.name()),
         })

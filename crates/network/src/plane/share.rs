@@ -1,5 +1,5 @@
-//! What one task or one service adds to a network. The same code takes it away again, so that a change costs as much as the fact
-//! that it is about, however many tasks a service has.
+//! The share that one task or service contributes to a network. The same code adds and removes it, so the cost of a
+//! change depends only on that fact, however many tasks a service has.
 
 use super::plan::{Remote, Segment};
 use super::ports::openings;
@@ -15,26 +15,26 @@ use std::hash::Hash;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Before the name of a service: the addresses of its tasks, whatever it is balanced by.
+/// The prefix of the name that resolves to a service's tasks, whatever its endpoint mode.
 const TASKS: &str = "tasks.";
 
-/// Whether a share comes or goes.
+/// Whether a share is added or removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Add,
     Remove,
 }
 
-/// How many shares need what several of them may have together.
+/// Reference counts for the entries that several shares can have in common.
 #[derive(Default)]
 pub(super) struct Users {
-    /// A name is known as long as it has a user, with or without addresses.
+    /// A name exists as long as it has a user, with or without addresses.
     names: BTreeMap<String, u32>,
     listeners: BTreeMap<String, u32>,
     /// Other hosts on an encrypted network.
     pub(super) peers: BTreeMap<(TunnelKey, IpAddr), u32>,
-    /// Two shares have the same address: a manager has told of the new owner first. No share can be removed then, for the old
-    /// owner would take the address with it.
+    /// Whether two shares have the same address, because the new owner was reported first. Shares cannot be removed
+    /// then, because removing the old owner would remove the address.
     pub(super) is_disputed: bool,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Shares<'a> {
 }
 
 impl Shares<'_> {
-    /// What a member is by itself. Tasks may be known before their service is.
+    /// Applies a member's own share. A task may be known before its service is.
     pub(super) fn member(&mut self, change: Change, member: &MemberFact) {
         let addresses = || member.addresses.iter().copied();
         change.all(&mut self.segment.members, addresses());
@@ -57,7 +57,7 @@ impl Shares<'_> {
         if let Some(key) = member.tunnel_key.filter(|_| member.node != *self.here) {
             change.count(&mut self.users.peers, &(key, member.host));
         }
-        // Containers speak to nobody by way of the network of published ports.
+        // Containers do not open connections over the ingress network.
         if self.network.spec.ingress {
             if !member.service.as_str().is_empty() {
                 change.all(&mut self.segment.targets, addresses());
@@ -70,7 +70,7 @@ impl Shares<'_> {
         self.reverse(change, &member.names, &member.addresses);
     }
 
-    /// What a service is without its tasks. It comes before their [`Shares::backend`], and goes after.
+    /// Applies a service's own share. It is added before its tasks' [`Shares::backend`], and removed after.
     pub(super) fn service(&mut self, change: Change, service: &ServiceFact) {
         if self.network.spec.ingress {
             let (all, id) = (&mut self.segment.openings, &service.service);
@@ -97,16 +97,20 @@ impl Shares<'_> {
         self.reverse(change, &service.names, &service.addresses);
     }
 
-    /// What a task adds to its service while it serves.
+    /// Applies the share that a serving task contributes to its service.
     pub(super) fn backend(&mut self, change: Change, service: &ServiceFact, task: &MemberFact) {
         if !task.serves {
             return;
         }
         if self.network.spec.ingress {
-            let Segment { openings, leg, .. } = &mut *self.segment;
+            let Segment {
+                openings,
+                host_endpoint,
+                ..
+            } = &mut *self.segment;
             for opening in openings.get_mut(&service.service).into_iter().flatten() {
                 match change {
-                    Change::Add => opening.add(task, leg),
+                    Change::Add => opening.add(task, host_endpoint),
                     Change::Remove => opening.remove(&task.task),
                 }
             }
@@ -170,7 +174,7 @@ impl Change {
         }
     }
 
-    /// For a key that has one owner. True when it had another one.
+    /// Applies the change to a key with a single owner. Returns true if it already had another owner.
     fn only<K: Ord + Hash + Clone, V: Clone>(
         self,
         map: &mut Shards<K, V>,
@@ -186,7 +190,7 @@ impl Change {
         is_taken
     }
 
-    /// Counts the users of a key. True as long as it has any.
+    /// Updates the reference count of a key. Returns true if it still has users.
     fn count<K: Ord + Clone>(self, users: &mut BTreeMap<K, u32>, key: &K) -> bool {
         match (self, users.get_mut(key)) {
             (Change::Add, Some(count)) => *count += 1,
@@ -216,7 +220,7 @@ impl Change {
 }
 
 fn remote(network: &Network, task: &MemberFact, here: &NodeId) -> Option<(Mac, Remote)> {
-    // Without a key there is no way: never plain text.
+    // A host without a key is unreachable: never fall back to plain text.
     let host = match network.spec.is_encrypted() {
         true => task.tunnel_key.as_ref().map(address_of)?,
         false => task.host,

@@ -1,4 +1,4 @@
-//! Which subnet the bridge gets by which tasks reach the outside. It follows the same settings as Docker's `docker_gwbridge`.
+//! Chooses the subnet of the gateway bridge, following the same settings as Docker's `docker_gwbridge`.
 
 use super::PlaneError;
 use super::outside::BRIDGE;
@@ -9,18 +9,18 @@ use ipnet::{IpNet, Ipv4Net};
 use model::doctor::Problem;
 use std::net::Ipv4Addr;
 
-/// Operators name the subnet by making a network with this name.
+/// Operators choose the subnet by creating a network with this name.
 const NAMED_BY: &str = "docker_gwbridge";
 /// The first of Docker's pools is left to the default bridge.
 const DEFAULT_BRIDGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16);
 
-/// What the operator has said.
+/// The operator's settings for the subnet.
 #[derive(Default)]
 pub(super) struct SubnetRules {
     named: Option<Ipv4Net>,
-    /// Of IPv4; Docker's when there are none.
+    /// The IPv4 pools. Empty means Docker's defaults.
     pools: Vec<AddressPool>,
-    /// Those of this host's own networks, of which some have no device yet.
+    /// The subnets of local networks, some of which have no device yet.
     taken: Vec<IpNet>,
 }
 
@@ -31,7 +31,7 @@ fn v4(subnet: IpNet) -> Option<Ipv4Net> {
     }
 }
 
-/// That of the bridge, if it is there.
+/// The current subnet of the bridge, if the bridge exists.
 async fn present(links: &Links) -> Result<Option<Ipv4Net>, KernelError> {
     let Some(bridge) = links.some([BRIDGE.to_owned()]).await?.remove(BRIDGE) else {
         return Ok(None);
@@ -61,7 +61,7 @@ impl SubnetRules {
         }
     }
 
-    /// The subnet of the bridge if it may stay, else one that overlaps no `overlays` and nothing that this host uses.
+    /// The bridge's current subnet if it may stay, or else one that overlaps neither `overlays` nor anything in use.
     pub(super) async fn choose(
         &self,
         links: &Links,
@@ -85,7 +85,7 @@ impl SubnetRules {
         chosen.and_then(v4).ok_or(PlaneError::NoSubnet)
     }
 
-    /// Removes the bridge if it has a subnet that is not allowed, and no container.
+    /// Removes the bridge if its subnet is not allowed and it has no containers.
     pub(super) async fn remove_misplaced(&self, links: &Links) -> Result<(), KernelError> {
         if present(links)
             .await?

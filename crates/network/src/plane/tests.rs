@@ -1,4 +1,4 @@
-//! Hosts that are network namespaces on one switch, and containers on them that talk.
+//! Data plane tests. The hosts are network namespaces on one switch, with containers that exchange traffic.
 
 mod clients;
 mod examining;
@@ -166,7 +166,7 @@ fn a_new_daemon_breaks_no_connection() {
         talk(&mut client, &mut served);
         assert_eq!(one.links().await.all().await.unwrap(), before);
 
-        // It knows which addresses are in use.
+        // The new daemon knows which addresses are in use.
         let mut next = joining.clone();
         next.task = "z".into();
         next.attachments.clear();
@@ -175,7 +175,7 @@ fn a_new_daemon_breaks_no_connection() {
         connect(&z, "172.18.0.1:80").await.unwrap();
         let client = gateway.accept().unwrap().1;
         assert_eq!(client.ip().to_string(), "172.18.0.3");
-        // On the way outside they have nothing to do with one another.
+        // Containers cannot reach one another over the gateway bridge.
         let server = listen(&a, "172.18.0.2:80").await;
         one.connect("172.18.0.2:80").await;
         server.accept().unwrap();
@@ -184,7 +184,7 @@ fn a_new_daemon_breaks_no_connection() {
 }
 
 #[test]
-fn what_was_removed_by_hand_is_back() {
+fn manually_removed_devices_are_restored() {
     lab(async |lab: &Lab| {
         let (one, two) = (lab.host(1).await, lab.host(2).await);
         let facts = Facts::network("net1", "10.0.1.0/24")
@@ -201,7 +201,7 @@ fn what_was_removed_by_hand_is_back() {
         let server = listen(&b, "10.0.1.3:80").await;
         server.set_nonblocking(true).unwrap();
         let links = one.links().await;
-        // What it does itself is no repair.
+        // The plane's own changes do not count as repairs.
         let mut repairs = plane.repairs();
         tokio::time::sleep(Duration::from_millis(1500)).await;
         assert_eq!(*repairs.borrow_and_update(), 0);
@@ -210,16 +210,16 @@ fn what_was_removed_by_hand_is_back() {
                 .delete(&links.named(name).await.unwrap())
                 .await
                 .unwrap();
-            // Nobody tells the plane that it is gone.
+            // The plane is not told about the removal.
             let begin = Instant::now();
             let mut last = String::new();
-            // A connection that was begun before does not find the new way.
+            // A connection that was started earlier does not use the new route.
             while begin.elapsed() < 2 * hosts::PATIENCE {
                 let client = connect(&a, "10.0.1.3:80").await;
-                // A full queue of the server would look like a way that is gone.
+                // A full accept queue would look like a missing route.
                 while server.accept().is_ok() {}
                 let outside = inside(&a, || std::net::TcpStream::connect("172.18.0.1:9")).await;
-                // The host is there: it refuses.
+                // A refusal shows that the host is reachable.
                 let refused = std::io::ErrorKind::ConnectionRefused;
                 let outside = outside.unwrap_err();
                 if client.is_ok() && outside.kind() == refused {
@@ -250,10 +250,10 @@ fn rules_neighbours_and_routes_that_were_removed_by_hand_are_back() {
         let (planes, b) = hosts::publish(&hosts, &facts).await;
         let _server = listen(&b, "0.0.0.0:80").await;
         let mut repairs = planes[0].repairs();
-        // Until it has looked after its own changes.
+        // Wait until the plane has processed its own changes.
         tokio::time::sleep(Duration::from_millis(1500)).await;
         for command in [
-            // Nobody has gone there yet.
+            // This route has not been used yet.
             "ip route flush dev shingress",
             // As firewalls do when they are reloaded.
             "nft flush ruleset",
@@ -273,7 +273,7 @@ fn rules_neighbours_and_routes_that_were_removed_by_hand_are_back() {
 }
 
 #[test]
-fn a_server_is_seen_at_work() {
+fn a_busy_server_is_detected() {
     lab(async |lab: &Lab| {
         let host = lab.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24")
@@ -284,7 +284,7 @@ fn a_server_is_seen_at_work() {
         let a = plane.attach(&facts.joining("a")).await.unwrap();
         let b = plane.attach(&facts.joining("b")).await.unwrap();
         let (ports, b_task) = (BTreeSet::from([80]), TaskId::from("b"));
-        // What should come to pass has time; what should not is given up soon.
+        // Wait long for an expected event, and briefly for an unexpected one.
         let within = |is_so| match is_so {
             true => hosts::PATIENCE,
             false => Duration::from_millis(300),
@@ -356,7 +356,7 @@ fn the_next_container_has_the_address_of_one_that_ended() {
 }
 
 #[test]
-fn nothing_stays_of_a_container() {
+fn a_detached_container_leaves_nothing_behind() {
     lab(async |lab: &Lab| {
         let host = lab.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24").member("a", "10.0.1.2", 1);
@@ -390,7 +390,7 @@ fn nothing_stays_of_a_container() {
         let (links, files, _) = there().await;
         let names: Vec<String> = links.into_keys().collect();
         assert_eq!((names.join(" "), files), ("eth0 lo".to_owned(), 0));
-        plane.clear().await.expect("twice is no error");
+        plane.clear().await.expect("clearing twice succeeds");
     });
 }
 
@@ -413,7 +413,7 @@ fn a_container_may_be_alone() {
 }
 
 #[test]
-fn what_cannot_be_attached_says_why() {
+fn attach_failures_report_their_cause() {
     lab(async |lab: &Lab| {
         let host = lab.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24").member("a", "10.0.1.2", 1);
@@ -426,7 +426,7 @@ fn what_cannot_be_attached_says_why() {
         );
         joining.task = "../a".into();
         let error = plane.attach(&joining).await.unwrap_err();
-        assert_eq!(error.to_string(), "\"../a\" cannot be the id of a task");
+        assert_eq!(error.to_string(), "\"../a\" is not a valid task ID");
         assert_eq!(host.files(), 0);
     });
 }
@@ -514,7 +514,7 @@ fn networks_with_ipv6_work_where_its_packets_do_not_fit_into_tunnels() {
     });
 }
 
-/// Sends a container more than fits into any buffer.
+/// Sends a container more data than fits in any buffer.
 async fn hears_much(from: &Path, to: &Path, address: &str) {
     const BYTES: usize = 8 << 20;
     let server = listen(to, address).await;
@@ -546,7 +546,7 @@ fn what_a_killed_daemon_or_an_earlier_boot_left_is_cleared() {
     });
 }
 
-/// Callers run everything on any thread.
+/// Callers may run these futures on any thread.
 #[allow(dead_code, reason = "it only has to compile")]
 fn futures_move_between_threads(plane: &DataPlane, task: &Joining) {
     fn check<T: Send>(_: T) {}
@@ -555,7 +555,7 @@ fn futures_move_between_threads(plane: &DataPlane, task: &Joining) {
     check(plane.detach(&task.task));
 }
 
-/// Both ends hear one another.
+/// Checks that data flows in both directions.
 fn talk(one: &mut std::net::TcpStream, other: &mut std::net::TcpStream) {
     for turn in 0..2 {
         let (from, to) = if turn == 0 {

@@ -1,4 +1,4 @@
-//! When a container's server can take connections, and when nobody waits for an answer of it.
+//! Waits until a container's server accepts connections, or until it has no requests in progress.
 
 use super::{DataPlane, PlaneError};
 use crate::kernel::{KernelError, Tcp};
@@ -6,43 +6,42 @@ use model::TaskId;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Pause between two looks: the kernel tells nobody when a program listens or has answered. They get longer, for a look costs
-/// a millisecond on hosts with large tables of connections.
+/// The polling interval: the kernel sends no notification when a process listens or has replied. The interval grows,
+/// because a poll takes a millisecond on hosts with large connection tables.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
-/// Whoever was sent to a container just before nobody is sent there any more arrives within this time: on a busy host packets
-/// wait for the processor.
-const ON_THE_WAY: Duration = Duration::from_millis(100);
+/// The time within which the last clients routed to a container arrive. On a busy host, packets wait for the CPU.
+const IN_FLIGHT: Duration = Duration::from_millis(100);
 
 impl DataPlane {
-    /// Returns when somebody listens on all of these TCP ports in a container. At once when it is not attached.
+    /// Waits until a container listens on all of these TCP ports. Returns immediately if it is not attached.
     ///
     /// # Errors
-    /// When the kernel cannot be asked.
+    /// When the kernel cannot be queried.
     pub async fn listens(&self, task: &TaskId, ports: &BTreeSet<u16>) -> Result<(), PlaneError> {
         self.look(task, |tcp| Ok(tcp.listening()?.is_superset(ports)))
             .await
     }
 
-    /// Returns when no client of a container's TCP servers waits for an answer, nor is one on the way. At once when it is not
-    /// attached.
+    /// Waits until a container's TCP servers have no pending requests and no clients in flight. Returns immediately if
+    /// it is not attached.
     ///
     /// # Errors
-    /// When the kernel cannot be asked.
+    /// When the kernel cannot be queried.
     pub async fn rests(&self, task: &TaskId) -> Result<(), PlaneError> {
         let begin = Instant::now();
         self.look(task, |tcp| {
             let ports = tcp.listening()?;
-            let has_come = begin.elapsed() >= ON_THE_WAY;
+            let has_come = begin.elapsed() >= IN_FLIGHT;
             Ok(ports.is_empty() || has_come && !tcp.is_busy(&ports)?)
         })
         .await
     }
 
-    /// Returns when all that a container has sent before it ended has arrived. At once when it is not attached.
+    /// Waits until the last data of an exited container is delivered. Returns immediately if it is not attached.
     ///
     /// # Errors
-    /// When the kernel cannot be asked.
+    /// When the kernel cannot be queried.
     pub async fn is_heard(&self, task: &TaskId) -> Result<(), PlaneError> {
         self.look(task, |tcp| Ok(!tcp.is_closing()?)).await
     }

@@ -1,8 +1,8 @@
 //! What a container sees: names and virtual addresses on its networks.
 
-use super::plan::{Plan, Segment};
+use super::plan::{HostPlan, Segment};
 use crate::dns::Zone;
-use crate::kernel::WayBack;
+use crate::kernel::ReturnRoute;
 use crate::nft::{Balanced, Services};
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,21 +13,21 @@ use std::sync::Arc;
 pub(crate) struct View {
     pub(crate) zone: Arc<Zone>,
     pub(crate) services: Services,
-    /// The network by which clients of published ports come, and how they have to be answered.
-    pub(crate) mesh: Option<(NetworkId, BTreeSet<WayBack>)>,
+    /// The ingress network, and the return routes for replies to clients of published ports.
+    pub(crate) mesh: Option<(NetworkId, BTreeSet<ReturnRoute>)>,
 }
 
 /// A network, if it is known.
 type Found = Option<Arc<Segment>>;
 
 impl View {
-    /// On these networks; the first one that has a name gives its addresses.
-    pub(crate) fn new(plan: &Plan, networks: &[NetworkId]) -> View {
+    /// The view from these networks. The first network that has a name resolves it.
+    pub(crate) fn new(plan: &HostPlan, networks: &[NetworkId]) -> View {
         let new = segments(plan, networks);
         View::made_of(networks, &new, Services::default(), &vec![None; new.len()])
     }
 
-    /// `services` are those of the `old` networks.
+    /// `services` must have been built from the `old` networks.
     fn made_of(
         networks: &[NetworkId],
         new: &[Found],
@@ -46,8 +46,8 @@ impl View {
         let names = names.map(|segment| Arc::clone(&segment.names));
         let mut known = networks.iter().zip(new);
         let mesh = known.find_map(|(id, found)| {
-            let gates = &found.as_ref()?.gates;
-            (!gates.is_empty()).then(|| (id.clone(), gates.clone()))
+            let return_routes = &found.as_ref()?.return_routes;
+            (!return_routes.is_empty()).then(|| (id.clone(), return_routes.clone()))
         });
         View {
             zone: Arc::new(Zone(names.collect())),
@@ -57,22 +57,22 @@ impl View {
     }
 }
 
-/// One view for all containers on the same networks. It stays the same one as long as nothing in it changes, so that a
-/// change costs the containers that it concerns.
+/// One shared view for all containers on the same networks. Its `Arc` changes only when its contents do, so a change
+/// costs work only for the affected containers.
 #[derive(Debug, Default)]
 pub(crate) struct Views(BTreeMap<Vec<NetworkId>, Made>);
 
 #[derive(Debug)]
 struct Made {
     view: Arc<View>,
-    /// What it was made of.
+    /// The segments that the view was built from.
     of: Vec<Found>,
 }
 
 impl Views {
-    /// Makes them follow a new plan.
-    pub(crate) fn renew(&mut self, plan: &Plan) {
-        // Those that only we hold are of containers that are gone.
+    /// Updates the views for a new plan.
+    pub(crate) fn renew(&mut self, plan: &HostPlan) {
+        // A view with no other holder belonged to containers that were removed.
         self.0.retain(|_, made| Arc::strong_count(&made.view) > 1);
         for (networks, made) in &mut self.0 {
             let of = segments(plan, networks);
@@ -92,8 +92,8 @@ impl Views {
         }
     }
 
-    /// That of a container on these networks.
-    pub(crate) fn of(&mut self, plan: &Plan, networks: Vec<NetworkId>) -> Arc<View> {
+    /// The view of a container on these networks.
+    pub(crate) fn of(&mut self, plan: &HostPlan, networks: Vec<NetworkId>) -> Arc<View> {
         let entry = self.0.entry(networks);
         let networks = entry.key().clone();
         let made = entry.or_insert_with(|| Made {
@@ -104,7 +104,7 @@ impl Views {
     }
 }
 
-fn segments(plan: &Plan, networks: &[NetworkId]) -> Vec<Found> {
+fn segments(plan: &HostPlan, networks: &[NetworkId]) -> Vec<Found> {
     let networks = networks.iter();
     networks.map(|id| plan.networks.get(id).cloned()).collect()
 }

@@ -1,12 +1,12 @@
-//! The work behind [`super::DataPlane`]: one thing at a time, since all of it is about the same few tables of the kernel.
+//! The implementation of [`super::DataPlane`]. Operations are serialized, because they all use the same kernel tables.
 
 use super::access::Access;
 use super::container::{self, Container};
-use super::forgetting::Forgetting;
+use super::flow_cleaner::FlowCleaner;
 use super::host::{self, Tunnels};
 use super::outside::{self, Outside};
 use super::parts;
-use super::plan::{self, Plan};
+use super::plan::{self, HostPlan};
 use super::planner::Planner;
 use super::ports::{Opening, host_rules, opened_udp};
 use super::problems::{Failed, Problems, Topic};
@@ -16,7 +16,7 @@ use super::reserved::Reserved;
 use super::subnet::SubnetRules;
 use super::view::Views;
 use super::{Joining, PlaneError, Settings};
-use crate::dns::{Keeping, Upstreams};
+use crate::dns::{SocketStore, Upstreams};
 use crate::kernel::{Changes, KernelError, Link, Links, Namespace, Tried, sysctl};
 use crate::local::{LocalNetworks, Overlay};
 use crate::nft::{self, Filter, HostRules};
@@ -35,63 +35,63 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, watch};
 
-/// Containers that are brought up to date at a time. Each takes a thread for a moment, and the kernel does some of it for one
-/// after the other anyway.
+/// The number of containers updated concurrently. Each briefly needs a thread, and the kernel serializes part of the
+/// work anyway.
 const CONTAINERS_AT_ONCE: usize = 16;
 
-/// Whom the host itself asks for names.
+/// The file with the host's name servers.
 const NAMESERVERS: &str = "/etc/resolv.conf";
 
 pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) host: Namespace,
-    /// The kernel may be without it.
+    /// Whether the kernel has IPv6.
     pub(super) has_v6: bool,
     pub(super) links: Links,
     pub(super) secure: Secure,
-    keeping: Keeping,
-    forgetting: Forgetting,
+    socket_store: SocketStore,
+    flow_cleaner: FlowCleaner,
     upstreams: Upstreams,
     pub(super) state: Mutex<State>,
-    /// How often something was mended that somebody else had changed.
+    /// The number of repairs after external changes.
     pub(super) repairs: watch::Sender<u64>,
-    /// The networks of this host alone.
+    /// This host's local networks.
     pub(super) local: OnceLock<LocalNetworks>,
     pub(super) problems: Problems,
-    /// The address by which other nodes know this one, where it is one of its own and not that of the settings.
+    /// The address by which other nodes know this one, if it is a local address that differs from the settings.
     known_as: watch::Sender<Option<IpAddr>>,
 }
 
 #[derive(Default)]
 pub(super) struct State {
-    /// None until facts have come: then nothing is taken away from containers that an earlier daemon has attached.
-    plan: Option<Plan>,
-    /// Who made it.
+    /// `None` until facts arrive. Until then, nothing is removed from containers that an earlier daemon attached.
+    plan: Option<HostPlan>,
+    /// The planner that computed `plan`.
     planner: Option<Planner>,
-    /// Members that were on the plan before, until everyone has forgotten them.
+    /// Members removed from the plan whose conntrack entries may still exist.
     gone: BTreeMap<NetworkId, BTreeSet<IpAddr>>,
     outside: Option<Outside>,
     views: Views,
     containers: BTreeMap<TaskId, Container>,
     reserved: Reserved,
     relays: Relays,
-    /// A table of the packet filter may send somebody where the plan does not.
+    /// Whether an nftables table may still forward traffic differently from the plan.
     pub(super) is_behind: bool,
-    /// All devices were in order at the last look, and the plan has needed no others since.
+    /// Whether all devices were correct at the last check, and the plan has needed no others since.
     has_devices: bool,
-    /// Where tasks of other hosts are, as it was written last; None when somebody else may have changed that.
+    /// The remote task locations last written, or `None` if they may have been changed externally.
     tables: Option<host::Tables>,
-    /// What the host's table was told last.
+    /// The rules last written to the host's table.
     rules: Option<HostRules>,
     filter: Filter,
     access: Access,
     failed: Failed,
-    /// While `swarm doctor` tries the tunnels, its packets pass the same check of senders as those of all networks.
+    /// Set while `swarm doctor` probes the tunnels, so that its packets pass the same sender check as real traffic.
     pub(super) examination: Option<Examination>,
 }
 
 impl State {
-    /// Takes new facts.
+    /// Updates the plan from new facts.
     pub(super) fn learn(&mut self, news: Vec<Facts>, here: &NodeId) {
         let known_as = self.access.own_address();
         news.iter().for_each(|facts| self.access.learn(facts, here));
@@ -112,23 +112,23 @@ impl State {
         self.plan = Some(plan);
     }
 
-    /// A port that is published belongs to another program.
+    /// Whether another process has bound a published port.
     pub(super) fn lacks_ports(&self) -> bool {
         self.reserved.lacks_some() || self.relays.lacks_some()
     }
 
-    /// A port that leads elsewhere already.
+    /// One of the task's ports that is already published for something else, if any.
     fn taken_port<'a>(&self, task: &'a Joining) -> Option<&'a Port> {
         let others = self.containers.iter().filter(|(id, _)| **id != task.task);
         let others = others.flat_map(|(_, container)| &container.record.joining.ports);
         let others = others.map(|port| (port.protocol, port.published));
-        let openings = self.plan.iter().flat_map(Plan::openings);
+        let openings = self.plan.iter().flat_map(HostPlan::openings);
         let taken: BTreeSet<_> = others.chain(openings.map(Opening::port)).collect();
         let mut ports = task.ports.iter();
         ports.find(|port| taken.contains(&(port.protocol, port.published)))
     }
 
-    /// What containers that are no tasks see of each network.
+    /// What standalone containers see of each network.
     fn overlays(&self) -> BTreeMap<String, Overlay> {
         let networks = self.plan.iter().flat_map(|plan| &plan.networks);
         let overlays = networks.map(|(id, segment)| {
@@ -138,29 +138,29 @@ impl State {
         overlays.collect()
     }
 
-    /// Managers have said what there should be.
+    /// Whether facts have arrived from the leader.
     pub(super) fn knows(&self) -> bool {
         self.plan.is_some()
     }
 
-    /// Somebody may have changed devices and neighbours.
+    /// Marks devices and neighbour entries as possibly changed externally.
     pub(super) fn distrust_tables(&mut self) {
         self.tables = None;
     }
 
-    /// Somebody else has changed the host's table.
+    /// Marks the host's nftables table as changed externally.
     pub(super) fn distrust_filter(&mut self) {
         self.rules = None;
         self.filter.distrust();
     }
 
-    /// Whether programs in containers have flushed their rules.
+    /// Whether any container has flushed its rules.
     pub(super) fn notice_flushes(&mut self) -> bool {
         let flushed = self.containers.values_mut().map(Container::notice_flush);
         flushed.filter(|flushed| *flushed).count() > 0
     }
 
-    /// The hosts that encrypted tunnels lead to.
+    /// The plan for encrypted tunnels, if any.
     pub(super) fn secure(&self) -> Option<&plan::SecurePlan> {
         self.plan.as_ref()?.secure.as_ref()
     }
@@ -172,7 +172,7 @@ impl State {
         containers.map(|(task, container)| (task.clone(), container.namespace()))
     }
 
-    /// Where the container of a task is.
+    /// The network namespace of a task's container.
     pub(super) fn namespace(&self, task: &TaskId) -> Option<Namespace> {
         self.containers.get(task).map(Container::namespace)
     }
@@ -180,14 +180,14 @@ impl State {
 
 impl Shared {
     pub(super) async fn open(settings: Settings) -> Result<Shared, PlaneError> {
-        // Before anything is awaited: later it may be another thread.
+        // Do this before any await, which may move the task to another thread.
         let host = Namespace::current()?;
         let dir = &settings.dir;
-        fs::create_dir_all(dir).tried(|| format!("make the directory {}", dir.display()))?;
+        fs::create_dir_all(dir).tried(|| format!("create the directory {}", dir.display()))?;
         let links = Links::open(&host).await?;
         let mut kept = match &settings.holder {
             Some(holder) => holder.kept().await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "what came to this host's sockets while no daemon was there is lost");
+                tracing::warn!(%error, "cannot recover the held sockets: traffic that arrived while the daemon was down is lost");
                 Vec::new()
             }),
             None => Vec::new(),
@@ -196,8 +196,8 @@ impl Shared {
             relays: Relays::open(settings.holder.clone(), &mut kept),
             ..State::default()
         };
-        let keeping = Keeping::by(settings.holder.clone());
-        let mut left = Keeping::left(kept);
+        let socket_store = SocketStore::by(settings.holder.clone());
+        let mut left = SocketStore::left(kept);
         for (record, namespace) in Record::all(dir)? {
             if let Some(address) = record.outside {
                 state.outside.get_or_insert(Outside::of(address));
@@ -207,7 +207,7 @@ impl Shared {
             state.containers.insert(task, container);
         }
         for task in left.keys() {
-            keeping.forget(task).await;
+            socket_store.forget(task).await;
         }
         Ok(Shared {
             secure: Secure::open(&settings.dir, &links).await?,
@@ -215,8 +215,8 @@ impl Shared {
             settings,
             host,
             links,
-            keeping,
-            forgetting: Forgetting::start(),
+            socket_store,
+            flow_cleaner: FlowCleaner::start(),
             upstreams: Upstreams::of_file(NAMESERVERS.into()),
             state: Mutex::new(state),
             repairs: watch::Sender::new(0),
@@ -230,13 +230,13 @@ impl Shared {
         self.local.get().map(SubnetRules::of).unwrap_or_default()
     }
 
-    /// What happens to the host's network.
+    /// Subscribes to changes of the host's network.
     pub(super) async fn changes(&self) -> Result<Changes, KernelError> {
         Changes::of(&self.host, nft::TABLE).await
     }
 
-    /// Brings the kernel to what the state has learned. When only members and services have changed, that costs as much as the
-    /// change: what others may have done meanwhile is left to the guard.
+    /// Applies the state to the kernel. If only members and services have changed, the cost is proportional to the
+    /// change, and external changes are left to the guard.
     pub(super) async fn update(&self, state: &mut State) -> Result<(), PlaneError> {
         if state.has_devices && !state.is_behind && self.update_members(state).await {
             return self.finish(state, false).await;
@@ -244,7 +244,7 @@ impl Shared {
         self.follow(state).await
     }
 
-    /// False when it takes a look at everything.
+    /// Applies changes of members and services. Returns false if a full reconciliation is needed.
     async fn update_members(&self, state: &mut State) -> bool {
         state.is_behind = true;
         let (Some(plan), Some(tables)) = (&state.plan, state.tables.take()) else {
@@ -267,13 +267,13 @@ impl Shared {
             if !container.update(&view) {
                 return false;
             }
-            // The kernel has worked on this thread.
+            // The kernel did that work on this thread, so let other tasks run.
             tokio::task::yield_now().await;
         }
         true
     }
 
-    /// Brings the host's devices and all containers to what the state says. What fails holds up nothing else.
+    /// Reconciles the host's devices and all containers with the state. One failure does not block the other steps.
     pub(super) async fn follow(&self, state: &mut State) -> Result<(), PlaneError> {
         let result = self.follow_all(state).await;
         let problems = state.failed.problems(&state.access, result.as_ref().err());
@@ -282,16 +282,16 @@ impl Shared {
     }
 
     async fn follow_all(&self, state: &mut State) -> Result<(), PlaneError> {
-        // Until all of it is done.
+        // These stay set until everything has succeeded.
         (state.is_behind, state.has_devices) = (true, false);
-        // Others may have changed something since the last time.
+        // List the devices again, because they may have been changed externally.
         let has_gateway = self.links.look().await?.contains_key(outside::BRIDGE);
         if has_gateway && state.outside.is_none() {
-            // As long as it stays it is among the problems.
+            // A bridge that cannot be removed is reported as a problem.
             let _ = self.subnet_rules().remove_misplaced(&self.links).await;
         }
         self.choose_tunnel_address(&state.access).await?;
-        // The filter first: nothing may come to encrypted networks by another way, not even for a moment.
+        // Write the rules first, so that encrypted networks are never reachable outside their tunnels.
         let is_secure = state
             .plan
             .as_ref()
@@ -310,28 +310,28 @@ impl Shared {
         for (task, error) in followed {
             is_behind = true;
             let source = &error as &dyn Error;
-            tracing::warn!(%task, error = source, "the network of a container is not as it should be");
+            tracing::warn!(%task, error = source, "cannot configure a container's network");
             result = result.and(Err(error));
         }
         state.has_devices = result.is_ok();
         result.and(self.finish(state, is_behind).await)
     }
 
-    /// What follows devices and containers, of which some may be behind: plain containers, the host's table, connections.
+    /// The steps after devices and containers, even if some failed: standalone containers, the host's table, conntrack.
     async fn finish(&self, state: &mut State, is_behind: bool) -> Result<(), PlaneError> {
         for container in state.containers.values() {
             let gone = container.neighbours_among(&state.gone);
-            self.forgetting.forget(container.namespace(), gone);
+            self.flow_cleaner.forget(container.namespace(), gone);
         }
         if let Some(local) = self.local.get() {
             local.follow_overlays(state.overlays(), &state.gone).await;
         }
         let filtered = self.filter(state).await;
         state.is_behind = is_behind || filtered.is_err();
-        // The host leads to members of published ports.
+        // The host has flows to the members of published ports too.
         let gone = state.gone.values().flatten().copied().collect();
-        self.forgetting.forget(self.host.clone(), gone);
-        // Who still follows the last plan may choose them again.
+        self.flow_cleaner.forget(self.host.clone(), gone);
+        // Rules that still follow the previous plan may select these members again.
         if !state.is_behind {
             state.gone.clear();
         }
@@ -386,11 +386,11 @@ impl Shared {
         .await
     }
 
-    /// The tunnels of encrypted networks, as long as there are any.
+    /// Sets up the tunnels for encrypted networks, or removes them if there are no such networks.
     async fn secure_tunnels(
         &self,
         state: &State,
-        plan: &Plan,
+        plan: &HostPlan,
     ) -> Result<Option<Tunnels>, PlaneError> {
         let Some(secure) = &plan.secure else {
             self.secure.stop(&self.links).await?;
@@ -414,12 +414,12 @@ impl Shared {
         self.secure.public_key()
     }
 
-    /// Other nodes take packets only from the address that they know, and a host may have several.
+    /// Other nodes accept packets only from the address that they know, and a host may have several.
     async fn choose_tunnel_address(&self, access: &Access) -> Result<(), KernelError> {
         let differs = |own: &IpAddr| !own.is_loopback() && Some(*own) != (self.settings.tunnel)();
         let mut known_as = access.own_address().filter(differs);
         if let Some(own) = known_as {
-            // Behind NAT it is the router's.
+            // Behind NAT, that address is the router's.
             let mut addresses = self.links.addresses().await?.into_iter();
             known_as = addresses
                 .any(|owned| owned.address.addr() == own)
@@ -429,7 +429,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The host may have got another address.
+    /// The current local tunnel address, which can change.
     pub(super) fn tunnels(&self) -> Result<Tunnels, PlaneError> {
         let known_as = *self.known_as.borrow();
         let address = known_as.or_else(|| (self.settings.tunnel)());
@@ -440,7 +440,7 @@ impl Shared {
 
     async fn follow_outside(&self, outside: &Outside) -> Result<(), PlaneError> {
         let all = self.links.known().await?;
-        // Without a way to the managers there is none whose packets would have to fit.
+        // Without a route to the managers, there is no underlay to limit the MTU.
         let mtu = match self.tunnels() {
             Ok(tunnels) => host::underlay_mtu(&self.links, &all, tunnels).await?,
             Err(_) => u32::MAX,
@@ -448,14 +448,14 @@ impl Shared {
         outside.follow(&self.links, &self.host, &all, mtu).await
     }
 
-    /// Brings containers up to date, several at a time. Returns what failed.
+    /// Updates containers concurrently, and returns the failures.
     async fn follow_containers(
         &self,
         state: &mut State,
         which: impl Fn(&TaskId) -> bool,
         all: &BTreeMap<String, Link>,
     ) -> Vec<(TaskId, PlaneError)> {
-        let none = Plan::default();
+        let none = HostPlan::default();
         let plan = state.plan.as_ref().unwrap_or(&none);
         let outside = state.outside.as_ref();
         let mut each = Vec::new();
@@ -468,7 +468,8 @@ impl Shared {
             let view = state.views.of(plan, networks);
             each.push(async move {
                 let (links, upstreams) = (&self.links, &self.upstreams);
-                let done = container.follow(links, all, &view, outside, upstreams, &self.keeping);
+                let done =
+                    container.follow(links, all, &view, outside, upstreams, &self.socket_store);
                 done.await.err().map(|error| (task.clone(), error))
             });
         }
@@ -502,7 +503,7 @@ impl Shared {
         self.problems.set(Topic::Ports, problems);
         if state.rules.as_ref() != Some(&rules) {
             match rules == HostRules::default() {
-                // A kernel without a packet filter has no table, either.
+                // Ignore errors: a kernel without nftables has no table to remove.
                 true => {
                     state.filter.distrust();
                     drop(self.host.run(nft::remove).await);
@@ -511,15 +512,15 @@ impl Shared {
                     parts::filter_host(&self.host, &mut state.filter, rules.clone()).await?;
                 }
             }
-            // A sender that keeps its socket would stay with the flow that began while the port led nowhere.
+            // A sender that keeps its socket would otherwise stay on the flow from before the port had a member.
             let opened = opened_udp(state.rules.as_ref(), &rules);
             state.rules = Some(rules);
-            Forgetting::forget_untranslated(&self.host, opened).await;
+            FlowCleaner::forget_untranslated(&self.host, opened).await;
         }
         Ok(())
     }
 
-    /// Attaches a container, or leaves nothing of it.
+    /// Attaches a container, and cleans up on failure.
     pub(super) async fn attach(
         &self,
         state: &mut State,
@@ -529,7 +530,7 @@ impl Shared {
         if attached.is_err() {
             self.detach(state, &task.task).await;
         }
-        attached.map(|()| record::place(&self.settings.dir, &task.task))
+        attached.map(|()| record::namespace_path(&self.settings.dir, &task.task))
     }
 
     async fn try_attach(&self, state: &mut State, task: &Joining) -> Result<(), PlaneError> {
@@ -556,7 +557,7 @@ impl Shared {
                 true => {
                     let address = self.outside_address(state).await;
                     let (what, remedy) = (
-                        "a task got no way out of this host",
+                        "a task could not be given external access",
                         "remove the cause, and restart the task",
                     );
                     self.problems
@@ -567,10 +568,10 @@ impl Shared {
             };
             let joining = task.clone();
             let record = Record { joining, outside };
-            // First the record: whatever is made after it is found again.
+            // Save the record first, so that everything created afterwards can be found again.
             record.save(&self.settings.dir)?;
-            let place = record::place(&self.settings.dir, &task.task);
-            let container = Container::make(record, &place).await?;
+            let namespace_path = record::namespace_path(&self.settings.dir, &task.task);
+            let container = Container::make(record, &namespace_path).await?;
             let moved = container.macs().any(|mac| {
                 let mut networks = state.plan.iter().flat_map(|plan| plan.networks.values());
                 networks.any(|segment| segment.remote.get(&mac).is_some())
@@ -603,7 +604,7 @@ impl Shared {
         fault.map_or(Ok(()), Err)
     }
 
-    /// A free address on the bridge that leads outside, which is made for the first one.
+    /// Allocates an address on the gateway bridge, creating the bridge on first use.
     async fn outside_address(&self, state: &mut State) -> Result<Ipv4Net, PlaneError> {
         let bridge = self.links.some([outside::BRIDGE.to_owned()]).await?;
         let mut outside = match state.outside {
@@ -645,7 +646,7 @@ impl Shared {
         };
         state.learn(vec![nothing], &self.settings.node);
         let cleared = self.follow_networks(state).await;
-        // Nothing is repaired from now on.
+        // Without a plan, nothing is repaired.
         (state.plan, state.planner) = (None, None);
         let filter = self.host.run(nft::remove).await;
         let outside = self.links.some([outside::BRIDGE.to_owned()]).await?;
@@ -657,7 +658,7 @@ impl Shared {
         cleared
     }
 
-    /// Removes a container with all that leads to it.
+    /// Removes a container's namespace, devices and rules.
     pub(super) async fn detach(&self, state: &mut State, task: &TaskId) {
         let container = self.leave(state, task).await;
         if container.is_none() && !Record::is_there(&self.settings.dir, task) {
@@ -669,7 +670,7 @@ impl Shared {
         }
     }
 
-    /// Nothing comes to a container from then on, and nothing from it. What is left of it is its caller's.
+    /// Blocks all traffic to and from a container. The caller must remove the rest.
     pub(super) async fn leave(&self, state: &mut State, task: &TaskId) -> Option<Container> {
         let container = state.containers.remove(task)?;
         let closed = match self.links.some(container.devices()).await {
@@ -679,17 +680,17 @@ impl Shared {
         let done = closed.map_err(PlaneError::from);
         if let Err(error) = done.and(self.filter(state).await) {
             let source = &error as &dyn Error;
-            tracing::warn!(%task, error = source, "a container that has ended may be taken for one that runs");
+            tracing::warn!(%task, error = source, "an exited container may still receive traffic");
         }
         let outside = container.record.outside.into_iter();
         let outside = outside.map(|address| address.addr().into()).collect();
-        self.forgetting.forget(self.host.clone(), outside);
+        self.flow_cleaner.forget(self.host.clone(), outside);
         Some(container)
     }
 
     /// Removes the devices, the namespace and the record of a container.
     pub(super) async fn remove(&self, task: &TaskId, container: Option<&Container>) {
-        self.keeping.forget(task).await;
+        self.socket_store.forget(task).await;
         let dir = &self.settings.dir;
         let devices = match container {
             Some(container) => self.links.some(container.devices()).await,
@@ -699,16 +700,16 @@ impl Shared {
             Ok(devices) => container::unplug(&self.links, &devices, task).await,
             Err(error) => Err(error),
         };
-        let removed = Namespace::remove(&record::place(dir, task));
-        // The record last: as long as it is there, the rest is found.
+        let removed = Namespace::remove(&record::namespace_path(dir, task));
+        // Remove the record last: as long as it exists, the rest can be found.
         let removed = unplugged.and(removed);
         if let Err(error) = removed.and_then(|()| Record::remove(dir, task)) {
             let source = &error as &dyn Error;
-            tracing::warn!(%task, error = source, "a part of a container's network stays");
+            tracing::warn!(%task, error = source, "cannot remove part of a container's network");
         }
     }
 
-    /// It may have been the last reason to keep its networks.
+    /// Removes the networks that only this container was keeping.
     pub(super) async fn follow_fewer_networks(&self, state: &mut State, container: &Container) {
         let Some(plan) = &state.plan else {
             return;
@@ -718,7 +719,10 @@ impl Shared {
             && let Err(error) = self.follow_networks(state).await
         {
             let source = &error as &dyn Error;
-            tracing::warn!(error = source, "a network that nobody needs may stay");
+            tracing::warn!(
+                error = source,
+                "an unused network may not have been removed"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The device through which the kernel gives packets to the tunnels, and gets them back.
+//! The TUN device through which the kernel exchanges packets with the userspace tunnels.
 
 use nix::errno::Errno;
 use std::fs::{File, OpenOptions};
@@ -6,11 +6,11 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
-/// Its name.
+/// The device name.
 pub(crate) const NAME: &str = "starling-sec";
 
-/// Makes the device in the network namespace of the calling thread, or takes the one that an earlier daemon has left. It
-/// stays without us: packets that wait for the next daemon are lost, but find no other way.
+/// Creates the device in the calling thread's network namespace, or opens the one that an earlier daemon left. It is
+/// persistent: between daemons, packets are lost instead of taking another route.
 pub(super) fn open() -> io::Result<File> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true);

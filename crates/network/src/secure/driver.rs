@@ -1,4 +1,4 @@
-//! Carries packets between the device and other hosts.
+//! The userspace WireGuard implementation, which moves packets between the TUN device and other hosts.
 
 use super::QUESTION;
 use super::key::{Key, address_of};
@@ -15,16 +15,16 @@ use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{broadcast, watch};
 
-/// Other hosts by their public keys, with the addresses at which they are reached.
+/// The underlay addresses of other hosts, by public key.
 pub(crate) type Peers = BTreeMap<[u8; 32], IpAddr>;
 
-/// The largest packet of either side.
+/// The maximum packet size in either direction.
 const LARGEST: usize = 65_535;
-/// Packets that are taken from one side before the other one has its turn.
+/// The number of packets read from one side before the other side is served.
 const AT_ONCE: usize = 64;
-/// The protocol counts in seconds: when to shake hands again, when to say that one is there.
+/// The timer interval. The protocol's handshake and keepalive timers count in seconds.
 const TICK: Duration = Duration::from_millis(250);
-/// Handshakes a second before peers have to prove that they are where they say. Each is counted twice here.
+/// The handshakes per second above which peers must prove their address with a cookie. Each is counted twice here.
 const HANDSHAKES: u64 = 200;
 
 /// A host at the other end.
@@ -35,26 +35,26 @@ struct Peer {
     tunnel: Tunn,
 }
 
-/// The work of all tunnels.
+/// The task that runs all tunnels.
 pub(super) struct Driver {
     device: AsyncFd<File>,
     socket: tokio::net::UdpSocket,
     port: u16,
-    wishes: watch::Receiver<Peers>,
+    desired_peers: watch::Receiver<Peers>,
     questions: broadcast::Sender<IpAddr>,
     tunnels: Tunnels,
 }
 
-/// What is known of other hosts.
+/// The state of the tunnels to other hosts.
 struct Tunnels {
     own: Key,
     limiter: Arc<RateLimiter>,
-    /// By their numbers, which packets name.
+    /// By the peer index that packets carry.
     peers: BTreeMap<u32, Peer>,
     by_key: BTreeMap<[u8; 32], u32>,
     by_inside: BTreeMap<IpAddr, u32>,
     last_number: u32,
-    /// Those that were not greeted yet.
+    /// The peers with which no handshake was initiated yet.
     new: Vec<u32>,
 }
 
@@ -64,17 +64,17 @@ impl Driver {
         socket: UdpSocket,
         own: &Key,
         port: u16,
-        mut wishes: watch::Receiver<Peers>,
+        mut desired_peers: watch::Receiver<Peers>,
         questions: broadcast::Sender<IpAddr>,
     ) -> io::Result<Driver> {
         socket.set_nonblocking(true)?;
-        wishes.mark_changed();
+        desired_peers.mark_changed();
         Ok(Driver {
             // SAFETY: a file keeps its descriptor open as long as it lives, and only it has this one.
             device: unsafe { AsyncFd::register(device) }?,
             socket: tokio::net::UdpSocket::from_std(socket)?,
             port,
-            wishes,
+            desired_peers,
             questions,
             tunnels: Tunnels {
                 limiter: Arc::new(RateLimiter::new(&own.public, 2 * HANDSHAKES)),
@@ -88,20 +88,20 @@ impl Driver {
         })
     }
 
-    /// Until nobody wishes anything any more, or the device is gone.
+    /// Runs until the sender of the peer list is dropped, or the device is removed.
     pub(super) async fn run(mut self) {
         let (mut packet, mut made) = (vec![0; LARGEST], vec![0; LARGEST]);
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                changed = self.wishes.changed() => {
+                changed = self.desired_peers.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    let peers = self.wishes.borrow_and_update().clone();
+                    let peers = self.desired_peers.borrow_and_update().clone();
                     self.tunnels.follow(peers, self.port);
-                    // A new socket is not known to take anything yet.
+                    // A new socket is not yet known to be writable.
                     if self.socket.writable().await.is_err() {
                         return;
                     }
@@ -115,7 +115,7 @@ impl Driver {
                                 self.tunnels.send(&packet[..length], &mut made, &self.socket);
                             }
                             Ok(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {}
-                            // The device was removed: a new one is made when somebody looks after it.
+                            // The device was removed. The next repair creates a new one.
                             Ok(Err(_)) => return,
                             Err(_) => break,
                         }
@@ -126,12 +126,12 @@ impl Driver {
                         return;
                     }
                     for _ in 0..AT_ONCE {
-                        // An error is what the network says of an earlier packet, or that there is none.
+                        // An error either concerns an earlier packet or means that there is nothing to read.
                         let Ok((length, from)) = self.socket.try_recv_from(&mut packet) else {
                             break;
                         };
                         if packet[..length] == *QUESTION {
-                            // Mostly nobody wants to know.
+                            // Usually there is no subscriber.
                             let _ = self.questions.send(from.ip().to_canonical());
                             continue;
                         }
@@ -162,7 +162,7 @@ impl Tunnels {
             }
         }
         for (key, host) in wanted {
-            // The socket is one of IPv6, in which IPv4 addresses have a form of their own.
+            // This is an IPv6 socket, so IPv4 addresses must be mapped.
             let host = match host {
                 IpAddr::V4(host) => host.to_ipv6_mapped(),
                 IpAddr::V6(host) => host,
@@ -193,8 +193,8 @@ impl Tunnels {
         }
     }
 
-    /// Shakes hands with new peers at once. A greeting to a host that does not know this one yet is lost, and only tried again
-    /// after 5 s; but then that host greets. And whoever still speaks with an earlier daemon of this host learns that it is gone.
+    /// Initiates handshakes with new peers immediately. One sent to a host that does not know this one yet is lost and
+    /// only retried after 5 s, but that host then initiates its own. This also replaces sessions of an earlier daemon.
     fn greet(&mut self, made: &mut [u8], socket: &tokio::net::UdpSocket) {
         for number in std::mem::take(&mut self.new) {
             let Some(peer) = self.peers.get_mut(&number) else {
@@ -207,7 +207,7 @@ impl Tunnels {
         }
     }
 
-    /// What nobody can be asked for is dropped, as on any wire.
+    /// Encrypts and sends a packet. A packet for an unknown destination is dropped.
     fn send(&mut self, packet: &[u8], made: &mut [u8], socket: &tokio::net::UdpSocket) {
         let to = Tunn::dst_address(packet).and_then(|to| self.by_inside.get(&to));
         let Some(peer) = to.and_then(|number| self.peers.get_mut(number)) else {
@@ -227,7 +227,7 @@ impl Tunnels {
     ) {
         let number = match Tunn::parse_incoming_packet(message) {
             Ok(Packet::HandshakeInit(init)) => {
-                // Cheap, before the sender is looked for, which is not.
+                // Do this cheap check before the expensive identification of the sender.
                 match self.limiter.verify_packet(Some(from.ip()), message, made) {
                     Ok(_) => {}
                     Err(TunnResult::WriteToNetwork(cookie)) => {
@@ -240,7 +240,7 @@ impl Tunnels {
                 let key = sender.ok().map(|sender| sender.peer_static_public);
                 key.and_then(|key| self.by_key.get(&key)).copied()
             }
-            // The last byte is the tunnel's own.
+            // The low byte is the tunnel's session index.
             Ok(Packet::HandshakeResponse(packet)) => Some(packet.receiver_idx >> 8),
             Ok(Packet::PacketCookieReply(packet)) => Some(packet.receiver_idx >> 8),
             Ok(Packet::PacketData(packet)) => Some(packet.receiver_idx >> 8),
@@ -258,7 +258,7 @@ impl Tunnels {
             }
             _ => {}
         }
-        // Packets that have waited for the tunnel to open, whoever has opened it.
+        // Send the packets that were queued during the handshake, whichever side initiated it.
         while let TunnResult::WriteToNetwork(waited) = peer.tunnel.decapsulate(None, &[], made) {
             let _ = socket.try_send_to(waited, peer.outside);
         }
@@ -267,7 +267,7 @@ impl Tunnels {
     fn tick(&mut self, made: &mut [u8], socket: &tokio::net::UdpSocket) {
         self.limiter.reset_count();
         for peer in self.peers.values_mut() {
-            // A tunnel that has expired opens again with the next packet.
+            // An expired session is reopened by the next packet.
             if let TunnResult::WriteToNetwork(message) = peer.tunnel.update_timers(made) {
                 let _ = socket.try_send_to(message, peer.outside);
             }

@@ -1,4 +1,4 @@
-//! This host's key, and the addresses that follow from keys.
+//! This host's key, and the addresses derived from keys.
 
 use boringtun::x25519::{PublicKey, StaticSecret};
 use std::fs::{File, OpenOptions};
@@ -7,13 +7,13 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// The file. It is on the host's volatile disk: a new daemon goes on with the key, a new boot begins with another one.
+/// The key file. It is on volatile storage, so the key survives a daemon restart but not a reboot.
 const FILE: &str = "key";
-/// How all addresses inside of tunnels begin: a prefix for private use, with a number drawn by lot.
+/// The prefix of all addresses inside the tunnels: a randomly chosen unique local prefix.
 const PREFIX: [u8; 6] = [0xfd, 0x7c, 0x3a, 0x1e, 0x90, 0xb2];
 pub(super) const PREFIX_LENGTH: u8 = 48;
 
-/// A private key with its public one.
+/// A key pair.
 #[derive(Clone)]
 pub(super) struct Key {
     pub(super) secret: StaticSecret,
@@ -21,7 +21,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// The one that is there, or else a new one. When that cannot be written, it lasts as long as this daemon.
+    /// Loads the key, or generates one. If a new key cannot be saved, it lasts only as long as this daemon.
     pub(super) fn in_directory(directory: &Path) -> io::Result<Key> {
         let path = directory.join(FILE);
         let mut bytes = [0; 32];
@@ -34,7 +34,7 @@ impl Key {
                 .open(&path)
                 .and_then(|mut file| file.write_all(&bytes));
             if let Err(error) = written {
-                tracing::warn!(%error, path = %path.display(), "this host's key for encrypted networks is not kept");
+                tracing::warn!(%error, path = %path.display(), "cannot save this host's key for encrypted networks");
             }
         }
         let secret = StaticSecret::from(bytes);
@@ -47,7 +47,7 @@ impl Key {
     }
 }
 
-/// Removes the file, if it is there.
+/// Removes the key file, if it exists.
 pub(super) fn remove(directory: &Path) -> io::Result<()> {
     match std::fs::remove_file(directory.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -55,7 +55,7 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Where the host with this public key is inside of the tunnels: 80 bits of the key are in the address.
+/// The address inside the tunnels of the host with this public key. It contains 80 bits of the key.
 pub(crate) fn address_of(key: &[u8; 32]) -> IpAddr {
     let mut octets = [0; 16];
     let (prefix, own) = octets.split_at_mut(PREFIX.len());

@@ -1,4 +1,4 @@
-//! Hears questions at the port of the tunnels while the kernel has it: what is no packet of a tunnel, it throws away.
+//! Captures probes on the tunnel port while the kernel owns it, because the kernel discards non-WireGuard packets.
 
 use super::QUESTION;
 use crate::kernel::{KernelError, Namespace};
@@ -7,10 +7,10 @@ use std::io;
 use std::net::{IpAddr, UdpSocket};
 use tokio::sync::broadcast;
 
-/// Bytes before what a datagram carries.
+/// The size of the UDP header.
 const UDP_HEADER: usize = 8;
 
-/// Passes on who asks, for as long as somebody listens.
+/// Reports the senders of probes for as long as there is a subscriber.
 pub(super) async fn listen(
     host: &Namespace,
     port: u16,
@@ -18,7 +18,7 @@ pub(super) async fn listen(
 ) -> Result<(), KernelError> {
     let open = move || [Domain::IPV4, Domain::IPV6].map(|family| open(family, port));
     for socket in host.run(open).await? {
-        // A host without one of the families is asked by the other one.
+        // A host that lacks one family is probed over the other.
         let Ok(socket) = socket.and_then(tokio::net::UdpSocket::from_std) else {
             continue;
         };
@@ -30,7 +30,7 @@ pub(super) async fn listen(
                     received = socket.recv_from(&mut packet) => {
                         let Ok((length, from)) = received else { continue };
                         if packet[..length].ends_with(QUESTION) {
-                            // Mostly nobody wants to know.
+                            // Usually there is no subscriber.
                             let _ = questions.send(from.ip().to_canonical());
                         }
                     }
@@ -42,11 +42,11 @@ pub(super) async fn listen(
     Ok(())
 }
 
-/// Gets a copy of what comes to the port, if it is as long as a question.
+/// Opens a raw socket that receives a copy of each probe-sized datagram to the port.
 fn open(family: Domain, port: u16) -> io::Result<UdpSocket> {
     let socket = Socket::new(family, Type::RAW, Some(Protocol::UDP))?;
     let length = (UDP_HEADER + QUESTION.len()) as u32;
-    // Over IPv4 there is the header of IP before that of UDP. X is its length.
+    // With IPv4, the IP header precedes the UDP header. Load its length into X.
     let header = match family == Domain::IPV4 {
         true => SockFilter::new(
             (libc::BPF_LDX | libc::BPF_B | libc::BPF_MSH) as u16,

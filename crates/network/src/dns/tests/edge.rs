@@ -1,4 +1,4 @@
-//! The resolver on sockets of 127.0.0.1, with servers that the tests make.
+//! Tests the resolver on 127.0.0.1, with mock upstream servers.
 
 use super::{question, text, zone};
 use crate::dns::answer::Transport;
@@ -14,16 +14,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// As long as something may take on a machine that is busy.
+/// A timeout that is long enough for a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
-/// What a server of the tests does.
+/// How a mock server behaves.
 #[derive(Clone, Copy)]
-enum Habit {
-    /// It knows all names, and says so in long replies.
+enum Behavior {
+    /// Resolves every name, with long replies.
     Knows,
     Answers(Code),
-    /// There is no such name.
+    /// Replies that the name does not exist.
     Denies,
     Silent,
 }
@@ -36,21 +36,21 @@ struct Lab {
     _servers: JoinSet<()>,
 }
 
-fn lab(habits: &[Habit]) -> Lab {
+fn lab(behaviors: &[Behavior]) -> Lab {
     let limits = Limits {
         sockets: 4,
         waiting: 8,
         patience: Duration::from_millis(300),
         idle: Duration::from_millis(600),
     };
-    lab_with(habits, limits)
+    lab_with(behaviors, limits)
 }
 
-fn lab_with(habits: &[Habit], limits: Limits) -> Lab {
+fn lab_with(behaviors: &[Behavior], limits: Limits) -> Lab {
     let mut servers = JoinSet::new();
-    let addresses: Vec<_> = habits
+    let addresses: Vec<_> = behaviors
         .iter()
-        .map(|habit| serve(*habit, &mut servers))
+        .map(|behavior| serve(*behavior, &mut servers))
         .collect();
     let (sender, zone) = watch::channel(Arc::new(zone("web 10.0.1.2")));
     let sockets = sockets();
@@ -69,7 +69,7 @@ fn sockets() -> Sockets {
     Sockets::open(Ipv4Addr::LOCALHOST.into()).unwrap()
 }
 
-fn serve(habit: Habit, tasks: &mut JoinSet<()>) -> SocketAddr {
+fn serve(behavior: Behavior, tasks: &mut JoinSet<()>) -> SocketAddr {
     let sockets = sockets();
     let at = (Ipv4Addr::LOCALHOST, sockets.port()).into();
     let udp = UdpSocket::from_std(sockets.udp).unwrap();
@@ -78,8 +78,8 @@ fn serve(habit: Habit, tasks: &mut JoinSet<()>) -> SocketAddr {
         let mut buffer = [0; 4096];
         loop {
             let (length, client) = udp.recv_from(&mut buffer).await.unwrap();
-            if let Some(reply) = reply(habit, &buffer[..length], true) {
-                // Whoever guesses is not heard.
+            if let Some(reply) = reply(behavior, &buffer[..length], true) {
+                // A forged reply must be ignored.
                 let mut forged = reply.clone();
                 forged[0] ^= 1;
                 udp.send_to(&forged, client).await.unwrap();
@@ -91,7 +91,7 @@ fn serve(habit: Habit, tasks: &mut JoinSet<()>) -> SocketAddr {
         loop {
             let (mut stream, _) = tcp.accept().await.unwrap();
             let message = read_message(&mut stream, u16::MAX).await.unwrap();
-            if let Some(reply) = reply(habit, &message, false) {
+            if let Some(reply) = reply(behavior, &message, false) {
                 write_message(&mut stream, &reply).await.unwrap();
             }
         }
@@ -99,18 +99,18 @@ fn serve(habit: Habit, tasks: &mut JoinSet<()>) -> SocketAddr {
     at
 }
 
-fn reply(habit: Habit, message: &[u8], datagram: bool) -> Option<Vec<u8>> {
+fn reply(behavior: Behavior, message: &[u8], datagram: bool) -> Option<Vec<u8>> {
     let question = Question::read(message).unwrap();
-    match habit {
-        Habit::Silent => None,
-        Habit::Answers(code) => Some(question.reply(code, &[], 512)),
-        Habit::Denies => {
+    match behavior {
+        Behavior::Silent => None,
+        Behavior::Answers(code) => Some(question.reply(code, &[], 512)),
+        Behavior::Denies => {
             let mut reply = question.reply(Code::Done, &[], 512);
             reply[3] |= 3;
             Some(reply)
         }
-        Habit::Knows if datagram => Some(question.truncated()),
-        Habit::Knows => {
+        Behavior::Knows if datagram => Some(question.truncated()),
+        Behavior::Knows => {
             let address = crate::dns::message::Record::Address([192, 0, 2, 1].into());
             Some(question.reply(Code::Done, &[address], 512))
         }
@@ -131,7 +131,7 @@ impl Lab {
     }
 }
 
-/// `None` when the connection has ended.
+/// Returns `None` if the connection is closed.
 async fn ask(stream: &mut TcpStream, asked: &str) -> Option<String> {
     write_message(stream, &question(asked)).await.ok()?;
     next(stream).await
@@ -144,7 +144,7 @@ async fn next(stream: &mut TcpStream) -> Option<String> {
 
 #[tokio::test]
 async fn answers_over_both_transports() {
-    let lab = lab(&[Habit::Knows]);
+    let lab = lab(&[Behavior::Knows]);
     assert_eq!(lab.by_udp("web A").await, "NOERROR 10.0.1.2");
     let mut stream = lab.connect().await;
     for (asked, expected) in [
@@ -156,17 +156,17 @@ async fn answers_over_both_transports() {
         let answered = ask(&mut stream, asked).await;
         assert_eq!(answered.as_deref(), Some(expected), "{asked}");
     }
-    // The client sees that a datagram was too short, and asks again by TCP.
+    // The client sees that the reply is truncated, and retries over TCP.
     assert_eq!(lab.by_udp("example.org A").await, "NOERROR TC");
 }
 
 #[tokio::test]
 async fn the_next_server_is_asked() {
-    let next = Habit::Answers(Code::Done);
+    let next = Behavior::Answers(Code::Done);
     for first in [
-        Habit::Silent,
-        Habit::Answers(Code::Failed),
-        Habit::Answers(Code::Refused),
+        Behavior::Silent,
+        Behavior::Answers(Code::Failed),
+        Behavior::Answers(Code::Refused),
     ] {
         let lab = lab(&[first, next]);
         assert_eq!(lab.by_udp("example.org A").await, "NOERROR");
@@ -177,7 +177,7 @@ async fn the_next_server_is_asked() {
 
 #[tokio::test]
 async fn a_server_that_refuses_costs_no_time() {
-    // A socket that is connected elsewhere keeps the port, and the kernel refuses what comes to it.
+    // A socket connected to another address holds the port, and the kernel refuses datagrams sent to it.
     let closed = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let server = closed.local_addr().unwrap();
     closed.connect(server).await.unwrap();
@@ -190,7 +190,8 @@ async fn a_server_that_refuses_costs_no_time() {
 #[tokio::test]
 async fn a_silent_server_is_asked_last_and_tried_again_by_one_question() {
     let mut tasks = JoinSet::new();
-    let [silent, other] = [Habit::Silent, Habit::Denies].map(|habit| serve(habit, &mut tasks));
+    let [silent, other] =
+        [Behavior::Silent, Behavior::Denies].map(|behavior| serve(behavior, &mut tasks));
     let (upstreams, question) = (Upstreams::given([silent, other]), question("example.org A"));
     upstreams
         .ask(other, &question, Transport::Udp)
@@ -206,19 +207,19 @@ async fn a_silent_server_is_asked_last_and_tried_again_by_one_question() {
 }
 
 #[tokio::test]
-async fn a_server_that_denies_a_name_is_believed() {
-    let lab = lab(&[Habit::Denies, Habit::Answers(Code::Done)]);
+async fn nxdomain_from_a_server_is_final() {
+    let lab = lab(&[Behavior::Denies, Behavior::Answers(Code::Done)]);
     assert_eq!(lab.by_udp("example.org A").await, "NXDOMAIN");
 }
 
 #[tokio::test]
 async fn without_a_server_that_answers_it_fails() {
-    for habits in [
+    for behaviors in [
         &[][..],
-        &[Habit::Silent; 2],
-        &[Habit::Answers(Code::Refused)],
+        &[Behavior::Silent; 2],
+        &[Behavior::Answers(Code::Refused)],
     ] {
-        let lab = lab(habits);
+        let lab = lab(behaviors);
         assert_eq!(lab.by_udp("example.org A").await, "SERVFAIL");
         assert_eq!(lab.by_udp("web A").await, "NOERROR 10.0.1.2");
     }
@@ -234,7 +235,7 @@ async fn a_zone_changes_between_two_questions() {
 
 #[tokio::test]
 async fn many_open_questions_hold_up_no_known_name() {
-    let lab = lab(&[Habit::Silent]);
+    let lab = lab(&[Behavior::Silent]);
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     for _ in 0..20 {
         let message = question("example.org A");
@@ -247,14 +248,14 @@ async fn many_open_questions_hold_up_no_known_name() {
         let length = timeout(LONG, socket.recv(&mut reply)).await;
         codes.push(text(&reply[..length.unwrap().unwrap()]));
     }
-    // 8 may wait: the others hear at once that it is too much.
+    // Eight queries may wait. The others are refused immediately.
     for code in ["REFUSED", "SERVFAIL"] {
         assert!(codes.iter().any(|it| it == code), "{codes:?}");
     }
 }
 
 #[tokio::test]
-async fn idle_connections_end_and_keep_nobody_out() {
+async fn idle_connections_are_closed_and_block_no_client() {
     let lab = lab(&[]);
     let mut idle = Vec::new();
     for _ in 0..8 {
@@ -268,7 +269,7 @@ async fn idle_connections_end_and_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn a_connection_with_nonsense_ends() {
+async fn an_invalid_message_closes_the_connection() {
     let lab = lab(&[]);
     for nonsense in [&[][..], &[0; 5], &[0xff; 100], &[0; 5000]] {
         let mut stream = lab.connect().await;

@@ -1,10 +1,10 @@
-//! No message does any harm.
+//! Property tests: the resolver handles arbitrary messages safely.
 
 use super::{ZONE, question, text, zone};
 use crate::dns::answer::{Answer, Transport, answer};
 use proptest::prelude::*;
 
-/// Whatever comes is dropped, passed on or answered with a reply that can be read.
+/// Checks that a message is dropped, forwarded or answered with a well-formed reply.
 fn check(message: &[u8]) {
     for transport in [Transport::Udp, Transport::Tcp] {
         if let Answer::Reply(mut reply) = answer(message, &zone(ZONE), transport, 1) {

@@ -1,21 +1,21 @@
-//! What one rule of nftables does with the first packet of a TCP connection. A rule that asks for something which is not
-//! modelled here does not match. The numbers are those of the kernel's `linux/netfilter/nf_tables.h`.
+//! Evaluates one nftables rule for the first packet of a TCP connection. A rule that tests something not modelled here
+//! does not match. The constants come from the kernel's `linux/netfilter/nf_tables.h`.
 
 use super::{IP, IP6, number, text};
 use crate::netlink::{find, read, u16_at};
 use crate::nft::{TCP, octets};
 use std::net::IpAddr;
 
-/// Bytes of all registers.
+/// The total size of the registers in bytes.
 const REGISTERS: usize = 64;
 /// The bit of conntrack's state `new`.
 const NEW: u16 = 8;
 
-/// A connection through the host, to the port of HTTPS.
+/// A forwarded connection to the HTTPS port.
 pub(crate) struct Flow {
-    /// Name and index of the device by which it comes in.
+    /// The name and index of the incoming device.
     pub(crate) input: (String, u32),
-    /// The same for the one by which it leaves.
+    /// The name and index of the outgoing device.
     pub(crate) output: (String, u32),
     pub(crate) source: IpAddr,
     pub(crate) destination: IpAddr,
@@ -24,7 +24,7 @@ pub(crate) struct Flow {
 /// The verdict of a rule.
 pub(super) enum Step {
     Accept,
-    /// By a rule without conditions.
+    /// A drop by a rule without conditions.
     DropAll,
     DropChosen,
     Return,
@@ -76,7 +76,7 @@ impl Flow {
 struct Registers([u8; REGISTERS]);
 
 impl Registers {
-    /// All bytes from the register on that an attribute names. Registers 1 to 4 have 16 bytes, those from 8 on have 4.
+    /// The bytes from the register that an attribute names. Registers 1 to 4 have 16 bytes; from 8 on they have 4.
     fn at(&mut self, data: &[u8], attribute: u16) -> Option<&mut [u8]> {
         let offset = match number(data, attribute)? as usize {
             register @ 1..=4 => (register - 1) * 16,
@@ -85,7 +85,7 @@ impl Registers {
         self.0.get_mut(offset..)
     }
 
-    /// Into the register that a loading expression names first.
+    /// Stores `value` in the register named by the expression's first attribute.
     fn load(&mut self, data: &[u8], value: &[u8]) -> Option<()> {
         let words = self
             .at(data, 1)?
@@ -96,7 +96,7 @@ impl Registers {
     }
 }
 
-/// None when the next rule's turn comes. `look_up` finds the element of a set for the bytes that its key begins with.
+/// Returns `None` to continue with the next rule. `look_up` finds the set element whose key is a prefix of the bytes.
 pub(super) fn run(
     expressions: &[u8],
     flow: &Flow,
@@ -152,7 +152,7 @@ pub(super) fn run(
             }
             ("lookup", Some(set)) => {
                 let element = look_up(set, registers.at(data, 2)?);
-                // A map, of which only those to verdicts are followed.
+                // This is a map. Only verdict maps are followed.
                 if find(data, 3).is_some() {
                     return verdict(find(&element?, 2)?, true);
                 }
@@ -170,7 +170,7 @@ pub(super) fn run(
     None
 }
 
-/// Whether `-m conntrack --ctstate` of iptables takes a new connection. The offsets are those of `xt_conntrack_mtinfo3`.
+/// Whether iptables' `-m conntrack --ctstate` matches a new connection. The offsets are from `xt_conntrack_mtinfo3`.
 fn is_state_new(info: &[u8]) -> Option<bool> {
     const STATE: u16 = 1;
     let (asked, inverted, states) = (u16_at(info, 146)?, u16_at(info, 148)?, u16_at(info, 150)?);

@@ -1,4 +1,4 @@
-//! Bytes that a second implementation, which the kernel takes, makes for the same.
+//! Compares our encoding with that of a second implementation that the kernel accepts.
 
 use crate::netlink::Attributes;
 use crate::nft::batch::replace;

@@ -8,7 +8,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};
 use test_support::expect_within;
 
-/// Longer than the kernel takes to refuse, shorter than anything that waits for an answer.
+/// Longer than the kernel takes to refuse a connection, and shorter than any timeout.
 const AT_ONCE: Duration = Duration::from_millis(200);
 
 const WEB: &str = "10.0.1.100";
@@ -17,7 +17,7 @@ const WEB6: &str = "fd00:1::100";
 /// The container, and the members' namespace.
 fn container() -> (Space, Space) {
     let (container, members) = (Space::new(), Space::new());
-    container.cable(
+    container.add_veth(
         ("eth0", &["10.0.1.2/24", "fd00:1::2/64"]),
         &members,
         (
@@ -272,12 +272,12 @@ fn no_connection_falls_between_two_tables() {
     });
 }
 
-/// A connection that begins while a table is replaced may meet neither.
+/// A connection that starts while a table is replaced may see neither the old nor the new one.
 #[test]
 fn a_change_leaves_the_table_where_it_is() {
     let container = Space::new();
     let mut filter = Filter::default();
-    // With the number that each new table gets.
+    // Include the handle, which changes for each new table.
     let mut tables = BTreeSet::new();
     for members in [&["10.0.1.11"][..], &["10.0.1.11", "10.0.1.12"], &[]] {
         apply(&container, &mut filter, &[web(WEB, members)]);
@@ -314,7 +314,7 @@ fn a_table_that_was_changed_is_like_a_new_one() {
         apply(&changed, &mut filter, &services);
         apply(&new, &mut Filter::default(), &services);
         assert_eq!(lists(&changed), lists(&new), "{services:?}");
-        // There may be nothing left of it.
+        // The table may end up with no services.
         if services.is_empty() {
             changed.command("nft flush ruleset");
         }

@@ -1,4 +1,4 @@
-//! A host between the world outside and members on a bridge.
+//! A host between external clients and members on a bridge.
 
 use super::lab::Space;
 use crate::nft::{Filter, HostRules, Published};
@@ -8,13 +8,13 @@ use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-/// How long we wait for what must not come.
+/// How long to wait for traffic that must not arrive.
 const SHORT: Duration = Duration::from_millis(200);
 
 const CLIENT: &str = "192.0.2.9";
 const HOST: &str = "192.0.2.1";
 
-/// The world, the host, and a member.
+/// The namespaces of the external client, the host and a member.
 struct Lab {
     world: Space,
     host: Space,
@@ -30,12 +30,12 @@ impl Lab {
             member: Space::new(),
             filter: RefCell::default(),
         };
-        lab.world.cable(
+        lab.world.add_veth(
             ("eth0", &["192.0.2.9/24", "2001:db8::9/64"]),
             &lab.host,
             ("eth0", &["192.0.2.1/24", "2001:db8::1/64"]),
         );
-        lab.host.cable(
+        lab.host.add_veth(
             ("sb0", &["10.0.2.1/24", "fd00:2::1/64"]),
             &lab.member,
             ("eth0", &["10.0.2.5/24", "fd00:2::5/64"]),
@@ -118,7 +118,7 @@ fn ports_without_members_are_refused() {
 }
 
 #[test]
-fn members_behind_the_way_outside_see_their_client() {
+fn members_behind_the_gateway_bridge_see_their_client() {
     let lab = Lab::new();
     lab.publish(MEMBERS, &["10.0.2.0/24", "fd00:2::/64"]);
     for (from, to, client) in [

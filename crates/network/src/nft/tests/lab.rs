@@ -1,4 +1,4 @@
-//! Network namespaces with cables between them. They go away with the test, however it ends.
+//! Network namespaces connected by veth pairs. They are removed however the test ends.
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
@@ -10,14 +10,14 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-/// For what answers within milliseconds when it answers.
+/// The timeout for replies that normally arrive within milliseconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A network namespace.
 pub(super) struct Space(File);
 
 impl Space {
-    /// With nothing but a loopback device.
+    /// Creates a namespace with only a loopback device.
     pub(super) fn new() -> Space {
         let file = thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).expect("tests of the network need root");
@@ -25,12 +25,12 @@ impl Space {
         });
         let space = Space(file.join().unwrap());
         space.ip("link set lo up");
-        // The kernel's own IPv6 addresses are not searched for duplicates, which would take a second.
+        // Disable duplicate address detection, which would take a second.
         space.set("ipv6/conf/default/accept_dad", "0");
         space
     }
 
-    /// Runs `work` in it, on a thread of its own. Sockets that it makes stay in there.
+    /// Runs `work` in the namespace, on its own thread. Sockets that it creates stay in the namespace.
     pub(super) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         thread::scope(|scope| {
             let worker = scope.spawn(|| {
@@ -43,7 +43,7 @@ impl Space {
         })
     }
 
-    /// Runs a program in it and returns what it prints.
+    /// Runs a command in the namespace and returns its output.
     pub(super) fn command(&self, line: &str) -> String {
         let mut words = line.split_whitespace();
         let program = words.next().unwrap();
@@ -57,8 +57,8 @@ impl Space {
         self.command(&format!("ip {line}"));
     }
 
-    /// Lays a cable to another one. Each end is a device's name and its addresses.
-    pub(super) fn cable(
+    /// Creates a veth pair to another namespace. Each end is given as a device name and its addresses.
+    pub(super) fn add_veth(
         &self,
         (name, addresses): (&str, &[&str]),
         other: &Space,
@@ -71,7 +71,7 @@ impl Space {
         for (space, name, addresses) in [(self, name, addresses), (other, there, theirs)] {
             space.ip(&format!("link set {name} up"));
             for address in addresses {
-                // Usable from the start, as the kernel's own addresses nearly are.
+                // Make the address usable immediately, as the kernel's own addresses nearly are.
                 let nodad = if address.contains(':') { "nodad" } else { "" };
                 space.ip(&format!("address add {address} dev {name} {nodad}"));
             }
@@ -113,7 +113,7 @@ impl Space {
         Ok(Client(BufReader::new(stream)))
     }
 
-    /// What a server answers to one datagram.
+    /// Sends one datagram and returns the reply.
     pub(super) fn datagram(&self, to: &str) -> std::io::Result<String> {
         let to: SocketAddr = to.parse().unwrap();
         let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
@@ -160,7 +160,7 @@ fn answer(connection: TcpStream) {
     }
 }
 
-/// An open connection to what [`Space::serve`] made.
+/// An open connection to a server started by [`Space::serve`].
 pub(super) struct Client(BufReader<TcpStream>);
 
 /// The two ends of a connection as its server sees them.

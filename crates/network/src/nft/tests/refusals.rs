@@ -1,4 +1,4 @@
-//! What the kernel refuses, it refuses whole, and the error names it.
+//! The kernel rejects a bad batch as a whole, and the error names the bad part.
 
 use super::lab::Space;
 use crate::nft::batch::replace;
@@ -26,19 +26,19 @@ fn the_first_part_that_is_wrong_is_named_and_nothing_is_done() {
         .run(|| exchange(&exchange::open()?, &message))
         .unwrap_err()
         .to_string();
-    let expected = "the kernel refuses the rule \"leads nowhere\" of chain output: No such file";
+    let expected = "the kernel rejected the rule \"leads nowhere\" of chain output: No such file";
     assert!(error.starts_with(expected), "{error}");
     assert_eq!(space.command("nft list ruleset"), before);
 }
 
 #[test]
-fn names_that_no_device_has() {
+fn invalid_device_names_are_rejected() {
     for name in ["", "sixteen-letters-", "zero\0"] {
         let rules = HostRules {
             outside: vec![(name.to_owned(), "10.0.0.0/8".parse().unwrap())],
             ..HostRules::default()
         };
-        // It is refused before the kernel hears of it.
+        // The name is rejected before anything is sent to the kernel.
         let refused = Space::new().run(|| Filter::default().follow_host(&rules));
         assert!(matches!(refused, Err(NftError::Device(bad)) if bad == name));
     }

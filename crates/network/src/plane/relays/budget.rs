@@ -1,4 +1,4 @@
-//! How many connections are passed on at a time, for all ports together and for each client.
+//! Limits the number of relayed connections, in total and per client.
 
 use nix::sys::resource::{Resource, getrlimit};
 use std::collections::BTreeMap;
@@ -6,26 +6,26 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A connection takes two files, and half of the daemon's files are left for its other work.
+/// A connection uses two file descriptors, and half of the daemon's descriptors are left for other work.
 const FILES_PER_CONNECTION: u64 = 4;
-/// A connection also takes memory: two buffers of 8 KiB. This many take 1 GiB.
+/// A connection also uses two buffers of 8 KiB, so this many use 1 GiB.
 const MOST: usize = 65_536;
-/// Lengths of prefixes, each with how many times the free connections its clients may have: one address gets half of all, one
-/// subnet four fifths. A client of IPv6 can have any number of addresses in its subnet.
+/// Prefix lengths, each with its limit as a multiple of the free connections: one address gets half of the total, and
+/// one subnet four fifths. An IPv6 client can use any number of addresses in its subnet.
 const SHARES: [(u32, usize); 2] = [(128, 1), (64, 4)];
-/// Between two lines of the log about refused connections.
+/// The minimum interval between log messages about refused connections.
 const LOG_PERIOD: Duration = Duration::from_secs(60);
 
 static BUDGET: Mutex<Budget> = Mutex::new(Budget::new());
 
 struct Budget {
     open: usize,
-    /// By prefix and its length.
+    /// The number of connections, by prefix and prefix length.
     clients: BTreeMap<(u128, u32), usize>,
     logged: Option<Instant>,
 }
 
-/// A connection's part of the budget, until it is dropped.
+/// A connection's share of the budget, released on drop.
 pub(super) struct Permit(Ipv6Addr);
 
 fn lock() -> MutexGuard<'static, Budget> {
@@ -37,7 +37,7 @@ fn prefix(client: Ipv6Addr, length: u32) -> (u128, u32) {
 }
 
 impl Permit {
-    /// None when the client has its share; the log says so.
+    /// Returns `None`, and logs a warning, if the client has reached its limit.
     pub(super) fn take(client: IpAddr, port: u16) -> Option<Permit> {
         let client = match client {
             IpAddr::V4(client) => client.to_ipv6_mapped(),
@@ -57,7 +57,7 @@ impl Permit {
             budget.logged = Some(Instant::now());
             tracing::warn!(
                 %client, port, open = budget.open, most,
-                "IPv6 connections to a published port are refused: this client has its share of what the daemon passes on; \
+                "IPv6 connections to a published port are refused: this client has reached its limit of relayed connections; \
                  raise the daemon's limit of open files, or give the containers IPv6 addresses"
             );
         }

@@ -1,4 +1,4 @@
-//! Passes datagrams on, and their answers back.
+//! Relays UDP datagrams and their replies.
 
 use crate::kernel::Namespace;
 use nix::sys::socket::sockopt::Ipv6RecvPacketInfo;
@@ -17,30 +17,30 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Clients at a time of one port, each with one of this process's files. For one more, the one that was silent for longest is
-/// forgotten.
+/// The maximum number of concurrent clients per port, each of which uses a file descriptor. Beyond that, the client
+/// that has been idle longest is evicted.
 const MOST: usize = 1024;
-/// A client that was silent for longer begins anew: the kernel forgets its own ones earlier.
+/// A client that is idle for longer starts a new flow. The kernel expires its own flows sooner.
 const IDLE: Duration = Duration::from_secs(180);
 /// The largest datagram.
 const LARGEST: usize = 65_535;
-/// Pause after a socket failed, as when too many files are open.
+/// The delay after a socket error, such as too many open files.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// The socket that clients ask. It knows which of the host's addresses each of them has asked, and answers from there.
+/// The socket that clients send to. It replies from the host address that each client used.
 pub(crate) struct Asked(UdpSocket);
 
-/// Who asked, and where.
+/// A client's address, and the host address that it sent to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Client {
     from: SocketAddrV6,
     asked: [u8; 16],
-    /// Link-local addresses mean something on one device alone.
+    /// A link-local address is only meaningful on one device.
     device: u32,
 }
 
-/// A client's own way to a member.
-struct Way {
+/// One client's flow to a member.
+struct Flow {
     server: Weak<UdpSocket>,
     used: Arc<Mutex<Instant>>,
     _answers: AbortOnDropHandle<()>,
@@ -97,28 +97,28 @@ impl Asked {
 }
 
 pub(super) async fn serve(host: Namespace, socket: Arc<Asked>, to: SocketAddr) {
-    let mut ways: HashMap<Client, Way> = HashMap::new();
+    let mut flows: HashMap<Client, Flow> = HashMap::new();
     let mut buffer = vec![0; LARGEST];
     loop {
         let Ok((length, client)) = socket.receive(&mut buffer).await else {
             sleep(RETRY).await;
             continue;
         };
-        let known = ways.get(&client).and_then(|way| {
-            let server = way.server.upgrade()?;
-            touch(&way.used);
+        let known = flows.get(&client).and_then(|flow| {
+            let server = flow.server.upgrade()?;
+            touch(&flow.used);
             Some(server)
         });
         let server = match known {
             Some(server) => server,
             None => {
-                make_room(&mut ways);
+                make_room(&mut flows);
                 let Ok(server) = connect(&host, to).await else {
                     continue;
                 };
                 let server = Arc::new(server);
                 let used = Arc::new(Mutex::new(Instant::now()));
-                let way = Way {
+                let flow = Flow {
                     server: Arc::downgrade(&server),
                     used: Arc::clone(&used),
                     _answers: AbortOnDropHandle::new(tokio::spawn(answer(
@@ -128,11 +128,11 @@ pub(super) async fn serve(host: Namespace, socket: Arc<Asked>, to: SocketAddr) {
                         used,
                     ))),
                 };
-                ways.insert(client, way);
+                flows.insert(client, flow);
                 server
             }
         };
-        // Datagrams may be lost; an error here is often one of the last datagram.
+        // Datagrams may be lost. An error here often belongs to the previous datagram.
         if let Some(asked) = buffer.get(..length)
             && server.send(asked).await.is_err()
         {
@@ -141,12 +141,12 @@ pub(super) async fn serve(host: Namespace, socket: Arc<Asked>, to: SocketAddr) {
     }
 }
 
-fn make_room(ways: &mut HashMap<Client, Way>) {
-    ways.retain(|_, way| way.server.strong_count() > 0);
-    if ways.len() >= MOST {
-        let oldest = ways.iter().min_by_key(|(_, way)| last(&way.used));
+fn make_room(flows: &mut HashMap<Client, Flow>) {
+    flows.retain(|_, flow| flow.server.strong_count() > 0);
+    if flows.len() >= MOST {
+        let oldest = flows.iter().min_by_key(|(_, flow)| last(&flow.used));
         if let Some(client) = oldest.map(|(client, _)| *client) {
-            ways.remove(&client);
+            flows.remove(&client);
         }
     }
 }
@@ -171,7 +171,7 @@ async fn connect(host: &Namespace, to: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-/// Brings a member's answers to its client, until nothing was heard of both for a while.
+/// Relays a member's replies to its client, until both have been idle for too long.
 async fn answer(
     socket: Arc<Asked>,
     client: Client,
@@ -186,9 +186,9 @@ async fn answer(
             Err(_) if last(&used) + IDLE <= Instant::now() => return,
             Err(_) => continue,
         }
-        // Not held while there is nothing to read: there may be a thousand of these.
+        // Allocate only when there is data to read, because there may be a thousand of these tasks.
         let mut buffer = Vec::with_capacity(LARGEST);
-        // Nobody may listen there at the moment.
+        // This fails if the server is not listening at the moment.
         if server.try_recv_buf(&mut buffer).is_ok() {
             touch(&used);
             let _ = socket.answer(&client, &buffer).await;

@@ -1,4 +1,4 @@
-//! Passes connections on.
+//! Relays TCP connections.
 
 use super::budget::Permit;
 use crate::kernel::Namespace;
@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-/// Longer than any server of a cluster takes to answer a connection.
+/// The connect timeout, which is longer than any server in a cluster takes to accept.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After so long without a word it is asked whether the other end is still there: what is gone would keep its place for ever.
+/// The idle time before TCP keepalive probes. Without them, a dead peer would hold its permit forever.
 const SILENCE: Duration = Duration::from_secs(300);
-/// Pause after a connection could not be taken, as when too many files are open.
+/// The delay after a failed accept, such as for too many open files.
 const RETRY: Duration = Duration::from_millis(100);
 
 pub(super) async fn serve(host: Namespace, listener: Arc<TcpListener>, to: SocketAddr) {
@@ -23,13 +23,13 @@ pub(super) async fn serve(host: Namespace, listener: Arc<TcpListener>, to: Socke
             Ok((client, from)) => {
                 let port = listener.local_addr().map_or(0, |own| own.port());
                 let Some(permit) = Permit::take(from.ip(), port) else {
-                    // A reset tells the client at once; waiting in the queue would hold up those behind it.
+                    // A reset informs the client immediately. Queueing it would block the clients behind it.
                     let _ = SockRef::from(&client).set_linger(Some(Duration::ZERO));
                     continue;
                 };
                 let host = host.clone();
                 tokio::spawn(async move {
-                    // What fails ends with its connection: its client sees that.
+                    // An error closes the connection, which the client notices.
                     let _ = pass_on(&host, client, to).await;
                     drop(permit);
                 });

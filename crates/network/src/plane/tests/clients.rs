@@ -1,4 +1,4 @@
-//! Clients of services in unusual places, or with unusual habits.
+//! Service clients with unusual locations or behavior.
 
 use super::facts::Facts;
 use super::hosts::{
@@ -59,7 +59,7 @@ fn a_sender_that_keeps_its_socket_reaches_the_first_task_of_a_port() {
     });
 }
 
-/// The lab's hosts are in 10.99.0.0/24; its clients also in 10.0.1.0/24, as the overlay network is.
+/// The test hosts are in 10.99.0.0/24. Their clients are also in 10.0.1.0/24, like the overlay network.
 #[test]
 fn a_client_whose_address_is_in_an_overlays_subnet_is_answered() {
     lab(async |lab: &Lab| {
@@ -199,7 +199,7 @@ fn a_rule_before_routing_holds_for_clients_of_both_families() {
         for port in ports {
             client.connect(port).await;
         }
-        // The rule of the manual.
+        // The example rule from the manual.
         hosts[0].run("nft add table inet mine { chain early { type filter hook prerouting priority -150 ; iifname eth0 tcp dport 8080 ct state new drop ; } ; }").await;
         tokio::join!(
             client.cannot_connect(ports[0]),
@@ -209,7 +209,7 @@ fn a_rule_before_routing_holds_for_clients_of_both_families() {
 }
 
 #[test]
-fn idle_connections_over_ipv6_keep_nobody_out() {
+fn idle_connections_over_ipv6_block_no_client() {
     const IDLE: u64 = 1100;
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     if most < 10 * IDLE {

@@ -1,4 +1,4 @@
-//! What hosts learn of their ways to one another.
+//! Probes of the paths between hosts.
 
 use super::super::DataPlane;
 use super::facts::Facts;
@@ -13,7 +13,7 @@ const ALL: Heard = Heard {
     stream: true,
 };
 
-/// All hosts try their ways at the same time; what the second of each pair heard of the first.
+/// Makes all hosts probe at the same time. Returns what the second host of each pair received from the first.
 async fn examine(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
     let count = u8::try_from(planes.len()).unwrap();
     let hosts: Vec<_> = (1..=count).map(address_of_host).collect();
@@ -33,7 +33,7 @@ async fn examine(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
     join_all(each).await
 }
 
-/// What the last host heard of the first one, and the other way round.
+/// What the last host received from the first, and vice versa.
 async fn between(planes: &[DataPlane]) -> [Heard; 2] {
     let heard = examine(planes).await;
     let last = planes.len() - 1;
@@ -80,7 +80,7 @@ fn tunnels_are_tried_where_there_is_no_network_and_where_there_is_one() {
 }
 
 #[test]
-fn what_is_lost_is_missed_by_its_receiver_only() {
+fn lost_probes_are_reported_only_by_their_receiver() {
     lab(async |lab: &Lab| {
         let (hosts, planes) = hosts::<2>(lab).await;
         hosts[1].run("nft add table inet test").await;
@@ -101,7 +101,7 @@ fn what_is_lost_is_missed_by_its_receiver_only() {
         );
         hosts[1].run("nft flush chain inet test input").await;
 
-        // A switch that carries less than the hosts believe.
+        // The switch has a smaller MTU than the hosts assume.
         lab.on_the_wire(|| {
             let mut command = std::process::Command::new("ip");
             let done = command

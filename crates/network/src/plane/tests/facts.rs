@@ -1,7 +1,7 @@
-//! Facts in few words.
+//! A concise builder for facts.
 
 use super::super::Joining;
-use super::super::plan::Plan;
+use super::super::plan::HostPlan;
 use super::super::planner::Planner;
 use super::hosts::{address_of_host, v6_address_of_host};
 use ipnet::IpNet;
@@ -14,18 +14,18 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What the managers know of some networks. The task `a` is of the service `web` unless it says so otherwise.
+/// The managers' facts about some networks. The task `a` belongs to the service `web` unless stated otherwise.
 #[derive(Clone, Default)]
 pub(super) struct Facts {
     facts: BTreeMap<FactKey, Fact>,
-    /// The network that comes next.
+    /// The network that subsequent calls apply to.
     network: String,
-    /// Of hosts' encrypted tunnels, by their numbers.
+    /// The hosts' tunnel keys, by host number.
     keys: BTreeMap<u8, TunnelKey>,
 }
 
 impl Facts {
-    /// One network, of which the members and services that follow are.
+    /// One network. The members and services added afterwards belong to it.
     pub(super) fn network(id: &str, subnet: &str) -> Facts {
         Facts::default().and_network(id, subnet)
     }
@@ -34,12 +34,12 @@ impl Facts {
         self.put_network(id, subnet, false)
     }
 
-    /// The network of published ports.
+    /// The ingress network.
     pub(super) fn ingress(subnet: &str) -> Facts {
         Facts::default().put_network("ingress", subnet, true)
     }
 
-    /// The same, where tasks see hosts instead of clients.
+    /// An ingress network on which tasks see hosts instead of clients.
     pub(super) fn hiding(subnet: &str) -> Facts {
         Facts::ingress(subnet).with_option("hide-clients", "")
     }
@@ -53,7 +53,7 @@ impl Facts {
         self
     }
 
-    /// One network that is encrypted, over hosts with these keys.
+    /// One encrypted network, across hosts with these keys.
     pub(super) fn encrypted(id: &str, subnet: &str, keys: &[(u8, TunnelKey)]) -> Facts {
         let mut facts = Facts::network(id, subnet).with_option("encrypted", "");
         facts.keys = keys.iter().copied().collect();
@@ -89,7 +89,7 @@ impl Facts {
         self.add(Fact::Network(Arc::new(network)))
     }
 
-    /// A task of `web` on the host of this number.
+    /// A task of `web` on the host with this number.
     pub(super) fn member(self, task: &str, addresses: &str, host: u8) -> Facts {
         let names = vec![format!("web.1.{task}")];
         self.put_member(task, addresses, host, "web", names)
@@ -100,7 +100,7 @@ impl Facts {
         self.put_member(task, address, host, "clients", Vec::new())
     }
 
-    /// An address of a host itself.
+    /// A host endpoint.
     pub(super) fn host(self, address: &str, host: u8) -> Facts {
         self.put_member(&format!("node{host}"), address, host, "", Vec::new())
     }
@@ -134,7 +134,7 @@ impl Facts {
         self.put_service(&[address], Vec::new())
     }
 
-    /// Port 8080 of hosts leads to port 80 of `web`.
+    /// Publishes port 80 of `web` as port 8080.
     pub(super) fn published(self) -> Facts {
         self.published_for(&[Protocol::Tcp])
     }
@@ -152,7 +152,7 @@ impl Facts {
         self.put_service(&[], ports)
     }
 
-    /// The network has a second subnet.
+    /// Adds a second subnet to the network.
     pub(super) fn with_subnet(mut self, subnet: &str) -> Facts {
         let net: IpNet = subnet.parse().unwrap();
         if let Some(Fact::Network(network)) = self.facts.values_mut().next() {
@@ -165,7 +165,7 @@ impl Facts {
         self
     }
 
-    /// The same, with a name for its port 80.
+    /// The service `web` at this virtual IP, with a name for its port 80.
     pub(super) fn service_with_port(self, address: &str, name: &str) -> Facts {
         let port = Port {
             name: name.to_owned(),
@@ -190,7 +190,7 @@ impl Facts {
         self.add(Fact::Service(service))
     }
 
-    /// The same with a host that is of version 0.2.
+    /// Marks a host as running version 0.2.
     pub(super) fn with_old_host(mut self, host: u8) -> Facts {
         for fact in self.facts.values_mut() {
             if let Fact::Member(member) = fact {
@@ -200,7 +200,7 @@ impl Facts {
         self
     }
 
-    /// The same with hosts that reach one another over IPv6.
+    /// Makes the hosts reach one another over IPv6.
     pub(super) fn over_v6(mut self) -> Facts {
         for fact in self.facts.values_mut() {
             if let Fact::Member(member) = fact {
@@ -216,7 +216,7 @@ impl Facts {
         self
     }
 
-    /// As a manager says them.
+    /// The facts as the leader sends them.
     pub(super) fn all(&self) -> [network::Facts; 1] {
         [network::Facts {
             index: 0,
@@ -226,8 +226,8 @@ impl Facts {
         }]
     }
 
-    /// What follows from them on the host of this number.
-    pub(super) fn plan(&self, host: u8) -> Plan {
+    /// The resulting plan on the host with this number.
+    pub(super) fn plan(&self, host: u8) -> HostPlan {
         let mut planner = Planner::new(format!("node{host}").into());
         self.all()
             .into_iter()
@@ -235,7 +235,7 @@ impl Facts {
         planner.plan().clone()
     }
 
-    /// What a host attaches for this task.
+    /// The attach request for this task.
     pub(super) fn joining(&self, task: &str) -> Joining {
         let members = self.facts.values().filter_map(|fact| match fact {
             Fact::Member(member) if member.task.as_str() == task => Some(member),

@@ -1,4 +1,4 @@
-//! Hosts, containers and connections between them, none of them in this machine's own network.
+//! A harness of hosts, containers and connections, isolated from this machine's network.
 
 use super::super::{DataPlane, Settings};
 use super::facts::Facts;
@@ -23,7 +23,7 @@ use std::thread;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// Longer than any connection takes here, shorter than the kernel's second try but one.
+/// Longer than any connection takes here, and shorter than the kernel's third SYN retry.
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
 
 /// A switch without an uplink.
@@ -42,7 +42,7 @@ pub(super) struct Host {
 #[derive(Default)]
 struct Held {
     sockets: Mutex<BTreeMap<String, OwnedFd>>,
-    /// It does not give them back.
+    /// Whether the holder fails to return the sockets.
     fails: AtomicBool,
 }
 
@@ -68,17 +68,17 @@ impl Holder for Held {
     }
 }
 
-/// Where a host takes packets of overlays.
+/// A host's underlay address.
 pub(super) fn address_of_host(number: u8) -> IpAddr {
     Ipv4Addr::new(10, 99, 0, number).into()
 }
 
-/// The same over IPv6.
+/// A host's IPv6 underlay address.
 pub(super) fn v6_address_of_host(number: u8) -> IpAddr {
     Ipv6Addr::new(0xfd99, 0, 0, 0, 0, 0, 0, number.into()).into()
 }
 
-/// Runs a test. Its threads see no network of this machine and their own `/tmp`; whatever becomes of it, nothing stays.
+/// Runs a test isolated from this machine's network, with a private `/tmp`. Nothing remains, whatever the outcome.
 pub(super) fn lab(test: impl AsyncFnOnce(&Lab) + Send + 'static) {
     let apart = move || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("this needs root");
@@ -100,7 +100,7 @@ pub(super) fn lab(test: impl AsyncFnOnce(&Lab) + Send + 'static) {
                 .await
                 .unwrap();
             let bridge = links.named("br0").await.unwrap();
-            links.switch_on(&bridge).await.unwrap();
+            links.bring_up(&bridge).await.unwrap();
             test(&Lab { switch }).await;
         });
     };
@@ -110,7 +110,7 @@ pub(super) fn lab(test: impl AsyncFnOnce(&Lab) + Send + 'static) {
 }
 
 impl Lab {
-    /// Does something on the switch, where all that hosts send one another passes by.
+    /// Runs work in the switch's namespace, which all traffic between hosts passes through.
     pub(super) async fn on_the_wire<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -118,21 +118,21 @@ impl Lab {
         self.switch.run(work).await.unwrap()
     }
 
-    /// Makes a host and plugs it in.
+    /// Creates a host and connects it to the switch.
     pub(super) async fn host(&self, number: u8) -> Host {
         let namespace = Namespace::unnamed().await.unwrap();
         let links = Links::open(&self.switch).await.unwrap();
         let name = format!("host{number}");
-        let cable = Veth {
+        let veth = Veth {
             name: &name,
             peer: "eth0",
             mac: Mac([2, 0, 0, 0, 1, number]),
             mtu: 1500,
             bridge: links.named("br0").await.unwrap().index,
         };
-        links.make_veth(&cable, &namespace).await.unwrap();
+        links.make_veth(&veth, &namespace).await.unwrap();
         links
-            .switch_on(&links.named(&name).await.unwrap())
+            .bring_up(&links.named(&name).await.unwrap())
             .await
             .unwrap();
         let links = Links::open(&namespace).await.unwrap();
@@ -145,7 +145,7 @@ impl Lab {
             links.add_address(&uplink, address).await.unwrap();
         }
         for link in [uplink, links.named("lo").await.unwrap()] {
-            links.switch_on(&link).await.unwrap();
+            links.bring_up(&link).await.unwrap();
         }
         Host {
             namespace,
@@ -156,7 +156,7 @@ impl Lab {
 }
 
 impl Host {
-    /// The next daemon does not get what is held for it.
+    /// Withholds the held sockets from the next daemon.
     pub(super) fn keep_sockets_back(&self) {
         self.held.fails.store(true, Ordering::Relaxed);
     }
@@ -165,19 +165,19 @@ impl Host {
         std::env::temp_dir().join(format!("host{}", self.number))
     }
 
-    /// How many files there are of containers. One is the host's own: its key.
+    /// The number of container files, not counting the host's key.
     pub(super) fn files(&self) -> usize {
         let files = std::fs::read_dir(self.dir()).unwrap();
         let names = files.map(|file| file.unwrap().file_name());
         names.filter(|name| name != "key").count()
     }
 
-    /// What a daemon does when it starts.
+    /// Opens the data plane, as a starting daemon does.
     pub(super) async fn open(&self) -> DataPlane {
         self.open_at(address_of_host(self.number)).await
     }
 
-    /// The same with another address for tunnels.
+    /// Opens the data plane with another tunnel address.
     pub(super) async fn open_at(&self, tunnel: IpAddr) -> DataPlane {
         let settings = Settings {
             dir: self.dir(),
@@ -190,7 +190,7 @@ impl Host {
         self.namespace.run(open).await.unwrap().unwrap()
     }
 
-    /// Does something in the host's network.
+    /// Runs work in the host's network namespace.
     pub(super) async fn inside<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -206,7 +206,7 @@ impl Host {
         connected.unwrap_or_else(|error| panic!("host {} to {address}: {error}", self.number));
     }
 
-    /// The same, in vain.
+    /// Checks that the host itself cannot connect.
     pub(super) async fn cannot_connect(&self, address: &str) {
         let to = address.parse().unwrap();
         let connect = move || TcpStream::connect_timeout(&to, PATIENCE / 4);
@@ -214,7 +214,7 @@ impl Host {
         assert!(connected.is_err(), "host {} to {address}", self.number);
     }
 
-    /// Runs a command of the host.
+    /// Runs a command on the host.
     pub(super) async fn run(&self, command: &str) {
         self.inside(program(command)).await;
     }
@@ -224,7 +224,7 @@ impl Host {
         self.inside(move || sysctl::set(name, value)).await.unwrap();
     }
 
-    /// Its own networks, with these pools of subnets.
+    /// Opens the host's local networks, with these address pools.
     pub(super) async fn open_local(&self, pools: Vec<AddressPool>) -> LocalNetworks {
         let dir = std::env::temp_dir().join(format!("local{}", self.number));
         let settings = local::Settings {
@@ -240,7 +240,7 @@ impl Host {
         self.inside(open).await.unwrap()
     }
 
-    /// Another program of the host.
+    /// Listens on the host, as another process would.
     pub(super) async fn listen(&self, address: &str) -> io::Result<TcpListener> {
         let address: SocketAddr = address.parse().unwrap();
         let listen = move || TcpListener::bind(address);
@@ -252,7 +252,7 @@ impl Host {
     }
 }
 
-/// Starts the daemons of hosts that know these facts, and on the last host the task `b`, which may reach the outside.
+/// Starts each host's daemon with these facts, and attaches the task `b` with external access on the last host.
 pub(super) async fn publish(hosts: &[Host], facts: &Facts) -> (Vec<DataPlane>, PathBuf) {
     let mut planes = Vec::new();
     for host in hosts {
@@ -278,10 +278,10 @@ pub(super) async fn run(container: &Path, command: &str) {
     inside(container, program(command)).await;
 }
 
-/// So long it is waited for what must not come. What may come takes microseconds.
+/// How long to wait for traffic that must not arrive. Real traffic takes microseconds.
 pub(super) const SILENCE: Duration = Duration::from_millis(200);
 
-/// A client in a container gets no connection.
+/// Checks that a client in a container cannot connect.
 pub(super) async fn cannot_connect(container: &Path, address: &str) {
     let to: SocketAddr = address.parse().unwrap();
     let connected = inside(container, move || TcpStream::connect_timeout(&to, SILENCE));
@@ -293,7 +293,7 @@ pub(super) fn udp(port: u16) -> impl FnOnce() -> UdpSocket + Send {
     move || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap()
 }
 
-/// Checks whether a datagram has come or comes.
+/// Checks whether a datagram has arrived or arrives shortly.
 #[track_caller]
 pub(super) fn hears(socket: &UdpSocket, expected: bool) {
     let patience = if expected { PATIENCE } else { SILENCE };
@@ -301,7 +301,7 @@ pub(super) fn hears(socket: &UdpSocket, expected: bool) {
     assert_eq!(socket.recv(&mut [0; 64]).is_ok(), expected);
 }
 
-/// Returns when a daemon has ended, with the repair that it may have been at.
+/// Stops a daemon and waits for any repair in progress.
 pub(super) async fn stop(plane: DataPlane) {
     let shared = Arc::downgrade(&plane.0);
     drop(plane);
@@ -310,7 +310,7 @@ pub(super) async fn stop(plane: DataPlane) {
     }
 }
 
-/// Attaches a task that may reach the outside.
+/// Attaches a task with external access.
 pub(super) async fn attach(plane: &DataPlane, facts: &Facts, task: &str) -> PathBuf {
     let mut joining = facts.joining(task);
     joining.outside = true;
@@ -343,9 +343,9 @@ pub(super) async fn inside<T: Send + 'static>(
     namespace.run(work).await.unwrap()
 }
 
-/// The addresses that a container's resolver knows for a name.
+/// Resolves a name through a container's resolver.
 pub(super) async fn look_up(container: &Path, name: &str) -> Vec<String> {
-    // A question with number 1 that wants recursion; type A, class IN.
+    // A query with ID 1 and recursion desired; type A, class IN.
     let mut question = vec![0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         question.push(u8::try_from(label.len()).unwrap());
@@ -363,7 +363,7 @@ pub(super) async fn look_up(container: &Path, name: &str) -> Vec<String> {
         reply
     };
     let reply = inside(container, ask).await;
-    // Each record: a name in 2 bytes, type, class, lifetime, length, and the address.
+    // Each record has a 2-byte name, type, class, TTL, length and address.
     let records = reply[length..].chunks(16);
     let address = |record: &[u8]| <[u8; 4]>::try_from(&record[12..16]).unwrap();
     records

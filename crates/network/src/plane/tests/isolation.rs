@@ -1,4 +1,4 @@
-//! What containers and strangers cannot do to a host, nor services to one another.
+//! Hosts are isolated from containers and non-members, and services from one another.
 
 use super::facts::Facts;
 use super::hosts::{
@@ -12,7 +12,7 @@ use std::net::Ipv6Addr;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
-/// A frame with a router advertisement for a hardware address.
+/// A frame with a router advertisement for a MAC address.
 fn advertisement(to: [u8; 6]) -> Vec<u8> {
     let addresses = ["fe80::1", "ff02::1"]
         .map(|a| a.parse::<Ipv6Addr>().unwrap().octets())
@@ -31,7 +31,7 @@ fn advertisement(to: [u8; 6]) -> Vec<u8> {
     [&to[..], &headers, &addresses, &message].concat()
 }
 
-/// Sends advertisements on all of a container's devices, and returns those of the host that got a default route.
+/// Sends advertisements on all of a container's devices, and returns the host's devices that got a default route.
 async fn routes_after_advertising(host: &Host, container: &Path) -> Vec<String> {
     let advertise = || {
         let socket = socket(
@@ -45,7 +45,7 @@ async fn routes_after_advertising(host: &Host, container: &Path) -> Vec<String> 
             let Some(device) = device.address.as_ref().and_then(|a| a.as_link_addr()) else {
                 continue;
             };
-            // A bridge passes frames to the second address up by the port that they came by.
+            // A bridge passes frames for the second address up the stack on the port that received them.
             for to in [[0x33, 0x33, 0, 0, 0, 1], [1, 0x80, 0xc2, 0, 0, 0x0e]] {
                 sendto(
                     socket.as_raw_fd(),
@@ -81,7 +81,7 @@ fn no_task_becomes_the_hosts_router() {
         let plane = host.open().await;
         plane.apply(facts.all()).await.unwrap();
         let a = attach(&plane, &facts, "a").await;
-        // Also while somebody has flushed the packet filter and no daemon repairs it.
+        // This also holds after nftables is flushed and while no daemon repairs it.
         hosts::stop(plane).await;
         host.run("nft flush ruleset").await;
         assert_eq!(routes_after_advertising(&host, &a).await, [""; 0]);
@@ -109,7 +109,7 @@ fn no_task_becomes_the_hosts_router() {
 }
 
 #[test]
-fn the_host_takes_nothing_from_overlay_networks() {
+fn the_host_accepts_nothing_from_overlay_networks() {
     lab(async |lab: &Lab| {
         let (host, neighbour) = (lab.host(1).await, lab.host(2).await);
         host.set("ipv4/conf/all/rp_filter", "0").await;
@@ -126,7 +126,7 @@ fn the_host_takes_nothing_from_overlay_networks() {
         let servers = [host.inside(udp(9)).await, neighbour.inside(udp(9)).await];
         let client = inside(&a, udp(0)).await;
         let send = async |expected| {
-            // The bridge's own hardware address, and the host's on the ingress network.
+            // The bridge's own MAC address, and the host's on the ingress network.
             for (device, mac) in [("eth1", "02:44:00:00:10:02"), ("eth0", "02:42:0a:00:00:02")] {
                 // A container with CAP_NET_RAW is not bound by its own rules.
                 run(&a, "nft flush ruleset").await;
@@ -164,7 +164,7 @@ fn only_nodes_write_into_overlay_networks() {
         };
         from(&hosts[0], true).await;
         from(&hosts[2], false).await;
-        // A task that is not on the network, by the address of its host.
+        // A task that is not on the network, sending from its host's address.
         for (plane, task) in planes.iter().zip(["y", "z"]) {
             inside(
                 &attach(plane, &facts, task).await,
@@ -174,7 +174,7 @@ fn only_nodes_write_into_overlay_networks() {
             hears(&server, false);
         }
 
-        // Another program's VXLAN network on the same port is none of our business.
+        // A third-party VXLAN network on the same port is not affected.
         for (host, own, other) in [(&hosts[1], 2, 3), (&hosts[2], 3, 2)] {
             host.run(&format!(
                 "ip link add other up type vxlan id 77 dstport 4789 remote 10.99.0.{other}"
@@ -186,7 +186,7 @@ fn only_nodes_write_into_overlay_networks() {
         let _other = hosts[1].listen("192.168.77.2:80").await.unwrap();
         hosts[2].connect("192.168.77.2:80").await;
 
-        // Nobody knows from where an older node sends.
+        // The source address of an older node is unknown.
         planes[1]
             .apply(facts.clone().with_old_host(1).all())
             .await
@@ -254,7 +254,7 @@ fn the_ingress_network_leads_to_published_ports_only() {
         client.send_to(b"?", "10.0.0.5:80").unwrap();
         hears(&datagrams, false);
 
-        // Ports that are published later are open for tasks that run.
+        // Ports that are published later are opened for running tasks.
         let plane = hosts[1].open().await;
         plane.apply(facts.all()).await.unwrap();
         plane

@@ -1,6 +1,6 @@
-//! The plan that was changed again and again is the one that follows from the facts.
+//! An incrementally updated plan equals one computed from scratch.
 
-use super::super::plan::Plan;
+use super::super::plan::HostPlan;
 use super::super::planner::Planner;
 use super::super::view::{View, Views};
 use super::hosts::address_of_host;
@@ -10,11 +10,11 @@ use model::service::EndpointMode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Steps, each with a message of some facts.
+/// The number of steps, each with one message of facts.
 const STEPS: usize = 1000;
 const HERE: &str = "node1";
 
-/// Numbers that look drawn by lot (Knuth's generator), the same in each run.
+/// A deterministic pseudo-random generator (Knuth's).
 struct Chance(u64);
 
 impl Chance {
@@ -53,7 +53,7 @@ fn any_fact(chance: &mut Chance) -> Fact {
         1 | 2 => Fact::Service(ServiceFact {
             service: format!("service{service}").into(),
             network,
-            // Some have a name together.
+            // Some services share a name.
             names: vec![format!("Web{service}"), format!("alias{}", chance.below(3))],
             mode: match chance.below(2) {
                 0 => EndpointMode::Vip,
@@ -100,7 +100,7 @@ fn any_fact(chance: &mut Chance) -> Fact {
     }
 }
 
-fn from_scratch(known: &BTreeMap<FactKey, Fact>) -> Plan {
+fn from_scratch(known: &BTreeMap<FactKey, Fact>) -> HostPlan {
     let mut planner = Planner::new(HERE.into());
     planner.learn(Facts {
         complete: true,
@@ -116,7 +116,7 @@ fn a_plan_that_was_changed_is_like_a_new_one() {
     let (mut planner, mut views) = (Planner::new(HERE.into()), Views::default());
     let on: Vec<NetworkId> = vec!["net2".into(), "net1".into()];
     let mut known = BTreeMap::new();
-    // They are renewed as long as somebody has them.
+    // Views are only renewed while they are held.
     let mut held = Vec::new();
     let mut most = 0;
     for step in 0..STEPS {
@@ -126,7 +126,7 @@ fn a_plan_that_was_changed_is_like_a_new_one() {
         let removed = (0..chance.below(3)).map(|_| any_fact(&mut chance).key());
         let facts = Facts {
             removed: removed.collect(),
-            // Now and then a manager says everything anew.
+            // Occasionally the leader sends a complete set of facts.
             complete: chance.below(50) == 0,
             put,
             ..Facts::default()
@@ -137,7 +137,7 @@ fn a_plan_that_was_changed_is_like_a_new_one() {
         assert_eq!(*planner.plan(), expected, "step {step}");
         views.renew(planner.plan());
         let new = views.of(planner.plan(), on.clone());
-        // Members of services may have other numbers.
+        // The members of a service may be numbered differently.
         let expected = View::new(&expected, &on);
         let seen = |view: &View| (view.zone.clone(), view.mesh.clone());
         assert_eq!(seen(&new), seen(&expected), "step {step}");

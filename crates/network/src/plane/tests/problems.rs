@@ -1,11 +1,11 @@
-//! What a host cannot set up, it tells.
+//! A host reports what it cannot set up.
 
 use super::facts::Facts;
 use super::hosts::{Lab, attach, lab, listen, publish};
 use crate::plane::DataPlane;
 use model::doctor::Problem;
 
-/// There is one problem with all these words, or none when there are no words.
+/// Checks that there is one problem with all these words, or none if `words` is empty.
 async fn tells(plane: &DataPlane, words: &[&str]) -> Option<Problem> {
     let mut problems = plane.diagnostics().problems().await;
     assert_eq!(problems.len(), words.len().min(1), "{problems:?}");
@@ -16,7 +16,7 @@ async fn tells(plane: &DataPlane, words: &[&str]) -> Option<Problem> {
 }
 
 #[test]
-fn a_vxlan_id_that_another_program_has_is_told_and_left_alone() {
+fn a_vxlan_id_in_use_is_reported_and_left_alone() {
     lab(async |lab: &Lab| {
         let (host, other) = (lab.host(1).await, lab.host(2).await);
         for (host, own, other) in [(&host, 1, 2), (&other, 2, 1)] {
@@ -41,7 +41,7 @@ fn a_vxlan_id_that_another_program_has_is_told_and_left_alone() {
 }
 
 #[test]
-fn a_port_that_another_program_has_is_served_where_it_is_free_and_told_where_not() {
+fn a_port_in_use_is_served_where_free_and_reported_elsewhere() {
     lab(async |lab: &Lab| {
         let (hosts, client) = ([lab.host(1).await], lab.host(3).await);
         let host = &hosts[0];
@@ -73,7 +73,7 @@ fn a_port_that_another_program_has_is_served_where_it_is_free_and_told_where_not
                     client.connect("[fd99::1]:8080").await;
                     server.accept().unwrap();
                 }
-                // That would open the other program's port to the world.
+                // Relaying would expose the other process's port.
                 false => client.cannot_connect("[fd99::1]:8080").await,
             }
         }
@@ -128,7 +128,7 @@ fn a_firewall_is_named_as_long_as_it_cuts_containers_off() {
             }
             host.run("nft delete table inet wall").await;
         }
-        // What the operator closes on purpose is no problem.
+        // A rule that the operator added on purpose is not reported.
         host.run("nft add table ip wall { chain through { type filter hook forward priority 0 ; iifname starling0 drop ; } ; }").await;
         tells(&plane, &[]).await;
     });

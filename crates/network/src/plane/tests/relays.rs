@@ -1,4 +1,4 @@
-//! Published ports over IPv6 whose tasks have IPv4 alone.
+//! Published ports over IPv6 whose tasks have only IPv4.
 
 use super::facts::Facts;
 use super::hosts::{self, Lab, inside, lab, listen, publish};
@@ -28,7 +28,7 @@ fn datagrams_reach_servers_of_ipv4_and_their_answers_come_back() {
         server.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
         for (from, host) in [
             (&client, "[fd99::1]:8080"),
-            // It answers from the address that was asked, or nobody would listen.
+            // The reply must come from the address that the client used, or the client would ignore it.
             (&client, "[fd99::11]:8080"),
             (&client, "[fd99::2]:8080"),
             (&hosts[0], "[::1]:8080"),
@@ -76,14 +76,14 @@ fn connections_wait_for_the_next_daemon() {
         next.apply(facts.all()).await.unwrap();
         server.accept().unwrap().0.write_all(b"!").unwrap();
         asks.read_exact(&mut [0]).unwrap();
-        // Sockets that are held and do not come back are in nobody's way.
+        // Held sockets that are not returned must not block the port.
         drop(next);
         hosts[0].keep_sockets_back();
         let next = hosts[0].open().await;
         next.apply(facts.all()).await.unwrap();
         client.connect("[fd99::1]:8080").await;
         server.accept().unwrap();
-        // What is not published any more is refused, whoever holds sockets.
+        // A port that is no longer published refuses connections, even if its socket was held.
         next.apply(Facts::ingress("10.0.0.0/24").all())
             .await
             .unwrap();
@@ -117,7 +117,7 @@ fn a_port_that_another_program_has_for_ipv6_stays_its_own() {
         other.accept().unwrap();
         client.connect("10.99.0.1:8080").await;
         server.accept().unwrap();
-        // It is taken once it is free.
+        // The port is bound once it is free.
         drop(other);
         planes[0].apply(facts.all()).await.unwrap();
         client.connect("[fd99::1]:8080").await;

@@ -1,4 +1,4 @@
-//! What other hosts on the wire can read of networks, and write into them.
+//! What other hosts on the underlay can read from networks and inject into them.
 
 use super::super::DataPlane;
 use super::facts::Facts;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 const SECRET: &[u8] = b"nobody else may read this";
 
-/// Hears everything that hosts send one another.
+/// Captures all traffic between hosts.
 async fn tap(lab: &Lab) -> OwnedFd {
     let open = || {
         let flags = SockFlag::SOCK_NONBLOCK;
@@ -96,7 +96,7 @@ async fn tell(a: &Path, b: &Path) {
     assert_eq!(heard, SECRET.repeat(400));
 }
 
-/// By which the first two hosts know one another.
+/// The tunnel keys of the first two hosts.
 pub(super) fn keys(planes: [&DataPlane; 2]) -> [(u8, TunnelKey); 2] {
     let [one, two] = planes.map(|plane| plane.tunnel_key().unwrap());
     [(1, one), (2, two)]
@@ -111,20 +111,20 @@ async fn join(planes: [&DataPlane; 2], facts: &Facts) -> [PathBuf; 2] {
     [a, planes[1].attach(&facts.joining("b")).await.unwrap()]
 }
 
-/// On a kernel with WireGuard these have two different ends.
+/// On a kernel with WireGuard, the two ends use different implementations.
 #[test]
 fn tunnels_of_the_kernel_and_ours_understand_one_another() {
     lab(async |lab: &Lab| {
         let hosts = [lab.host(1).await, lab.host(2).await];
         let (one, two) = (hosts[0].open().await, hosts[1].open().await);
-        two.0.secure.leave_to_us();
+        two.0.secure.force_userspace();
         let keys = keys([&one, &two]);
         let facts = Facts::encrypted("net1", "10.0.1.0/24", &keys)
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
         let [a, b] = join([&one, &two], &facts).await;
         tell(&a, &b).await;
-        // `swarm doctor` tries the port in both directions.
+        // `swarm doctor` probes the port in both directions.
         let examination = Examination {
             number: 1,
             place: 0,
@@ -142,7 +142,7 @@ fn tunnels_of_the_kernel_and_ours_understand_one_another() {
 }
 
 #[test]
-fn nobody_reads_or_writes_encrypted_networks() {
+fn outsiders_cannot_read_or_write_encrypted_networks() {
     lab(async |lab: &Lab| {
         let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
         let (one, two) = (hosts[0].open().await, hosts[1].open().await);
@@ -169,7 +169,7 @@ fn nobody_reads_or_writes_encrypted_networks() {
                 plane.detach(&task.into()).await;
             }
         }
-        // A new daemon goes on with the key of the last one.
+        // A new daemon keeps the previous one's key.
         drop(one);
         assert_eq!(hosts[0].open().await.tunnel_key(), Some(keys[0].1));
     });
@@ -196,7 +196,7 @@ fn a_new_daemon_breaks_no_encrypted_connection() {
             assert!(Instant::now() < end, "{error:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        // The side that has not restarted speaks first, in a tunnel of which the other one knows nothing.
+        // The side that did not restart sends first, in a session that the other side no longer knows.
         client.set_read_timeout(Some(PATIENCE)).unwrap();
         served.write_all(SECRET).unwrap();
         let mut heard = vec![0; SECRET.len()];

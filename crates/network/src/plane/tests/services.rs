@@ -44,7 +44,7 @@ fn a_service_is_found_by_name_and_balanced() {
                 .expect("each member gets some of 20 connections");
         }
 
-        // Nobody serves any more: refused at once, and the name is still known.
+        // With no backends, connections are refused immediately, but the name still resolves.
         let alone = Facts::network("net1", "10.0.1.0/24").service("10.0.1.9");
         one.apply(alone.all()).await.unwrap();
         let refused = connect(&a, "10.0.1.9:80").await.unwrap_err();
@@ -76,7 +76,7 @@ fn datagrams_find_the_next_member() {
         ];
         for (server, facts) in servers.iter().zip([first, then]) {
             plane.apply(facts.all()).await.unwrap();
-            // The old way is forgotten a little later.
+            // The old conntrack entry is deleted shortly afterwards.
             server.set_read_timeout(Some(hosts::PATIENCE / 20)).unwrap();
             let heard = (0..20).any(|_| {
                 client.send_to(b"hello", "10.0.1.9:9").unwrap();
@@ -99,7 +99,7 @@ fn published_ports_answer_on_every_host() {
             .host("10.0.0.3", 2);
         let (_planes, b) = publish(&hosts, &facts).await;
         let server = listen(&b, "0.0.0.0:80").await;
-        // Whichever host is asked, and by whom: the server sees its client, who gets an answer.
+        // Through any host and from any client, the server sees the client's address and the client gets a reply.
         let see = async |from: &Host, to: &str, seen: &str| {
             from.connect(to).await;
             assert_eq!(server.accept().unwrap().1.ip().to_string(), seen, "{to}");
@@ -108,18 +108,18 @@ fn published_ports_answer_on_every_host() {
         for address in [near, far] {
             see(&client, address, "10.99.0.3").await;
         }
-        // The host passes on what has no way to an address of IPv4.
+        // The host relays IPv6 clients to a task that has only IPv4.
         see(&client, "[fd99::1]:8080", "10.0.0.2").await;
         see(&hosts[1], far, "10.99.0.2").await;
         see(&hosts[0], far, "10.99.0.1").await;
         see(&hosts[0], "127.0.0.1:8080", "10.0.0.2").await;
         see(&hosts[1], "127.0.0.1:8080", "172.18.0.1").await;
-        // A neighbour with a route has no other way in.
+        // A neighbour with a route still cannot get in any other way.
         let route = "ip route add 10.0.0.0/24 via 10.99.0.1";
         client.run(route).await;
         listen(&b, "0.0.0.0:81").await;
         client.cannot_connect("10.0.0.5:81").await;
-        // It is nobody's neighbour anywhere else, not even by an address that it made up.
+        // The host is not a neighbour on any other network, not even with an address that it assigned itself.
         let links = hosts[1].links().await;
         let addresses = links.addresses().await.unwrap();
         let has_address = |link: &Link| addresses.iter().any(|owned| owned.device == link.index);
@@ -161,7 +161,7 @@ fn clients_are_seen_over_both_families_and_by_servers_of_datagrams() {
         let refused = refused.unwrap_err().kind();
         assert_eq!(refused, io::ErrorKind::ConnectionRefused);
 
-        // It answers whoever it hears, from no address that it would have chosen itself.
+        // The server replies to every sender, without choosing a source address.
         let server = inside(&b, || UdpSocket::bind("[::]:80").unwrap()).await;
         server.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
         for (from, to, seen) in [
@@ -297,7 +297,7 @@ fn a_client_uses_one_port_for_several_hosts() {
             .host("10.0.0.4", 3);
         let (_planes, b) = publish(&hosts, &facts).await;
         let server = listen(&b, "0.0.0.0:80").await;
-        // One after the other, and all at the same time: with and without what the kernels remember of the last one.
+        // Connect sequentially and concurrently, to test with and without conntrack state from the previous connection.
         for round in 0..3 {
             let mut open = Vec::new();
             for host in 1..=3 {
@@ -316,7 +316,7 @@ fn a_client_uses_one_port_for_several_hosts() {
     });
 }
 
-/// Connects from a port that other connections may have, too.
+/// Connects from a port that other connections may also use.
 async fn connect_from(client: &Host, port: u16, to: SocketAddr) -> io::Result<TcpStream> {
     let open = move || {
         let socket = TcpSocket::new_v4()?;
@@ -358,10 +358,10 @@ fn a_port_of_one_host_leads_to_one_task() {
         assert_eq!(server.accept().unwrap().1.ip().to_string(), "10.99.0.3");
         host.connect("127.0.0.1:81").await;
         server.accept().unwrap();
-        // The host passes on what has no way to an address of IPv4.
+        // The host relays IPv6 clients to a task that has only IPv4.
         client.connect("[fd99::1]:81").await;
         assert_eq!(server.accept().unwrap().1.ip().to_string(), "172.18.0.1");
-        // Nobody else can take it, and what others have is theirs.
+        // No other process can bind the port, and ports that others have bound stay theirs.
         let in_use = std::io::ErrorKind::AddrInUse;
         assert_eq!(host.listen("0.0.0.0:81").await.unwrap_err().kind(), in_use);
         let other = host.listen("0.0.0.0:82").await.unwrap();
@@ -377,12 +377,12 @@ fn a_port_of_one_host_leads_to_one_task() {
         plane.detach(&"a".into()).await;
         host.listen("0.0.0.0:81").await.unwrap();
 
-        // At one address: there alone, if the host has it.
+        // A port published on one address is open only there, and only if the host has that address.
         let nowhere = at("c", 83, Some([192, 0, 2, 1].into()));
         let refused = plane.attach(&nowhere).await.unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "this host has no address 192.0.2.1: publish the port at one that it has"
+            "this host has no address 192.0.2.1: publish the port on one of its addresses"
         );
         let here = Some(Ipv4Addr::LOCALHOST.into());
         let c = plane.attach(&at("c", 83, here)).await.unwrap();
@@ -413,7 +413,7 @@ fn a_host_is_a_neighbour_where_ports_are_published() {
             host.connect("10.0.0.5:80").await;
             assert_eq!(server.accept().unwrap().1.ip().to_string(), address);
         }
-        // Nothing is made again that is as it should be.
+        // Devices that are already correct are not recreated.
         let before = one.links().await.all().await.unwrap();
         first.apply(facts.all()).await.unwrap();
         assert_eq!(one.links().await.all().await.unwrap(), before);
@@ -443,6 +443,6 @@ fn published_ports_lead_to_near_and_far_tasks() {
     };
     let near = "8080 [172.18.0.2:80] starling0";
     check(facts.clone(), &[near]);
-    let with_leg = facts.host("10.0.0.2", 1);
-    check(with_leg, &[near, "8080 [10.0.0.5:80] shingress"]);
+    let with_host_endpoint = facts.host("10.0.0.2", 1);
+    check(with_host_endpoint, &[near, "8080 [10.0.0.5:80] shingress"]);
 }

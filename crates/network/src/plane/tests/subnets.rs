@@ -1,4 +1,4 @@
-//! Which addresses containers get on their own host.
+//! The host-local addresses that containers get.
 
 use super::facts::Facts;
 use super::hosts::{self, Host, Lab, attach, lab};
@@ -64,7 +64,7 @@ fn the_gateway_bridge_follows_the_pools_and_docker_gwbridge() {
         let before = gateway(&host).await;
         hosts::stop(plane).await;
 
-        // It keeps its subnet for the tasks that run, and says so.
+        // The bridge keeps its subnet for running tasks, and reports a problem.
         let pool = Some("192.168.128.0/17");
         let (plane, _) = open(&host, pool).await;
         assert_eq!(gateway(&host).await, before);
@@ -91,7 +91,7 @@ fn the_gateway_bridge_follows_the_pools_and_docker_gwbridge() {
 }
 
 #[test]
-fn a_reserved_address_goes_only_to_who_asks_for_it() {
+fn a_reserved_address_is_assigned_only_on_request() {
     lab(async |lab: &Lab| {
         let host = lab.host(1).await;
         let local = host.open_local(Vec::new()).await;

@@ -1,4 +1,5 @@
-//! The host's own address on a network: what it passes on to tasks elsewhere, they answer to there.
+//! The host endpoint: the host's own address on a network. Tasks on other hosts send their replies to forwarded
+//! connections there.
 
 use super::plan::{self, Segment};
 use crate::kernel::{KernelError, Link, Links, Mac, Namespace, Veth, sysctl};
@@ -7,8 +8,8 @@ use model::NetworkId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Makes the host a neighbour on `bridge` if it has an address there, and none if it has not. It is one like any container:
-/// a cable with an address of its own, not the bridge's. Returns the host's end.
+/// Creates the host endpoint on `bridge` if the host has an address there, and removes it otherwise. Like a container,
+/// it uses a veth pair with its own address, not the bridge's. Returns the host's end.
 pub(crate) async fn follow(
     links: &Links,
     host: &Namespace,
@@ -17,8 +18,11 @@ pub(crate) async fn follow(
     segment: &Segment,
     bridge: &Link,
 ) -> Result<Option<Link>, KernelError> {
-    let (name, end) = (plan::leg(network), plan::leg_port(network));
-    let addresses: Vec<IpAddr> = segment.leg.iter().map(IpNet::addr).collect();
+    let (name, end) = (
+        plan::host_endpoint(network),
+        plan::host_endpoint_port(network),
+    );
+    let addresses: Vec<IpAddr> = segment.host_endpoint.iter().map(IpNet::addr).collect();
     let mac = Mac::of_endpoint(&addresses);
     if let Some(there) = all.get(&name) {
         let port = all.get(&end);
@@ -37,36 +41,36 @@ pub(crate) async fn follow(
     let Some(mac) = mac else {
         return Ok(None);
     };
-    let cable = Veth {
+    let veth = Veth {
         name: &end,
         peer: &name,
         mac,
         mtu: bridge.mtu,
         bridge: bridge.index,
     };
-    links.make_veth(&cable, host).await?;
-    let (leg, port) = (links.named(&name).await?, links.named(&end).await?);
+    links.make_veth(&veth, host).await?;
+    let (host_endpoint, port) = (links.named(&name).await?, links.named(&end).await?);
     let has_v6 = addresses.iter().any(IpAddr::is_ipv6);
     let allow = move || {
         if has_v6 {
             sysctl::allow_v6(&name)?;
         }
-        sysctl::let_loopback_out(&name)
+        sysctl::enable_route_localnet(&name)
     };
     host.run(allow).await??;
     for address in own(segment, Some(mac)) {
-        links.add_address(&leg, address).await?;
+        links.add_address(&host_endpoint, address).await?;
     }
-    links.switch_on_silently(&port).await?;
-    links.switch_on_silently(&leg).await?;
-    Ok(Some(leg))
+    links.bring_up_silently(&port).await?;
+    links.bring_up_silently(&host_endpoint).await?;
+    Ok(Some(host_endpoint))
 }
 
-/// What it has there. Without subnets: the host has other ways to the rest of them, and must keep these.
+/// The host endpoint's addresses, without subnets: the host must keep its existing routes to the rest of those.
 fn own(segment: &Segment, mac: Option<Mac>) -> impl Iterator<Item = IpNet> {
-    let addresses = segment.leg.iter().map(IpNet::addr);
+    let addresses = segment.host_endpoint.iter().map(IpNet::addr);
     let has_v6 = addresses.clone().any(|address| address.is_ipv6());
-    // By it the host asks for neighbours when it passes on packets of others.
+    // The host sends neighbour solicitations from this address when it forwards packets.
     let link_local = mac.filter(|_| has_v6).map(|mac| mac.link_local().into());
     addresses.chain(link_local).map(IpNet::from)
 }

@@ -1,4 +1,4 @@
-//! Resolvers' sockets that outlive a daemon: questions wait for the next one.
+//! Keeps resolver sockets open across daemon restarts, so that queries wait for the next daemon.
 
 use super::Sockets;
 use crate::Holder;
@@ -9,27 +9,29 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 
-/// How names of our sockets begin.
+/// The prefix of the names under which the sockets are held.
 const NAME: &str = "resolver";
 const UDP: &str = "udp";
 const TCP: &str = "tcp";
 
-/// The sockets of all containers' resolvers. Without somebody who holds them they end with this daemon.
+/// Stores the sockets of all containers' resolvers. Without a [`Holder`], they close when this daemon exits.
 #[derive(Clone, Default)]
-pub(crate) struct Keeping(Option<Arc<dyn Holder>>);
+pub(crate) struct SocketStore(Option<Arc<dyn Holder>>);
 
-impl fmt::Debug for Keeping {
+impl fmt::Debug for SocketStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Keeping").field(&self.0.is_some()).finish()
+        f.debug_tuple("SocketStore")
+            .field(&self.0.is_some())
+            .finish()
     }
 }
 
-impl Keeping {
-    pub(crate) fn by(holder: Option<Arc<dyn Holder>>) -> Keeping {
-        Keeping(holder)
+impl SocketStore {
+    pub(crate) fn by(holder: Option<Arc<dyn Holder>>) -> SocketStore {
+        SocketStore(holder)
     }
 
-    /// What an earlier daemon left, by task, out of all that was `kept`.
+    /// Picks the resolver sockets of an earlier daemon out of `kept`, by task.
     pub(crate) fn left(kept: Vec<(String, OwnedFd)>) -> BTreeMap<TaskId, Sockets> {
         let mut halves: BTreeMap<TaskId, (Option<UdpSocket>, Option<TcpListener>)> =
             BTreeMap::new();
@@ -55,14 +57,14 @@ impl Keeping {
         whole.collect()
     }
 
-    /// The next daemon goes on with them.
+    /// Hands the sockets to the holder so that the next daemon can use them.
     pub(crate) async fn keep(&self, task: &TaskId, sockets: &Sockets) {
         let Some(holder) = &self.0 else {
             return;
         };
         for (protocol, socket) in [(UDP, sockets.udp.as_fd()), (TCP, sockets.tcp.as_fd())] {
             if let Err(error) = holder.keep(&name(task, protocol), socket).await {
-                tracing::debug!(%task, %error, "its resolver does not outlive this daemon");
+                tracing::debug!(%task, %error, "cannot keep the task's resolver sockets for the next daemon");
             }
         }
     }
@@ -73,7 +75,7 @@ impl Keeping {
         };
         for protocol in [UDP, TCP] {
             if let Err(error) = holder.forget(&name(task, protocol)).await {
-                tracing::debug!(%task, %error, "the sockets of its resolver stay");
+                tracing::debug!(%task, %error, "cannot release the task's resolver sockets");
             }
         }
     }

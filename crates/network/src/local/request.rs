@@ -1,4 +1,4 @@
-//! What containers ask for.
+//! The network settings that containers request.
 
 use super::error::{NetworkError, Result};
 use super::options::is_device_name;
@@ -14,7 +14,7 @@ use std::{fmt, ops::RangeInclusive, str::FromStr};
 const DEVICE_NAME: &str = "com.docker.network.endpoint.ifname";
 const SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
-/// A port inside of a container: `80/tcp`.
+/// A port inside a container: `80/tcp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ContainerPort {
@@ -59,44 +59,44 @@ impl From<ContainerPort> for String {
     }
 }
 
-/// A port that is to be published.
+/// A port to publish.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortConfig {
-    /// Where it leads.
+    /// The container port.
     pub port: ContainerPort,
-    /// The host's address; all of both families when absent.
+    /// The host address. `None` means all addresses of both families.
     pub address: Option<IpAddr>,
-    /// It gets one of these; any when absent.
+    /// The host ports to choose from. `None` means any port.
     pub published: Option<RangeInclusive<u16>>,
 }
 
-/// How a container wants to be on a network.
+/// The settings that a container requests on one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EndpointConfig {
-    /// The network's name; as it was typed while no network of this host has it.
+    /// The network's name, or the string that the user typed if no local network matches it.
     pub network: String,
-    /// Further names of the container there.
+    /// Additional names of the container on this network.
     pub aliases: Vec<String>,
-    /// Other containers by name, each with what this one calls it.
+    /// Links to other containers, as pairs of name and alias.
     pub links: Vec<(String, String)>,
-    /// Fixed addresses, one of each family at most.
+    /// Static addresses, at most one of each family.
     pub addresses: Vec<IpAddr>,
-    /// Further ones that mean something on the wire alone.
+    /// Additional link-local addresses.
     pub link_local: Vec<IpAddr>,
-    /// A fixed hardware address, or empty.
+    /// A static MAC address, or empty.
     pub mac: String,
     /// The driver's options.
     pub options: BTreeMap<String, String>,
-    /// The network with the highest one leads outside; of equal ones the first.
+    /// The network with the highest priority provides the default route. On a tie, the first one does.
     pub priority: i64,
 }
 
 impl EndpointConfig {
-    /// Whether it can be, on its network if that is one of this host.
+    /// Validates the settings, and checks them against `network` if it is a local one.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if a setting is invalid, or the network does not support it.
     pub fn check(&self, network: Option<&Network>) -> Result<()> {
         match self.fault().or_else(|| self.fault_on(network?)) {
             Some(fault) => Err(NetworkError::Invalid(format!(
@@ -111,11 +111,11 @@ impl EndpointConfig {
             return Some(format!("invalid MAC address {}", self.mac));
         }
         if let Some(name) = self.device().filter(|name| !is_device_name(name)) {
-            return Some(format!("{name:?} cannot be the name of a device"));
+            return Some(format!("{name:?} is not a valid device name"));
         }
         if self.sysctls("").is_none() {
             return Some(format!(
-                "{SYSCTLS} is a list like net.ipv4.conf.IFNAME.forwarding=1"
+                "{SYSCTLS} must be a list like net.ipv4.conf.IFNAME.forwarding=1"
             ));
         }
         let stray = self.link_local.iter().find(|address| match address {
@@ -152,12 +152,12 @@ impl EndpointConfig {
         ))
     }
 
-    /// What its device is to be called.
+    /// The requested device name.
     pub(super) fn device(&self) -> Option<&str> {
         self.options.get(DEVICE_NAME).map(String::as_str)
     }
 
-    /// Settings of its device, by their paths; none when one is about something else.
+    /// The device's sysctls, by path. Returns `None` if one of them is not specific to the device.
     pub(super) fn sysctls(&self, device: &str) -> Option<Vec<(String, String)>> {
         let read = |setting: &str| {
             let (name, value) = setting.split_once('=')?;
@@ -178,31 +178,31 @@ impl EndpointConfig {
     }
 }
 
-/// What the managers gave a container on a network of the cluster.
+/// The addresses that the managers allocated to a container on an overlay network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// The network's id.
     pub id: String,
-    /// Its name.
+    /// The network's name.
     pub name: String,
-    /// The container's addresses, with the lengths of their subnets.
+    /// The container's addresses, with their prefix lengths.
     pub addresses: Vec<IpNet>,
-    /// The network leads nowhere else.
+    /// Whether the network has no external access.
     pub internal: bool,
 }
 
-/// A container that comes to one network.
+/// A request to connect a container to one network.
 #[derive(Clone, Debug, Default)]
 pub struct Joining {
-    /// What it wants there.
+    /// The requested settings.
     pub config: EndpointConfig,
-    /// What it was given, if the network is the cluster's.
+    /// The container's lease, if this is an overlay network.
     pub lease: Option<Lease>,
-    /// Fixed addresses of other containers there, running or not. It gets none of them unless it asks for one.
+    /// The static addresses of other containers, running or not. These are only assigned on explicit request.
     pub reserved: BTreeSet<IpAddr>,
 }
 
-/// What a run of a container wants, whatever networks it is on.
+/// The network settings of a run of a container that do not depend on its networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// The container's id.
@@ -211,19 +211,19 @@ pub struct Request {
     pub name: String,
     /// Its host name.
     pub hostname: String,
-    /// What is published.
+    /// The ports to publish.
     pub ports: Vec<PortConfig>,
-    /// Who is asked for names that are on none of its networks; the host's servers when there are none.
+    /// The servers for names outside its networks. Empty means the host's servers.
     pub nameservers: Vec<IpAddr>,
-    /// It needs a resolver also on the default bridge.
+    /// Whether it needs a resolver even on the default bridge.
     pub needs_resolver: bool,
-    /// The id of a container. While that one runs, this one waits for its aliases and ports until it takes over.
+    /// The ID of the container it replaces. While that one runs, it has no aliases or ports until it takes over.
     #[serde(default)]
     pub succeeds: String,
 }
 
 impl Request {
-    /// What others on a network call it, in Docker's order.
+    /// The container's DNS names on a network, in Docker's order.
     pub fn names(&self, aliases: &[String]) -> Vec<String> {
         let short = format!("{:.12}", self.container);
         let mut names = vec![self.name.clone()];

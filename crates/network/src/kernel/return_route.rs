@@ -1,4 +1,4 @@
-//! Ways back: what answers a client of a published port goes by the host that the client had asked, wherever the client is.
+//! Return routes: replies to a client of a published port go through the host that the client connected to.
 
 use super::{KernelError, Link, Links, Mac, Tried};
 use futures_util::TryStreamExt;
@@ -8,32 +8,32 @@ use rtnetlink::{IpVersion, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Behind the kernel's own rule for local addresses, before its routes.
+/// The rule priority: after the kernel's rule for local addresses, and before its main table.
 const PRIORITY: u32 = 100;
-/// That of the way back by the container's gateway, which stays while hosts come and go.
+/// The priority of the return route through the container's gateway, which stays when hosts are added and removed.
 const GATEWAY_PRIORITY: u32 = PRIORITY + 1;
 
-/// A way back by a host, for the packets of one family.
+/// A return route through one host, for one address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WayBack {
-    /// What its packets are marked with, and the number of its routing table: the end of the host's hardware address, as it is
-    /// in memory.
+pub(crate) struct ReturnRoute {
+    /// The packet mark, which is also the ID of the routing table: the last four bytes of the host's MAC address, in
+    /// native byte order.
     pub(crate) mark: u32,
-    /// The host's own address, a neighbour of the container.
+    /// The address of the host endpoint, which is a neighbour of the container.
     pub(crate) host: IpAddr,
 }
 
-/// By what the kernel tells them apart: the family, and the mark.
+/// What identifies a return route in the kernel: the family and the mark.
 type Key = (u8, u32);
 
-impl WayBack {
-    /// Those by a host that has these addresses.
-    pub(crate) fn by(addresses: &[IpAddr]) -> impl Iterator<Item = WayBack> {
+impl ReturnRoute {
+    /// The return routes through a host with these addresses.
+    pub(crate) fn by(addresses: &[IpAddr]) -> impl Iterator<Item = ReturnRoute> {
         let mac = Mac::of_endpoint(addresses).into_iter();
         mac.flat_map(|Mac([_, _, end @ ..])| {
             let mark = u32::from_ne_bytes(end);
             let addresses = addresses.iter();
-            addresses.map(move |host| WayBack { mark, host: *host })
+            addresses.map(move |host| ReturnRoute { mark, host: *host })
         })
     }
 
@@ -47,50 +47,50 @@ impl WayBack {
 }
 
 impl Links {
-    /// Leaves these ways back by a device, and no others. Those in `made` are there already.
-    pub(crate) async fn follow_ways_back(
+    /// Adds the `wanted` return routes on a device and removes all others. Those in `made` already exist.
+    pub(crate) async fn follow_return_routes(
         &self,
         link: &Link,
-        wanted: &BTreeSet<WayBack>,
-        made: &BTreeSet<WayBack>,
+        wanted: &BTreeSet<ReturnRoute>,
+        made: &BTreeSet<ReturnRoute>,
     ) -> Result<(), KernelError> {
         for new in wanted.difference(made) {
-            self.add_way_back(link, *new, PRIORITY).await?;
+            self.add_return_route(link, *new, PRIORITY).await?;
         }
-        let wanted: BTreeSet<Key> = wanted.iter().map(WayBack::key).collect();
-        for old in self.ways_back().await?.difference(&wanted) {
-            self.remove_way_back(*old).await?;
+        let wanted: BTreeSet<Key> = wanted.iter().map(ReturnRoute::key).collect();
+        for old in self.return_route_keys().await?.difference(&wanted) {
+            self.remove_return_route(*old).await?;
         }
         Ok(())
     }
 
-    /// Adds the way back by the container's own host.
-    pub(crate) async fn add_way_back_by_gateway(
+    /// Adds the return route through the container's own host.
+    pub(crate) async fn add_return_route_by_gateway(
         &self,
         link: &Link,
-        gateway: WayBack,
+        gateway: ReturnRoute,
     ) -> Result<(), KernelError> {
-        self.add_way_back(link, gateway, GATEWAY_PRIORITY).await
+        self.add_return_route(link, gateway, GATEWAY_PRIORITY).await
     }
 
-    async fn ways_back(&self) -> Result<BTreeSet<Key>, KernelError> {
-        let mut ways = BTreeSet::new();
+    async fn return_route_keys(&self) -> Result<BTreeSet<Key>, KernelError> {
+        let mut keys = BTreeSet::new();
         for family in [IpVersion::V4, IpVersion::V6] {
             let rules = self.handle.rule().get(family).execute();
             let rules: Result<Vec<RuleMessage>, _> = rules.try_collect().await;
-            let rules = rules.tried(|| "list the rules for routes".to_owned())?;
-            ways.extend(rules.iter().filter_map(way));
+            let rules = rules.tried(|| "list the routing rules".to_owned())?;
+            keys.extend(rules.iter().filter_map(key_of));
         }
-        Ok(ways)
+        Ok(keys)
     }
 
-    async fn add_way_back(
+    async fn add_return_route(
         &self,
         link: &Link,
-        new: WayBack,
+        new: ReturnRoute,
         priority: u32,
     ) -> Result<(), KernelError> {
-        let tried = || format!("route answers by {}", new.host);
+        let tried = || format!("add a return route via {}", new.host);
         let route = match new.host {
             IpAddr::V4(host) => {
                 let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(host);
@@ -117,8 +117,8 @@ impl Links {
         }
     }
 
-    async fn remove_way_back(&self, old: Key) -> Result<(), KernelError> {
-        let tried = || "remove a way of answers".to_owned();
+    async fn remove_return_route(&self, old: Key) -> Result<(), KernelError> {
+        let tried = || "remove a return route".to_owned();
         let removed = self.handle.rule().del(rule(old, PRIORITY));
         removed.execute().await.tried(tried)?;
         let (family, mark) = old;
@@ -141,8 +141,8 @@ fn rule((family, mark): Key, priority: u32) -> RuleMessage {
     rule
 }
 
-/// What a rule is for, if it is one of ours.
-fn way(rule: &RuleMessage) -> Option<Key> {
+/// The key of a rule, if it is one of ours.
+fn key_of(rule: &RuleMessage) -> Option<Key> {
     let (mut marked, mut is_ours) = (None, false);
     for attribute in &rule.attributes {
         match attribute {

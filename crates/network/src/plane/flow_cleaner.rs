@@ -1,5 +1,5 @@
-//! Lets datagrams find other members than those that are gone, after everything else: it takes a look at all connections of the
-//! host for each container.
+//! Deletes the conntrack entries of removed members, so that UDP flows are balanced again. This runs in the background,
+//! because it scans all of the host's connections for each container.
 
 use super::parts;
 use crate::kernel::Namespace;
@@ -9,19 +9,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// What comes in this time is done together.
+/// Requests that arrive within this time are batched.
 const PAUSE: Duration = Duration::from_millis(200);
 
-pub(crate) struct Forgetting(mpsc::UnboundedSender<Gone>);
+pub(crate) struct FlowCleaner(mpsc::UnboundedSender<Gone>);
 
 struct Gone {
     from: Namespace,
     members: Vec<IpAddr>,
 }
 
-impl Forgetting {
-    /// Ends when it is dropped.
-    pub(crate) fn start() -> Forgetting {
+impl FlowCleaner {
+    /// Starts the background task, which stops when the result is dropped.
+    pub(crate) fn start() -> FlowCleaner {
         let (queue, mut waiting) = mpsc::unbounded_channel::<Gone>();
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
@@ -38,28 +38,28 @@ impl Forgetting {
                         let source = &error as &dyn Error;
                         tracing::debug!(
                             error = source,
-                            "datagrams may go to members that are gone"
+                            "UDP flows may still go to removed members"
                         );
                     }
                 }
             }
         });
-        Forgetting(queue)
+        FlowCleaner(queue)
     }
 
-    /// At once: datagrams to these ports that were led nowhere meet the rules again.
+    /// Immediately deletes the untranslated UDP flows to these ports, so that the rules apply to them again.
     pub(crate) async fn forget_untranslated(from: &Namespace, ports: Vec<u16>) {
         if !ports.is_empty()
             && let Ok(Err(error)) = from.run(move || nft::forget_untranslated(&ports)).await
         {
-            tracing::warn!(%error, "senders of datagrams that came early may not reach a published port");
+            tracing::warn!(%error, "UDP flows that started before a port was published may not reach it");
         }
     }
 
-    /// Soon nothing in `from` sends datagrams to these members any more, unless they are chosen anew.
+    /// Queues the deletion of the flows from the namespace `from` to these members.
     pub(crate) fn forget(&self, from: Namespace, members: Vec<IpAddr>) {
         if !members.is_empty() {
-            // Nobody listens only when the runtime ends.
+            // The receiver is closed only when the runtime shuts down.
             let _ = self.0.send(Gone { from, members });
         }
     }

@@ -8,18 +8,18 @@ use crate::kernel::{
 };
 use ipnet::IpNet;
 
-/// A container's namespace while something is made in it.
+/// A handle for configuring a container's namespace.
 pub(super) struct Inside {
     pub(super) namespace: Namespace,
     links: Links,
 }
 
 impl Inside {
-    /// A new one, with a loopback device.
+    /// Creates a namespace and brings up its loopback device.
     pub(super) async fn make(path: &std::path::Path) -> Result<Inside> {
         let namespace = Namespace::make(path).await?;
         let links = Links::open_after(&namespace, settings).await?;
-        links.switch_on(&links.named("lo").await?).await?;
+        links.bring_up(&links.named("lo").await?).await?;
         Ok(Inside { namespace, links })
     }
 
@@ -28,12 +28,12 @@ impl Inside {
         Ok(Inside { namespace, links })
     }
 
-    /// Sets the default routes that are not those of the `old` place.
+    /// Sets the default routes that differ from those of `old`.
     pub(super) async fn route(&self, old: &Place, new: &Place) -> Result<()> {
         for v4 in [true, false] {
-            let way = new.way_out(v4);
-            if way != old.way_out(v4)
-                && let Some((device, gateway)) = way
+            let route = new.default_route(v4);
+            if route != old.default_route(v4)
+                && let Some((device, gateway)) = route
             {
                 self.links
                     .route_all(&self.links.named(&device).await?, gateway)
@@ -43,7 +43,7 @@ impl Inside {
         Ok(())
     }
 
-    async fn furnish(&self, endpoint: &Endpoint) -> Result<()> {
+    async fn configure(&self, endpoint: &Endpoint) -> Result<()> {
         let (device, config) = (&endpoint.device, &endpoint.config);
         let link_local = config.link_local.iter();
         let link_local =
@@ -78,19 +78,19 @@ impl Inside {
         for address in addresses {
             self.links.add_address(&link, address).await?;
         }
-        Ok(self.links.switch_on(&link).await?)
+        Ok(self.links.bring_up(&link).await?)
     }
 }
 
 fn settings() -> std::result::Result<(), KernelError> {
-    // Neighbours may remember another hardware address for the container's.
+    // Neighbours may have cached another MAC address for the container's IP address.
     sysctl::set("ipv4/conf/all/arp_notify", "1")?;
-    // Devices without an IPv6 address that was given to them have none.
+    // A device has no IPv6 address unless it is assigned one.
     sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
 }
 
 impl Place {
-    /// Its port of this bridge cannot be isolated: see [`Links::allow_hairpin`].
+    /// Whether the container's port on this bridge cannot be isolated: see [`Links::allow_hairpin`].
     pub(super) fn needs_hairpin(&self, bridge: &Link) -> bool {
         bridge.filtered && !self.request.ports.is_empty()
     }
@@ -105,7 +105,7 @@ impl LocalNetworks {
         to: &Link,
         inside: &Inside,
     ) -> Result<()> {
-        let (links, name) = (&self.0.links, endpoint.cable());
+        let (links, name) = (&self.0.links, endpoint.veth_name());
         let mac = Mac::parse(&endpoint.mac);
         let mac = mac.ok_or_else(|| {
             NetworkError::Invalid(format!("invalid MAC address {}", endpoint.mac))
@@ -115,7 +115,7 @@ impl LocalNetworks {
             _ => Some(Options::of(&*self.get(&endpoint.network_id)?)?),
         };
         if let Some(kind) = options.as_ref().and_then(|options| options.stacked) {
-            // Older kernels look for its name on the host, which has an eth0 of its own.
+            // Older kernels check the name in the host's namespace, which has its own eth0.
             links
                 .make_stacked(kind, &name, mac, to, &inside.namespace)
                 .await?;
@@ -123,7 +123,7 @@ impl LocalNetworks {
                 .links
                 .rename(&inside.links.named(&name).await?, &endpoint.device)
                 .await?;
-            return inside.furnish(endpoint).await;
+            return inside.configure(endpoint).await;
         }
         let veth = Veth {
             name: &name,
@@ -136,14 +136,14 @@ impl LocalNetworks {
         let end = links.named(&name).await?;
         if let Some(options) = options {
             if !options.icc && !place.needs_hairpin(to) {
-                links.keep_apart(&end).await?;
+                links.isolate_port(&end).await?;
             }
-            // Where bridged frames pass the packet filter, those to a container's own published port turn in the bridge.
+            // If bridged frames pass through netfilter, traffic to a container's own published port needs hairpin mode.
             if !place.request.ports.is_empty() {
-                links.let_turn(&end).await?;
+                links.enable_hairpin(&end).await?;
             }
             for address in endpoint.ips() {
-                // Usually the host remembers no last owner.
+                // Usually the host has no entry for a previous owner of the address.
                 let _ = links
                     .remove_neighbour(Neighbour {
                         device: to.index,
@@ -153,34 +153,34 @@ impl LocalNetworks {
                     .await;
             }
         }
-        links.switch_on_silently(&end).await?;
-        inside.furnish(endpoint).await
+        links.bring_up_silently(&end).await?;
+        inside.configure(endpoint).await
     }
 
-    /// Silences containers that have ended and had an address of this endpoint.
+    /// Disables the bridge ports of exited containers that had one of this endpoint's addresses.
     pub(super) async fn displace(&self, state: &mut State, new: &Endpoint) {
         let clashes = |old: &mut Endpoint| {
             old.network_id == new.network_id
                 && (old.mac == new.mac || old.addresses.iter().any(|a| new.addresses.contains(a)))
         };
-        let mut cables = Vec::new();
+        let mut veths = Vec::new();
         for endpoints in state.lingering.values_mut() {
-            cables.extend(endpoints.extract_if(.., clashes).map(|old| old.cable()));
+            veths.extend(endpoints.extract_if(.., clashes).map(|old| old.veth_name()));
         }
-        for cable in cables {
-            if let Ok(Some(end)) = self.device(&cable).await {
-                // The kernel may be removing it with its namespace just now.
+        for veth in veths {
+            if let Ok(Some(end)) = self.device(&veth).await {
+                // The kernel may be removing the device along with its namespace right now.
                 let _ = self.0.links.close_port(&end).await;
             }
         }
     }
 
-    /// Removes an endpoint's device, which takes the kernel some ten milliseconds.
+    /// Removes an endpoint's device, which takes the kernel tens of milliseconds.
     pub(super) async fn unplug(&self, endpoint: &Endpoint, inside: &Namespace) -> Result<()> {
         if matches!(endpoint.driver, Driver::Bridge | Driver::Overlay) {
-            return self.delete_device(endpoint.cable()).await;
+            return self.delete_device(endpoint.veth_name()).await;
         }
-        let names = [endpoint.device.clone(), endpoint.cable()];
+        let names = [endpoint.device.clone(), endpoint.veth_name()];
         Ok(inside
             .run(move || names.iter().try_for_each(|name| delete_now(name)))
             .await??)
