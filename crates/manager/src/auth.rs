@@ -1,4 +1,4 @@
-//! Who may call what. TLS has proved the certificate; each call asks for a role in this cluster here.
+//! Authorization of calls. TLS has verified the certificate; this module checks its cluster and role for each call.
 
 use crate::ca::{BACKDATE, NodeCertificate};
 use crate::machine::Machine;
@@ -11,7 +11,7 @@ use store::Store;
 use tokio::sync::watch;
 use tonic::{Request, Status};
 
-/// Who is at the other end of a connection.
+/// The peer of a connection.
 #[derive(Debug)]
 pub(crate) struct Caller {
     certificate: Option<NodeCertificate>,
@@ -23,7 +23,7 @@ impl Caller {
         Caller { certificate, addr }
     }
 
-    /// The other end of a call.
+    /// The peer that sent `request`.
     pub(crate) fn of<T>(request: &Request<T>) -> Result<Arc<Caller>, Status> {
         let caller = request.extensions().get::<Arc<Caller>>();
         caller
@@ -37,10 +37,10 @@ impl Caller {
     }
 }
 
-/// How much clocks of managers may differ: a node that joined so recently may not have reached this manager's state.
+/// The tolerated clock skew between managers. A node that joined this recently may be missing from the local state.
 const CLOCKS: Duration = Duration::from_secs(2 * 3600);
 
-/// Checks callers against the replicated state, which knows each node, its role, and who was removed. Cheap to clone.
+/// Checks callers against the replicated state, which records nodes, their roles and removals. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Gate {
     cluster: ClusterId,
@@ -58,9 +58,9 @@ impl Gate {
         }
     }
 
-    /// Whoever leads knows all nodes.
+    /// Tracks leadership, because only the leader is sure to know all nodes.
     pub(crate) fn follow(&self, leadership: watch::Receiver<Leadership>) {
-        // It is called once.
+        // This function is called only once.
         let _ = self.leadership.set(leadership);
     }
 
@@ -69,13 +69,13 @@ impl Gate {
         leadership.is_some_and(|leadership| leadership.borrow().i_lead)
     }
 
-    /// Any node of this cluster.
+    /// Accepts any node of this cluster.
     pub(crate) fn node<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let caller = Caller::of(request)?;
         self.check(&caller, &[Role::Worker, Role::Manager])
     }
 
-    /// Only managers.
+    /// Accepts only managers.
     pub(crate) fn manager<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let caller = Caller::of(request)?;
         self.check(&caller, &[Role::Manager])
@@ -89,7 +89,7 @@ impl Gate {
         };
         if certificate.cluster != self.cluster {
             return Err(Status::permission_denied(
-                "Permission denied: the certificate is of another cluster",
+                "Permission denied: the certificate belongs to another cluster",
             ));
         }
         if !roles.contains(&certificate.role) {
@@ -106,7 +106,7 @@ impl Gate {
             }
             known
         };
-        // A certificate of before a demotion opens no manager's call.
+        // A certificate issued before a demotion does not authorize manager calls.
         if !roles.contains(&Role::Worker) && role == Some(Role::Worker) {
             return Err(Status::permission_denied(format!(
                 "Permission denied: node {} is not a manager any more",
@@ -117,16 +117,16 @@ impl Gate {
     }
 }
 
-/// Whether a node that the state does not have was removed, or is only newer than the state. Each certificate was given to a
-/// node that existed: when the state is of a later time, it had the node. That holds without end, also for nodes that were
-/// removed before removals were remembered.
+/// Whether a node that is missing from the state was removed, rather than newer than the state. Certificates are only
+/// issued to existing nodes, so a state that is newer than the certificate once contained the node. This check never
+/// expires, and also covers nodes that were removed before removals were recorded.
 fn is_gone(view: &Store, certificate: &NodeCertificate) -> bool {
     let issued = certificate.not_before + BACKDATE;
     let state = SystemTime::UNIX_EPOCH + view.time().since(Timestamp::default());
     view.was_removed(&certificate.node) || issued + CLOCKS < state
 }
 
-/// What a node hears that is not in the cluster any more. The text is Docker's.
+/// The error for a node that is no longer in the cluster. The text is Docker's.
 pub(crate) fn was_removed(node: &NodeId) -> Status {
     Status::permission_denied(format!(
         "Permission denied: node {node} was removed from swarm"

@@ -1,16 +1,16 @@
-//! The leader's clock: the wall's time when it began to lead, and from there on only forward.
+//! The leader's clock. It starts at the wall-clock time of the election and is monotonic from then on.
 
 use model::Timestamp;
 use std::time::{Duration, Instant, SystemTime};
 
-/// A clock that a step of the wall's clock does not move: a jump of an hour would make every node look silent.
+/// A clock that ignores wall-clock steps. Otherwise a jump of an hour would make every node look silent.
 pub(crate) struct Clock {
     started: Timestamp,
     since: Instant,
 }
 
 impl Clock {
-    /// Starts at the wall's time.
+    /// Starts at the current wall-clock time.
     pub(crate) fn start() -> Clock {
         Clock {
             started: wall(),
@@ -28,7 +28,7 @@ impl Clock {
     }
 }
 
-/// The wall's time.
+/// The wall-clock time.
 pub(crate) fn wall() -> Timestamp {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     Timestamp::default() + since.unwrap_or_default()

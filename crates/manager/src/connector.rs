@@ -17,74 +17,74 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// Time for TCP and TLS to a peer. A lost first packet is sent again after one second.
+/// The timeout for the TCP and TLS handshakes. The kernel retransmits a lost SYN after one second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The kernel sends a lost first packet again after 1 s, and then after 2 s more. Another try beside it finds a network that has
-/// just healed sooner; the first one goes on, for lines that are slow.
+/// The delay before a parallel connection attempt. The kernel retransmits a lost SYN after 1 s and then after 2 s more,
+/// so a new attempt notices a healed network sooner. The first attempt continues, for slow links.
 const TRY_BESIDE: Duration = Duration::from_millis(500);
 
-/// How a connection on which nothing comes in is looked after.
+/// The keep-alive settings of a connection.
 #[derive(Clone, Copy)]
 struct KeepAlive {
-    /// A ping goes out when nothing came in for this long...
+    /// The time without incoming data after which a ping is sent.
     interval: Duration,
-    /// ...and the connection is given up when it is not answered within this.
+    /// The connection is closed if a ping is not answered within this time.
     timeout: Duration,
-    /// Most bytes under way, if there is a bound; half of them as the kernel counts.
+    /// The send buffer size in bytes, if limited. The kernel doubles this value.
     buffer: Option<u32>,
-    /// The connection is also given up when the peer's kernel does not acknowledge data within this time.
+    /// The connection is also closed if the peer's kernel does not acknowledge data within this time.
     unacknowledged: Option<Duration>,
 }
 
-/// A dead host is noticed after 1.3 s, and a peer that is merely busy has time. Pings are most of what an idle node
-/// sends, so the larger part of the time goes before them.
+/// Detects a dead host after 1.3 s, while leaving a busy peer time to respond. Pings are most of an idle node's
+/// traffic, so as much of that time as possible goes to the interval between them.
 const CALL: KeepAlive = KeepAlive {
     interval: Duration::from_millis(500),
     timeout: Duration::from_millis(800),
     buffer: None,
     unacknowledged: None,
 };
-/// A dead host is noticed as early as for a call. The kernel of an overloaded leader still acknowledges pings, and it gets
-/// longer to answer them: otherwise all agents would reconnect just when it is slowest. A leader that hangs is left before its
-/// successor's grace of 4 s ends.
+/// Detects a dead host as fast as [`CALL`]. An overloaded leader, whose kernel still acknowledges pings, gets longer to
+/// answer them; otherwise all agents would reconnect just when it is slowest. Agents leave a hung leader before its
+/// successor's grace period of 4 s ends.
 const SESSION: KeepAlive = KeepAlive {
     timeout: Duration::from_secs(3),
     unacknowledged: Some(CALL.timeout),
     ..CALL
 };
-/// Between managers heartbeats tell who is alive, within 0.3 to 0.6 s and under load up to 4.8 s; pings only clear away what a
-/// cut left.
+/// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. Pings only clean up connections
+/// left over from a partition.
 const RAFT: KeepAlive = KeepAlive {
     interval: Duration::from_secs(1),
     timeout: Duration::from_secs(5),
     buffer: None,
     unacknowledged: None,
 };
-/// Entries and snapshots may fill a slow line for as long as they like; what is dead is found by the heartbeats.
+/// Entries and snapshots may saturate a slow link for a long time. Raft heartbeats detect dead peers.
 const RAFT_BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(30),
     timeout: Duration::from_secs(60),
     buffer: None,
     unacknowledged: None,
 };
-/// For what may take its time: a line that is full of it answers late.
+/// For bulk transfers, which can saturate a link and delay ping responses.
 const BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(10),
     timeout: Duration::from_secs(20),
     buffer: Some(BULK_BUFFER),
     unacknowledged: None,
 };
-/// Bytes of a bulk connection that the kernel may have under way; it takes twice of what it is told. On a line of 2 Mbit/s
-/// others wait half a second for them, which is less than the session's pings do.
+/// The send buffer of a bulk connection, which the kernel doubles. On a 2 Mbit/s link it delays other traffic by half a
+/// second, which is below the timeout of session pings.
 const BULK_BUFFER: u32 = 64 << 10;
 
-/// Bytes that a peer may send ahead on a connection. Well above the window of one stream (1 MiB), so that a stream
-/// that nobody reads does not hold up the others.
+/// The HTTP/2 flow control window of a connection. It is well above the stream window (1 MiB), so that an unread stream
+/// does not block the others.
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Bytes that a peer may send ahead on one stream.
+/// The HTTP/2 flow control window of a stream.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
-/// Largest message between nodes: answers to queries carry all objects asked for, and an entry of the log is at
+/// The maximum size of a message between nodes. Query responses carry all requested objects, and a log entry has at
 /// most 8 MiB.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
@@ -92,7 +92,7 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 #[derive(Clone)]
 pub struct Connector {
     credentials: Arc<Credentials>,
-    /// What this node advertises, and where it listens.
+    /// This node's advertise address and listen address.
     own: Option<(SocketAddr, SocketAddr)>,
 }
 
@@ -104,8 +104,8 @@ impl Connector {
         }
     }
 
-    /// Reaches this node's own manager also when the host does not have the address that it advertises: it may have got another
-    /// one, or be behind NAT.
+    /// Allows reaching this node's own manager even if the host does not have the advertised address, because the
+    /// address changed or the host is behind NAT.
     pub(crate) fn with_own(self, advertised: &str, listen: &str) -> Connector {
         let own = advertised.parse().ok().zip(listen.parse().ok());
         Connector { own, ..self }
@@ -125,11 +125,10 @@ impl Connector {
         Some(listen.to_string())
     }
 
-    /// A channel to the manager at `addr` (`host:port`), connected, with mutual TLS. It connects again by itself
-    /// when the connection breaks.
+    /// Connects to the manager at `addr` (`host:port`) with mutual TLS. The channel reconnects automatically.
     ///
     /// # Errors
-    /// When the peer cannot be reached within three seconds or is no manager of this cluster.
+    /// Fails if the peer cannot be reached within three seconds or is not a manager of this cluster.
     pub async fn channel(&self, addr: &str) -> io::Result<Channel> {
         self.open(addr, MANAGER_UNIT, CALL).await
     }
@@ -142,13 +141,13 @@ impl Connector {
         self.open(addr, MANAGER_UNIT, SESSION).await
     }
 
-    /// The certificate that is shown to managers, in PEM.
+    /// The certificate that is presented to managers, in PEM.
     #[cfg(test)]
     pub(crate) fn certificate(&self) -> String {
         self.credentials.get().identity.certificate_pem().to_owned()
     }
 
-    /// As [`Connector::channel`], for what may take its time and must not hold up others on a slow line.
+    /// As [`Connector::channel`], for bulk transfers that must not delay other traffic on a slow link.
     ///
     /// # Errors
     /// As [`Connector::channel`].
@@ -158,7 +157,7 @@ impl Connector {
 
     async fn open(&self, addr: &str, name: &str, alive: KeepAlive) -> io::Result<Channel> {
         let credentials = Arc::clone(&self.credentials);
-        // Asked for at each connection: the certificate may have been renewed since.
+        // Fetch the configuration for each connection, because the certificate may have been renewed.
         let config = move || Arc::clone(&credentials.get().client);
         let shortcut = self.shortcut(addr);
         connect(shortcut.as_deref().unwrap_or(addr), name, alive, config).await
@@ -168,7 +167,7 @@ impl Connector {
 #[async_trait]
 impl consensus::Connector for Connector {
     async fn channel(&self, member: &consensus::Member) -> io::Result<Channel> {
-        // The node id is among the names of its certificate: nobody else can take its address over.
+        // The node ID is a name in the member's certificate, so no other node can take over its address.
         self.open(&member.addr, &member.node_id, RAFT).await
     }
 
@@ -177,7 +176,7 @@ impl consensus::Connector for Connector {
     }
 }
 
-/// A channel without a certificate of our own to a manager whose root is known.
+/// Connects without a client certificate to a manager whose root certificate is known.
 pub(crate) async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<Channel> {
     connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await
 }
@@ -214,7 +213,7 @@ async fn connect(
 ) -> io::Result<Channel> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
     let target = addr.to_owned();
-    // Only the connector below looks at the address; the URI is what HTTP/2 wants to see.
+    // HTTP/2 requires a URI, but only the connector below uses the real address.
     let endpoint = Endpoint::from_static("http://manager")
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(alive.interval)
@@ -252,7 +251,7 @@ async fn connect(
     }
 }
 
-/// An error with its causes: tonic's own text says only "transport error".
+/// Formats an error with its causes, because tonic's own text is only "transport error".
 pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts = vec![error.to_string()];
     let mut next = error.source();

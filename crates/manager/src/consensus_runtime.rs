@@ -1,17 +1,17 @@
-//! Consensus has a runtime of its own, at a higher priority. A heartbeat that waits behind the daemon's other work, or behind other
+//! A dedicated, higher-priority runtime for Raft. A heartbeat that is delayed by the daemon's other work, or by other
 //! processes, causes an election, and an election causes more work.
 
 use std::sync::OnceLock;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The nice value of its threads: nine times the weight of others.
+/// The nice value of the runtime's threads, which gives them nine times the default weight.
 const NICE: i32 = -10;
 
-/// The runtime for Raft's tasks and connections. It is made for the first manager, and lasts as long as the process.
+/// The runtime for Raft's tasks and connections. It is created for the first manager and lives as long as the process.
 pub(crate) fn handle() -> Handle {
     static RUNTIME: OnceLock<Option<Runtime>> = OnceLock::new();
     let runtime = RUNTIME.get_or_init(|| {
-        // Applying entries and writing them is done on threads that it starts.
+        // Entries are applied and written on threads that this runtime spawns.
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("raft")
@@ -27,7 +27,7 @@ pub(crate) fn handle() -> Handle {
 
 fn raise_priority() {
     use rustix::process::{getpriority_process, setpriority_process};
-    // On Linux these are about the calling thread alone.
+    // On Linux these calls affect only the calling thread.
     if getpriority_process(None).is_ok_and(|nice| nice > NICE)
         && let Err(error) = setpriority_process(None, NICE)
     {

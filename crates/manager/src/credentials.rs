@@ -1,11 +1,11 @@
-//! The identity in use: renewed without a restart.
+//! The identity in use, which can be renewed without a restart.
 
 use crate::ca::Identity;
 use crate::tls::{self, TlsError};
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// This node's identity with the TLS configurations made of it. New connections use the newest.
+/// This node's identity and the TLS configurations derived from it. New connections use the latest.
 pub(crate) struct Credentials {
     current: RwLock<Arc<Current>>,
 }

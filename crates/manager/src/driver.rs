@@ -1,7 +1,7 @@
-//! The loop around the leader: one task that feeds [`Leader::step`] and carries out what it says.
+//! The event loop around the leader: one task that feeds inputs to [`Leader::step`] and executes its outputs.
 //!
-//! Group commit: while one entry is under way, proposals gather for the next one. The replicated state changes in
-//! [`crate::machine`]; what an entry did comes from there, in order, and so does the outcome of our own proposals.
+//! It uses group commit: while one entry is in flight, proposals accumulate for the next. [`crate::machine`] applies
+//! entries to the replicated state and reports their events in order, along with the outcomes of our own proposals.
 
 mod admission;
 mod batch;
@@ -29,17 +29,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::log::formats;
 
-/// Commands that may wait for the driver; more make their senders wait.
+/// The capacity of the command queue. Senders wait when it is full.
 const COMMAND_QUEUE: usize = 4096;
-/// Commands that share a look at the queue of proposals: what arrives together is committed together.
+/// The maximum number of commands handled between flushes. Commands that arrive together are committed together.
 const COMMANDS_AT_ONCE: usize = 256;
-/// Pause before this manager believes that it leads again after Raft refused a proposal: the word that it does not
-/// lead is on its way.
-const BELIEVE_AGAIN: Duration = Duration::from_millis(50);
-/// Pause before a loop hears that older managers would not understand what it wants: it wants the same again at once.
+/// The pause before this manager acts as leader again after Raft refused a proposal. The notification that it has lost
+/// leadership may still be in transit.
+const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
+/// The delay before a loop learns that older managers would not understand its proposal, which it retries immediately.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// After an entry, agents' reports wait so many times as long as the leader needed for it, up to a limit. The loops look at whole
-/// services, so the larger these are, and the busier the host is, the more reports share an entry.
+/// After an entry, agent reports are delayed by this multiple of the time the leader spent on it, up to a limit. The
+/// loops process entire services, so larger services and a busier host batch more reports into one entry.
 const REPORTS_PAUSE_FACTOR: u32 = 10;
 const LONGEST_REPORTS_PAUSE: Duration = Duration::from_millis(250);
 
@@ -50,29 +50,29 @@ pub(crate) struct Driver {
     leader: Leader,
     clock: Clock,
     ids: OsIds,
-    /// The term in which this manager leads.
+    /// The term in which this manager is the leader.
     leading: Option<u64>,
     requests: BTreeMap<RequestToken, oneshot::Sender<Result<Written, ControlError>>>,
     next_request: u64,
     batch: Batch,
     in_flight: Option<InFlight>,
-    /// No entry of reports alone is proposed earlier.
+    /// The earliest time to propose an entry that contains only reports.
     next_reports: Instant,
-    /// Bytes of the largest entry.
+    /// The maximum size of an entry in bytes.
     max_entry: usize,
     wake: Option<Timestamp>,
     finished: mpsc::Sender<(u64, ProposeError)>,
-    /// Hosts that answer though their daemon does not.
+    /// The results of probing hosts whose daemon is unreachable.
     answers: mpsc::Sender<Input>,
-    /// The format that was proposed last; entries behind that proposal may have it.
+    /// The most recently proposed format. Entries after that proposal may use it.
     raising: u32,
-    /// Proposals of the leader that were not admitted, until it is told.
+    /// Proposals that were not admitted and have not yet been reported to the leader.
     refused: Vec<(ProposalToken, Refusal)>,
     refused_later: mpsc::UnboundedSender<(ProposalToken, Refusal)>,
 }
 
 impl Driver {
-    /// Starts the driver; it ends when all handles are gone.
+    /// Starts the driver. It stops when all handles are dropped.
     pub(crate) fn start(
         machine: Arc<Machine>,
         applied: mpsc::UnboundedReceiver<AppliedEntry>,
@@ -121,7 +121,7 @@ impl Driver {
         let mut readable = self.raft.readable();
         let mut leadership = self.raft.leadership();
         let mut members = self.machine.members();
-        // The members that were recovered from disk are no change.
+        // Members recovered from disk would not trigger a change notification.
         members.mark_changed();
         let mut commands = Vec::with_capacity(COMMANDS_AT_ONCE);
         self.follow_leadership(&mut leadership);
@@ -131,7 +131,7 @@ impl Driver {
             let held = held.into_iter().flatten().min();
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
-                // What was applied comes first: decisions are made on it.
+                // Handle applied entries first, because decisions depend on them.
                 biased;
                 entry = applied.recv() => match entry {
                     Some(entry) => self.applied(entry),
@@ -161,17 +161,17 @@ impl Driver {
                     if count == 0 {
                         return;
                     }
-                    // Whoever sent them may have heard before this task that this manager leads.
+                    // The senders may have learned before this task that this manager is the leader.
                     self.follow_leadership(&mut leadership);
                     commands.drain(..).for_each(|command| self.command(command));
                 }
             }
             self.follow_leadership(&mut leadership);
-            self.tell_refused();
+            self.report_refused();
         }
     }
 
-    /// Begins or ends to lead, as Raft says.
+    /// Starts or stops acting as the leader, following Raft.
     fn follow_leadership(&mut self, leadership: &mut watch::Receiver<Leadership>) {
         let now = {
             let state = leadership.borrow_and_update();
@@ -195,7 +195,7 @@ impl Driver {
     }
 
     fn lose_leadership(&mut self) {
-        tracing::info!("this manager does not lead the cluster any more");
+        tracing::info!("this manager is no longer the leader");
         self.leading = None;
         self.wake = None;
         self.raising = 0;
@@ -237,7 +237,7 @@ impl Driver {
             },
             Output::Reply { token, result } => {
                 if let Some(reply) = self.requests.remove(&token) {
-                    // The client may be gone.
+                    // The client may have disconnected.
                     let _ = reply.send(result);
                 }
             }
@@ -261,7 +261,7 @@ impl Driver {
         }
     }
 
-    /// The format that all managers read by the time that the next entry is applied.
+    /// The format that all managers can read by the time the next entry is applied.
     fn format(&self) -> u32 {
         self.machine.view().format().max(self.raising)
     }
@@ -284,22 +284,22 @@ impl Driver {
         admission.admit(proposal)
     }
 
-    /// A client hears at once, when this step is over; a loop after a pause.
+    /// Reports a refusal: to a client right after this step, to a loop after a pause.
     fn refuse(&mut self, token: ProposalToken, refusal: Refusal, is_request: bool) {
         if is_request {
             self.refused.push((token, refusal));
             return;
         }
-        tracing::warn!(%refusal, "a decision has to wait");
+        tracing::warn!(%refusal, "a proposal is postponed");
         let later = self.refused_later.clone();
         tokio::spawn(async move {
             tokio::time::sleep(REFUSED_PAUSE).await;
-            // The driver may be gone.
+            // The driver may have stopped.
             let _ = later.send((token, refusal));
         });
     }
 
-    fn tell_refused(&mut self) {
+    fn report_refused(&mut self) {
         while !self.refused.is_empty() {
             let refused = std::mem::take(&mut self.refused).into_iter();
             let outcomes = refused.map(|(token, refusal)| (token, Err(refusal)));
@@ -307,7 +307,7 @@ impl Driver {
         }
     }
 
-    /// Proposals that never got into the log.
+    /// Reports the outcomes of proposals that never reached the log.
     fn settle(&mut self, outcomes: Vec<(ProposalToken, Result<(), Refusal>)>) {
         let index = self.machine.view().index();
         self.step(Input::Committed {
@@ -317,14 +317,11 @@ impl Driver {
         });
     }
 
-    /// Once all managers read a newer format, it may be written.
+    /// Raises the log format once all managers can read a newer one.
     fn raise_format(&mut self) {
         let readable = (*self.raft.readable().borrow()).min(formats::NEWEST);
         if self.leading.is_some() && readable > self.format().max(formats::OLDEST) {
-            tracing::info!(
-                format = readable,
-                "all managers read a newer format of the log"
-            );
+            tracing::info!(format = readable, "all managers support a newer log format");
             self.raising = readable;
             self.propose(vec![Change::RaiseFormat { format: readable }], None);
         }
@@ -346,7 +343,7 @@ impl Driver {
                 }
             }
             Command::Session(input) if self.leading.is_some() => self.step(input),
-            // The agent has to look for the leader.
+            // The agent has to find the leader.
             Command::Session(Input::SessionOpened { session, .. }) => self.sessions.close(session),
             Command::Session(_) => {}
         }
@@ -365,7 +362,7 @@ impl Driver {
         self.batch.push(Origin::Manager(reply), proposal);
     }
 
-    /// Makes one entry of what has gathered, unless one is under way. Returns when to call again, if it is too early.
+    /// Proposes the pending batch as one entry, unless one is in flight. Returns when to call again if it is too early.
     fn flush(&mut self, now: Instant) -> Option<Instant> {
         if self.in_flight.is_some() || self.leading.is_none() {
             return None;
@@ -380,7 +377,7 @@ impl Driver {
         let (raft, finished) = (self.raft.clone(), self.finished.clone());
         tokio::spawn(async move {
             if let Err(error) = raft.propose(entry).await {
-                // The driver may be gone.
+                // The driver may have stopped.
                 let _ = finished.send((batch, error)).await;
             }
         });
@@ -402,7 +399,7 @@ impl Driver {
         let outcomes = origins.into_iter().zip(outcomes);
         let outcomes = outcomes.filter_map(|(origin, outcome)| origin.settle(outcome));
         let outcomes = outcomes.collect();
-        self.tell_roles(&events.events);
+        self.send_role_changes(&events.events);
         let began = Instant::now();
         self.step(Input::Committed {
             index,
@@ -413,8 +410,8 @@ impl Driver {
         self.next_reports = Instant::now() + pause;
     }
 
-    /// A node whose role changed has to renew its certificate.
-    fn tell_roles(&self, events: &[Event]) {
+    /// Notifies nodes whose role changed, so that they renew their certificates.
+    fn send_role_changes(&self, events: &[Event]) {
         for event in events {
             if let Event::Node(Changed {
                 id,
@@ -430,7 +427,7 @@ impl Driver {
         }
     }
 
-    /// Raft did not take the batch, or cannot say what became of it.
+    /// Handles a batch that Raft rejected or whose outcome is unknown.
     async fn failed(&mut self, batch: u64, error: &ProposeError) {
         let Some(failed) = self.in_flight.take_if(|f| f.batch == batch) else {
             return;
@@ -446,7 +443,7 @@ impl Driver {
         }
         self.in_flight = Some(failed);
         self.lose_leadership();
-        tokio::time::sleep(BELIEVE_AGAIN).await;
+        tokio::time::sleep(LEAD_AGAIN_PAUSE).await;
     }
 
     fn members_changed(&mut self) {
@@ -457,8 +454,8 @@ impl Driver {
         }
     }
 
-    /// Writes into the nodes who is a member of the Raft group: membership itself is Raft's own, and the leader that
-    /// changed it may be gone before it wrote it down.
+    /// Copies the Raft membership into the node objects. Raft owns the membership, and the leader that changed it may
+    /// have failed before updating the nodes.
     fn sync_managers(&mut self) {
         let status = |member: consensus::Member| {
             let (raft_id, addr) = (member.raft_id, member.addr);

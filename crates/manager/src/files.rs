@@ -1,11 +1,11 @@
-//! Files that are there whole or not at all.
+//! Helpers for private directories and atomic file writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Makes a directory that only its owner may look into, with its parents.
+/// Creates a directory and its parents, accessible only to the owner.
 pub(crate) fn make_private_dir(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
@@ -13,7 +13,7 @@ pub(crate) fn make_private_dir(path: &Path) -> io::Result<()> {
         .create(path)
 }
 
-/// Writes a file with this mode: after a crash there is the old content or the new one.
+/// Writes a file with this mode. After a crash the file has either the old or the new content.
 pub(crate) fn write_atomically(path: &Path, mode: u32, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -31,8 +31,8 @@ pub(crate) fn write_atomically(path: &Path, mode: u32, content: &[u8]) -> io::Re
     File::open(dir)?.sync_all()
 }
 
-/// The content of a file; nothing when there is none.
-pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
+/// Reads a file, or returns `None` if it does not exist.
+pub(crate) fn read_if_exists(path: &Path) -> io::Result<Option<String>> {
     match fs::read_to_string(path) {
         Ok(content) => Ok(Some(content)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -40,7 +40,7 @@ pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// Removes a directory with all that is in it; nothing happens when there is none.
+/// Removes a directory recursively, if it exists.
 pub(crate) fn remove_dir(path: &Path) -> io::Result<()> {
     match rooted::remove_tree(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -54,15 +54,15 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn files_are_replaced_whole_and_keep_their_mode() {
+    fn files_are_replaced_atomically_and_keep_their_mode() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         write_atomically(&path, 0o600, b"a longer first one").unwrap();
         write_atomically(&path, 0o600, b"second").unwrap();
-        assert_eq!(read_if_there(&path).unwrap().as_deref(), Some("second"));
+        assert_eq!(read_if_exists(&path).unwrap().as_deref(), Some("second"));
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        assert_eq!(read_if_there(&dir.path().join("none")).unwrap(), None);
+        assert_eq!(read_if_exists(&dir.path().join("none")).unwrap(), None);
     }
 }

@@ -13,10 +13,10 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use store::{Event, Store};
 use tokio::sync::{broadcast, mpsc, watch};
 
-/// Batches of events that a slow reader of [`crate::Manager::events`] may be behind before it misses some.
+/// The number of batches that a reader of [`crate::Manager::events`] may lag before it misses events.
 const EVENT_BACKLOG: usize = 1024;
 
-/// What one log entry changed.
+/// The changes made by one log entry.
 #[derive(Clone, Debug)]
 pub struct EventBatch {
     /// Index of the entry.
@@ -31,7 +31,7 @@ pub struct EventBatch {
 #[derive(Debug)]
 pub(crate) struct AppliedEntry {
     pub(crate) index: u64,
-    /// Names the proposer's batch.
+    /// The ID of the proposer's batch.
     pub(crate) batch: u64,
     pub(crate) outcomes: Vec<Result<(), Refusal>>,
     pub(crate) events: Arc<EventBatch>,
@@ -40,15 +40,15 @@ pub(crate) struct AppliedEntry {
 /// The state machine that Raft drives.
 pub(crate) struct Machine {
     store: Arc<RwLock<Store>>,
-    /// Not bounded by itself: the leader has one entry under way at a time, and the receiver always takes.
+    /// This can be unbounded, because the leader has one entry in flight at a time and the receiver always drains it.
     applied: mpsc::UnboundedSender<AppliedEntry>,
     events: Arc<Ring>,
-    /// The same without what was decided before this manager started: after a restart the log is applied again from
-    /// the last snapshot, and clients have heard of it.
+    /// Like `events`, but only for entries decided since this manager started. After a restart the log is replayed from
+    /// the last snapshot, and clients have already seen those events.
     news: broadcast::Sender<Arc<EventBatch>>,
     started: Timestamp,
     members: watch::Sender<Vec<Member>>,
-    /// Set when an entry could not be understood: from then on the state is not what the log says.
+    /// Set when an entry could not be decoded. From then on the state does not match the log.
     broken: watch::Sender<Option<Arc<str>>>,
 }
 
@@ -67,25 +67,25 @@ impl Machine {
         (Arc::new(machine), receiver)
     }
 
-    /// The state. Held for short reads only: log entries wait meanwhile.
+    /// Locks the state for reading. Hold the lock briefly, because it blocks applying entries.
     pub(crate) fn view(&self) -> RwLockReadGuard<'_, Store> {
-        // A panic while applying poisons the lock; the state may then be half of an entry's.
-        self.store.read().expect("no entry was applied by halves")
+        // A panic while applying poisons the lock, and may leave an entry partly applied.
+        self.store.read().expect("no entry was partly applied")
     }
 
     pub(crate) fn events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.events.subscribe()
     }
 
-    /// Events from the entry with this index on.
+    /// Reads events starting at this log index.
     ///
     /// # Errors
-    /// When some of them are not kept any more.
+    /// Fails if some of them are no longer retained.
     pub(crate) fn events_from(&self, index: u64) -> Result<EventReader, EventsGone> {
         self.events.read(index)
     }
 
-    /// What was decided since this manager started.
+    /// Subscribes to the events decided since this manager started.
     pub(crate) fn news(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.news.subscribe()
     }
@@ -94,7 +94,7 @@ impl Machine {
         self.members.subscribe()
     }
 
-    /// Why this manager cannot go on, if so.
+    /// The reason this manager cannot continue, if any.
     pub(crate) fn broken(&self) -> Option<Arc<str>> {
         self.broken.borrow().clone()
     }
@@ -129,7 +129,7 @@ impl consensus::StateMachine for Machine {
             .max()
             .unwrap_or_default();
         let applied = {
-            let mut store = self.store.write().expect("no entry was applied by halves");
+            let mut store = self.store.write().expect("no entry was partly applied");
             store.apply(index, &entry.proposals)
         };
         let events = Arc::new(EventBatch {
@@ -140,18 +140,18 @@ impl consensus::StateMachine for Machine {
         if !events.events.is_empty() {
             self.events.push(&events);
             if at >= self.started {
-                // Nobody may be listening.
+                // There may be no subscribers.
                 let _ = self.news.send(Arc::clone(&events));
             }
         }
-        // The receiver goes away when the manager stops.
+        // The receiver is dropped when the manager stops.
         let _ = self.applied.send(AppliedEntry {
             index,
             batch: entry.batch,
             outcomes: applied.outcomes,
             events,
         });
-        // The proposer learns what became of its proposals through `applied`, with the events.
+        // The proposer gets the outcomes through `applied`, together with the events.
         Vec::new()
     }
 
@@ -173,7 +173,7 @@ impl consensus::StateMachine for Machine {
             let mut store = store.write().unwrap_or_else(PoisonError::into_inner);
             let old = std::mem::replace(&mut *store, new);
             drop(store);
-            // A large state takes a while to be freed; readers need not wait for that.
+            // Freeing a large state takes a while, so do it after releasing the lock.
             drop(old);
         }))
     }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_decided_before_the_start_is_no_news() {
+    fn replayed_entries_are_not_published_as_new() {
         let (machine, _applied) = machine();
         let (mut all, mut news) = (machine.events(), machine.news());
         machine.apply(1, &entry(1, Timestamp(1)));

@@ -5,7 +5,9 @@ mod alone;
 use crate::auth::Gate;
 use crate::ca::CaService;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
-use crate::control::{self, ControlService, Failed, Here, LEADER_WAIT, LeaderChannel, Route};
+use crate::control::{
+    self, ControlService, Failed, LEADER_WAIT, LeaderChannel, LocalControl, Route,
+};
 use crate::credentials::Credentials;
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
@@ -48,7 +50,7 @@ pub struct Manager {
 struct Inner {
     node: NodeId,
     raft_id: u64,
-    here: Here,
+    here: LocalControl,
     leader: Arc<LeaderChannel>,
     membership: MembershipService,
     logs: Arc<LogBroker>,
@@ -63,7 +65,7 @@ struct Running {
     roles: JoinHandle<()>,
 }
 
-/// What a manager is started with.
+/// The configuration of a manager.
 pub(crate) struct ManagerConfig {
     pub(crate) raft: consensus::Config,
     pub(crate) listener: TcpListener,
@@ -71,12 +73,12 @@ pub(crate) struct ManagerConfig {
     pub(crate) limits: Limits,
 }
 
-/// Why a manager takes part no longer.
+/// The reason a manager stopped participating.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The group goes on without it.
+    /// It was removed from the Raft group.
     Removed(String),
-    /// Its disk failed, or its state: it can be started again.
+    /// Its disk or its state failed. It can be restarted.
     Failed(String),
 }
 
@@ -112,7 +114,7 @@ impl Manager {
         );
         let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector);
         let leader = Arc::new(leader);
-        let here = Here {
+        let here = LocalControl {
             machine: Arc::clone(&machine),
             raft: raft.clone(),
             driver: handle,
@@ -154,7 +156,7 @@ impl Manager {
 
     fn routes(&self, gate: &Gate) -> Routes {
         let inner = &*self.inner;
-        let Here {
+        let LocalControl {
             machine,
             raft,
             driver,
@@ -230,8 +232,8 @@ impl Manager {
         ];
         let changes = &changes;
         let attempt = |route| async move {
-            let Route::Here = route else {
-                return Err(Failed::Again("another manager leads".into()));
+            let Route::Local = route else {
+                return Err(Failed::Again("another manager is the leader".into()));
             };
             let proposed = self.inner.here.driver.propose(changes.clone()).await;
             proposed.map_err(|error| match error {
@@ -242,20 +244,20 @@ impl Manager {
         self.inner.leader.ask(LEADER_WAIT, attempt).await
     }
 
-    /// Carries out a change; returns when it is committed. Any manager takes it.
+    /// Applies a change and returns once it is committed. Works on any manager.
     ///
     /// # Errors
-    /// [`ControlError::Unavailable`] when there was no leader for 20 s; the text says when the change may have been made
-    /// nevertheless. Making the same request (with its id) again is safe.
+    /// [`ControlError::Unavailable`] when there was no leader for 20 s; the text says if the change may have been
+    /// applied anyway. Retrying the request with the same ID is safe.
     pub async fn write(&self, request: WriteRequest) -> Result<Written, ControlError> {
         control::write(&self.inner.here, &self.inner.leader, &request).await
     }
 
-    /// Answers from the state as of now. Any manager takes it.
+    /// Runs a linearizable query. Works on any manager.
     ///
     /// # Errors
-    /// [`ControlError::Unavailable`] when there was no leader for 20 s, [`ControlError::NotFound`] for a reference
-    /// to nothing.
+    /// [`ControlError::Unavailable`] when there was no leader for 20 s, [`ControlError::NotFound`] when a reference
+    /// matches nothing.
     pub async fn query(&self, query: Query) -> Result<Found, ControlError> {
         control::query(&self.inner.here, &self.inner.leader, &query).await
     }
@@ -281,27 +283,27 @@ impl Manager {
         tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await
     }
 
-    /// What changes in the replicated state, on every manager, from now on.
+    /// Subscribes to future changes of the replicated state. Works on any manager.
     pub fn events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.inner.here.machine.news()
     }
 
-    /// Events from the log entry with this index on: first those that this manager remembers (the last
-    /// [`crate::EVENT_RING`] of them), then those to come. The index of an event is the same on every manager, so that
-    /// a reader goes on with `index + 1` of the last batch that it has seen whole, wherever it asks.
+    /// Reads events starting at this log index: first the retained ones (the last [`crate::EVENT_RING`]), then new
+    /// ones. An event has the same index on every manager, so a reader can resume on any of them at `index + 1` of the
+    /// last batch that it received completely.
     ///
     /// # Errors
-    /// When some of them are not kept any more.
+    /// Fails if some of the events are no longer retained.
     pub fn events_from(&self, index: u64) -> Result<EventReader, EventsGone> {
         self.inner.here.machine.events_from(index)
     }
 
-    /// The same with what the log says again after a restart.
+    /// Like [`Manager::events`], but includes the events that are replayed after a restart.
     pub(crate) fn all_events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.inner.here.machine.events()
     }
 
-    /// Ends with the reason when this manager can take part no longer.
+    /// Completes with the reason when this manager can no longer participate.
     pub(crate) async fn halted(&self) -> End {
         let mut leadership = self.leadership();
         let halted = async {
@@ -328,12 +330,12 @@ impl Manager {
         }
     }
 
-    /// Reads the state as this manager knows it: on a follower a moment old, without a leader older.
+    /// Reads the local state. It is slightly stale on a follower, and more so while there is no leader.
     pub fn local<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         read(&self.inner.here.machine.view())
     }
 
-    /// Who leads.
+    /// Watches which manager is the leader.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.here.raft.leadership()
     }
@@ -351,7 +353,7 @@ impl Manager {
         self.inner.raft_id
     }
 
-    /// This node.
+    /// This node's ID.
     pub fn node(&self) -> &NodeId {
         &self.inner.node
     }
@@ -364,7 +366,7 @@ impl Manager {
         &self.inner.here.raft
     }
 
-    /// Stops: sessions and connections end, the Raft log is closed.
+    /// Stops the manager and closes its sessions, connections and Raft log.
     pub async fn shutdown(&self) {
         let running = self.inner.running.lock().await.take();
         let Some(Running {
@@ -379,7 +381,7 @@ impl Manager {
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();
-        // It was just cancelled; that is how it ends.
+        // The task was just aborted, so an error is expected.
         let _ = driver.await;
         server.stop().await;
     }

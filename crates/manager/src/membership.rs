@@ -1,4 +1,4 @@
-//! Managers come and go in the Raft group.
+//! Adds managers to the Raft group and removes them.
 
 use crate::auth::Gate;
 use crate::control::forward::{self, status};
@@ -14,13 +14,13 @@ use wire::log::formats;
 use wire::pb::membership as pb;
 use wire::pb::membership::membership_server::Membership;
 
-/// How long a manager tries to join the group: it waits for other changes and gets the whole state.
+/// How long a manager tries to join the group. It must wait for other membership changes and receive the full state.
 const JOIN_WAIT: Duration = Duration::from_secs(60);
 
-/// What Docker says when a member cannot go.
+/// Docker's error when a member cannot be removed.
 const QUORUM: &str = "can't remove member from the raft: this would result in a loss of quorum";
 
-/// Changes members on the leader; hands the calls on elsewhere.
+/// Changes the membership on the leader. Other managers forward the calls.
 #[derive(Clone)]
 pub(crate) struct MembershipService {
     pub(crate) gate: Gate,
@@ -29,7 +29,7 @@ pub(crate) struct MembershipService {
     pub(crate) leader: Arc<LeaderChannel>,
 }
 
-/// What a refused change of members means for the request behind it.
+/// Classifies a refused membership change as retryable or final.
 pub(crate) fn member_error(error: MembershipError) -> Failed {
     match error {
         MembershipError::NotLeader { .. } | MembershipError::InProgress => {
@@ -48,9 +48,9 @@ impl MembershipService {
     pub(crate) async fn join(&self, request: &pb::JoinRequest) -> Result<(), ControlError> {
         let attempt = |route| async move {
             match route {
-                Route::Here => self.join_here(request).await,
-                Route::There(_) if request.forwarded => Err(not_leading()),
-                Route::There(channel) => {
+                Route::Local => self.join_here(request).await,
+                Route::Remote(_) if request.forwarded => Err(not_leading()),
+                Route::Remote(channel) => {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::membership(channel).join(request).await;
@@ -76,7 +76,7 @@ impl MembershipService {
         };
         self.reads_the_log(request)?;
         self.raft.add_member(member).await.map_err(member_error)?;
-        // The log may have got a newer format meanwhile.
+        // The log format may have been raised meanwhile.
         if let Err(error) = self.reads_the_log(request) {
             let removed = self.raft.remove_member(request.raft_id).await;
             removed.map_err(member_error)?;
@@ -94,23 +94,23 @@ impl MembershipService {
             return Ok(());
         }
         let text = format!(
-            "node {} runs a version of starling that reads the cluster's state up to format {reads}, and it has format {format}: \
+            "node {} runs a version of starling that reads the cluster's state up to format {reads}, but the state has format {format}: \
              install the version of the other managers on it, and join again",
             request.node
         );
         Err(Failed::Final(ControlError::FailedPrecondition(text)))
     }
 
-    /// Takes a manager out of the group.
+    /// Removes a manager from the group.
     pub(crate) async fn leave(&self, request: &pb::LeaveRequest) -> Result<(), ControlError> {
         let attempt = |route| async move {
             match route {
-                Route::Here => match self.raft.remove_member(request.raft_id).await {
+                Route::Local => match self.raft.remove_member(request.raft_id).await {
                     Ok(()) | Err(MembershipError::NotFound(_)) => Ok(()),
                     Err(error) => Err(member_error(error)),
                 },
-                Route::There(_) if request.forwarded => Err(not_leading()),
-                Route::There(channel) => {
+                Route::Remote(_) if request.forwarded => Err(not_leading()),
+                Route::Remote(channel) => {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::membership(channel).leave(request).await;
@@ -122,18 +122,18 @@ impl MembershipService {
     }
 }
 
-/// A call that was forwarded here and is not for us is not forwarded again.
+/// Rejects a forwarded call that reached a follower, so that it is not forwarded twice.
 fn not_leading() -> Failed {
     Failed::Again(forward::NOT_LEADING.into())
 }
 
-/// A node speaks for itself, a manager that forwards for another one.
+/// Checks that a node acts only for itself, unless it is a manager that forwards another node's call.
 fn check_caller(caller: &NodeId, node: &str, forwarded: bool) -> Result<(), Status> {
     if forwarded || caller.as_str() == node {
         return Ok(());
     }
     Err(Status::permission_denied(
-        "Permission denied: a node can only speak for itself",
+        "Permission denied: a node can only act for itself",
     ))
 }
 

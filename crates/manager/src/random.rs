@@ -1,4 +1,4 @@
-//! Randomness of the operating system.
+//! Randomness from the operating system.
 
 use model::IdSource;
 use model::id::ID_BYTES;
@@ -28,7 +28,7 @@ pub(crate) fn number() -> u64 {
     u64::from_ne_bytes(bytes()).max(1)
 }
 
-/// A random number of `[0, 1)`.
+/// A random number in `[0, 1)`.
 pub(crate) fn fraction() -> f64 {
     f64::from(u32::from_ne_bytes(bytes())) / (f64::from(u32::MAX) + 1.0)
 }

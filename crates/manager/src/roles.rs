@@ -1,7 +1,7 @@
-//! Nodes become managers and workers as the operator wishes. The leader decides when; each node then asks for a
-//! certificate of its new role: see [`crate::swarm`].
+//! Reconciles node roles with the roles that the operator requested. The leader decides when a role changes; the node
+//! then requests a certificate for its new role. See [`crate::swarm`].
 
-use crate::control::Here;
+use crate::control::LocalControl;
 use crate::driver::ProposalError;
 use crate::membership::member_error;
 use consensus::MembershipError;
@@ -11,15 +11,15 @@ use std::time::Duration;
 use store::{Event, Store};
 use tokio::sync::broadcast::error::RecvError;
 
-/// Pause before a change of role that could not be made is tried again. Docker's.
+/// The delay before a failed role change is retried, as in Docker.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
-/// A node whose role is not what the operator wishes, or a worker that is a member of the Raft group all the same: it
-/// was on its way in when it was demoted.
+/// A node whose role differs from its desired role, or a worker that is still a Raft member because it was demoted
+/// while joining.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Mismatch {
     node: NodeId,
-    wished: Role,
+    desired: Role,
     /// Its id in the Raft group while it is a member.
     member: Option<u64>,
 }
@@ -30,14 +30,14 @@ fn mismatches(view: &Store) -> Vec<Mismatch> {
     });
     let mismatch = differs.map(|node| Mismatch {
         node: node.id.clone(),
-        wished: node.spec.role,
+        desired: node.spec.role,
         member: node.manager.as_ref().map(|manager| manager.raft_id),
     });
     mismatch.collect()
 }
 
-/// Changes roles while this manager leads; never ends by itself.
-pub(crate) async fn reconcile(here: Here, me: NodeId) {
+/// Reconciles roles whenever this manager is the leader. Runs until the manager stops.
+pub(crate) async fn reconcile(here: LocalControl, me: NodeId) {
     let mut leadership = here.raft.leadership();
     let mut events = here.machine.events();
     loop {
@@ -66,34 +66,34 @@ pub(crate) async fn reconcile(here: Here, me: NodeId) {
 }
 
 /// Returns whether something has to be tried again.
-async fn settle_all(here: &Here, me: &NodeId) -> bool {
+async fn settle_all(here: &LocalControl, me: &NodeId) -> bool {
     let mut mismatches = mismatches(&here.machine.view());
-    // This manager comes last: it leads until the others are done.
+    // Handle this manager last, so that it stays the leader until the others are done.
     mismatches.sort_by_key(|mismatch| mismatch.node == *me);
     let mut open = false;
     for mismatch in mismatches {
         if let Err(error) = settle(here, me, &mismatch).await {
-            tracing::warn!(node = %mismatch.node, role = mismatch.wished.name(), %error, "the role of a node is not changed yet");
+            tracing::warn!(node = %mismatch.node, role = mismatch.desired.name(), %error, "the role of a node is not changed yet");
             open = true;
         }
     }
     open
 }
 
-async fn settle(here: &Here, me: &NodeId, mismatch: &Mismatch) -> Result<(), ControlError> {
-    if mismatch.wished == Role::Worker && mismatch.node == *me {
-        // Whoever leads next goes on.
+async fn settle(here: &LocalControl, me: &NodeId, mismatch: &Mismatch) -> Result<(), ControlError> {
+    if mismatch.desired == Role::Worker && mismatch.node == *me {
+        // The next leader completes the demotion.
         here.raft.step_down().await;
         return Ok(());
     }
-    if let (Role::Worker, Some(member)) = (mismatch.wished, mismatch.member) {
+    if let (Role::Worker, Some(member)) = (mismatch.desired, mismatch.member) {
         match here.raft.remove_member(member).await {
             Ok(()) | Err(MembershipError::NotFound(_)) => {}
             Err(error) => return Err(refusal(error)),
         }
     }
     let id = mismatch.node.clone();
-    let role = mismatch.wished;
+    let role = mismatch.desired;
     let mut changes = vec![Change::SetNodeRole {
         id: id.clone(),
         role,
@@ -112,11 +112,11 @@ fn refusal(error: MembershipError) -> ControlError {
     member_error(error).into()
 }
 
-/// Refuses at once what [`reconcile`] could never do: a demotion that would cost the quorum.
+/// Refuses up front a change that [`reconcile`] could never make: a demotion that would lose the quorum.
 ///
 /// # Errors
-/// With Docker's text.
-pub(crate) async fn may_change(here: &Here, write: &Write) -> Result<(), ControlError> {
+/// Fails with Docker's text.
+pub(crate) async fn may_change(here: &LocalControl, write: &Write) -> Result<(), ControlError> {
     let Write::UpdateNode { id, spec, .. } = write else {
         return Ok(());
     };
@@ -145,13 +145,13 @@ mod tests {
     use model::node::{ManagerStatus, NodeSpec, NodeStatus};
     use model::{Meta, Node, Proposal, Timestamp};
 
-    /// What is to be done for a node with this wished role, this role, and this id in the Raft group.
-    fn mismatch(wished: Role, role: Role, member: Option<u64>) -> Option<Role> {
+    /// The role to apply to a node with this desired role, current role and Raft ID.
+    fn mismatch(desired: Role, role: Role, member: Option<u64>) -> Option<Role> {
         let node = Node {
             id: "n".into(),
             meta: Meta::default(),
             spec: NodeSpec {
-                role: wished,
+                role: desired,
                 ..NodeSpec::default()
             },
             role,
@@ -172,17 +172,17 @@ mod tests {
         assert_eq!(applied.outcomes, [Ok(())]);
         let found = mismatches(&store).pop()?;
         assert_eq!(found.member, member);
-        Some(found.wished)
+        Some(found.desired)
     }
 
     #[test]
-    fn roles_follow_the_wish_and_workers_leave_the_group() {
+    fn roles_follow_the_spec_and_workers_leave_the_group() {
         use Role::{Manager, Worker};
         assert_eq!(mismatch(Worker, Worker, None), None);
         assert_eq!(mismatch(Manager, Manager, Some(1)), None);
         assert_eq!(mismatch(Manager, Worker, None), Some(Manager));
         assert_eq!(mismatch(Worker, Manager, Some(1)), Some(Worker));
-        // On its way into the group when it was demoted.
+        // Demoted while joining the group.
         assert_eq!(mismatch(Manager, Manager, None), None);
         assert_eq!(mismatch(Worker, Manager, None), Some(Worker));
         assert_eq!(mismatch(Worker, Worker, Some(1)), Some(Worker));

@@ -25,21 +25,21 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-/// Connections whose TLS handshake is under way: more wait in the kernel's queue. A thousand agents that come back
-/// at once are through in a second.
+/// The maximum number of concurrent TLS handshakes; further connections wait in the kernel's queue. A thousand agents
+/// that reconnect together are done within a second.
 const MAX_HANDSHAKES: usize = 64;
-/// Time for a handshake, so that silent connections do not use those up.
+/// The handshake timeout, which keeps silent connections from using up the handshake slots.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Room for the first message of a TLS client, which has some hundred bytes.
+/// The buffer size for a TLS client hello, which has a few hundred bytes.
 const GREETING_BYTES: usize = 2048;
-/// Pause after the kernel refused to give a connection (out of file descriptors).
+/// The pause after `accept` fails, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Calls at once on one connection: a manager sends all of its clients' requests over one.
+/// The maximum number of concurrent calls per connection. A manager forwards all client requests over one.
 const MAX_STREAMS: u32 = 4096;
-/// Peers that are silent are found by heartbeats within two seconds; this only clears away what is left of them.
+/// Heartbeats detect silent peers within two seconds, so this only cleans up their leftover connections.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// Why the node server does not listen.
+/// The node server cannot bind its address.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot listen on {addr} for cluster traffic: {source}; choose another --listen-addr or stop what uses it"
@@ -50,7 +50,7 @@ pub(crate) struct ListenError {
     source: io::Error,
 }
 
-/// Takes the port. Done before anything else, so that a port in use is no obstacle later.
+/// Binds the port. This is done first, so that a port in use cannot cause a failure later.
 pub(crate) async fn listen(addr: &str) -> Result<TcpListener, ListenError> {
     TcpListener::bind(addr).await.map_err(|source| ListenError {
         addr: addr.into(),
@@ -113,19 +113,19 @@ async fn serve(
         .serve_with_incoming_shutdown(ReceiverStream::new(incoming), stop.cancelled_owned())
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "the node server ended");
+        tracing::error!(%error, "the node server stopped");
     }
 }
 
-/// Where connections go after their handshake.
+/// The queues for connections that have completed their handshake.
 #[derive(Clone)]
 struct Ready {
     raft: mpsc::Sender<io::Result<NodeStream>>,
     others: mpsc::Sender<io::Result<NodeStream>>,
 }
 
-/// Whether a connection is for Raft: only that asks for a manager by its node id. This decides who serves it, not what it may
-/// do, so a greeting that comes in pieces can be taken for another one.
+/// Whether a connection is for Raft, the only client that uses a node ID as the TLS server name. This selects the
+/// runtime and grants no permissions, so misclassifying a fragmented client hello is harmless.
 async fn is_for_raft(tcp: &TcpStream, credentials: &Credentials) -> io::Result<bool> {
     let mut greeting = [0; GREETING_BYTES];
     let length = tcp.peek(&mut greeting).await?;
@@ -146,13 +146,13 @@ async fn accept(
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     loop {
         let permit = Arc::clone(&handshakes).acquire_owned().await;
-        let permit = permit.expect("nobody closes the semaphore");
+        let permit = permit.expect("the semaphore is never closed");
         let (tcp, addr) = tokio::select! {
             () = stop.cancelled() => return,
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection of another node");
+                    tracing::warn!(%error, "cannot accept a connection from another node");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -174,17 +174,17 @@ async fn accept(
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
                 Ok(Ok((stream, server))) => {
                     drop(permit);
-                    // Nobody takes it when the server stops just now.
+                    // The receiver is gone if the server is stopping.
                     let _ = server.send(Ok(stream)).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%addr, %error, "refused a connection"),
-                Err(_) => tracing::debug!(%addr, "a connection said nothing"),
+                Err(_) => tracing::debug!(%addr, "a TLS handshake timed out"),
             }
         });
     }
 }
 
-/// A connection of a peer that was let in, and who it is. It breaks when the server stops.
+/// An accepted connection and its peer's identity. It is aborted when the server stops.
 struct NodeStream {
     tls: TlsStream<TcpStream>,
     caller: Arc<Caller>,
@@ -205,9 +205,10 @@ impl NodeStream {
         let certificate = certificate.and_then(|chain| chain.first());
         let certificate = match certificate {
             None => None,
-            Some(der) => Some(NodeCertificate::read(der).ok_or_else(|| {
-                io::Error::other("the certificate does not say which node it is")
-            })?),
+            Some(der) => Some(
+                NodeCertificate::read(der)
+                    .ok_or_else(|| io::Error::other("the certificate does not identify a node"))?,
+            ),
         };
         Ok(NodeStream {
             caller: Arc::new(Caller::new(certificate, addr)),

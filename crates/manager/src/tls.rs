@@ -1,7 +1,7 @@
-//! TLS between nodes: configurations that follow from an identity.
+//! TLS between nodes: the configurations derived from an identity.
 //!
-//! TLS 1.3 only, since all peers are Starling; no resumption, so that a connection always shows the certificate that
-//! its peer has now.
+//! Only TLS 1.3 is used, since all peers are Starling. Resumption is disabled, so that each connection presents the
+//! peer's current certificate.
 
 use crate::ca::Identity;
 use rustls::client::Resumption;
@@ -21,7 +21,7 @@ const ALPN: &[u8] = b"h2";
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsError {
-    /// A certificate or key is not what it should be.
+    /// A certificate or key is invalid.
     #[error("cannot set up TLS: {0}")]
     Config(String),
 }
@@ -50,8 +50,7 @@ fn chain(identity: &Identity) -> Result<Chain, TlsError> {
     Ok((vec![certificate], key))
 }
 
-/// A server that lets everybody connect who has no certificate or one of the cluster. What they may do is
-/// checked for each call.
+/// A server that accepts clients with a certificate of this cluster or with none. Each call is authorized separately.
 pub(crate) fn server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError> {
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots(identity.root_pem())?, provider())
@@ -71,7 +70,7 @@ pub(crate) fn server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError>
     Ok(Arc::new(config))
 }
 
-/// A client that shows this identity.
+/// A client that presents this identity.
 pub(crate) fn client(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError> {
     let (certificates, key) = chain(identity)?;
     let config = client_builder()?
@@ -82,19 +81,19 @@ pub(crate) fn client(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError>
 }
 
 /// A client without a certificate that knows the cluster's root: a joiner, or a node whose certificate has expired.
-pub(crate) fn stranger(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
+pub(crate) fn anonymous(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
     let config = client_builder()?
         .with_root_certificates(roots(root_pem)?)
         .with_no_client_auth();
     Ok(finish(config))
 }
 
-/// A client that believes any server: only to fetch the root certificate, which is then checked against the digest
-/// of a join token.
+/// A client that does not verify the server. Use it only to fetch the root certificate, which is then checked against
+/// the digest in a join token.
 pub(crate) fn unverified() -> Result<Arc<ClientConfig>, TlsError> {
     let config = client_builder()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider())))
+        .with_custom_certificate_verifier(Arc::new(NoVerification(provider())))
         .with_no_client_auth();
     Ok(finish(config))
 }
@@ -113,9 +112,9 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
 }
 
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct NoVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

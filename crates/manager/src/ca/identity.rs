@@ -1,4 +1,4 @@
-//! Who this node is: its key, its certificate and the cluster's root, on disk and in memory.
+//! This node's identity: its key, its certificate and the cluster's root certificate, on disk and in memory.
 
 use super::{Certificate, NodeCertificate};
 use crate::files;
@@ -12,8 +12,8 @@ use std::time::{Duration, SystemTime};
 const ROOT_FILE: &str = "swarm-root-ca.crt";
 const CERTIFICATE_FILE: &str = "swarm-node.crt";
 const KEY_FILE: &str = "swarm-node.key";
-/// Part of its validity after which a certificate is renewed, at the earliest and at the latest: nodes that were
-/// made together do not come back together.
+/// The fraction of its validity after which a certificate is renewed. A range, so that nodes that joined together do
+/// not renew together.
 const RENEWAL: std::ops::Range<f64> = 0.5..0.8;
 
 /// The identity of this node.
@@ -25,7 +25,7 @@ pub struct Identity {
     certificate: NodeCertificate,
 }
 
-/// Why there is no identity.
+/// An error in loading, creating or storing an identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// A file cannot be read or written.
@@ -37,10 +37,10 @@ pub enum IdentityError {
         #[source]
         source: std::io::Error,
     },
-    /// The key cannot be made or read.
+    /// The key cannot be generated or parsed.
     #[error("the key of this node is unusable: {0}")]
     Key(rcgen::Error),
-    /// The certificate is none of a node, or not of this key, or not of this root.
+    /// The certificate is not a node certificate, or does not match the key or the root.
     #[error("the certificate of this node is unusable: {0}")]
     Certificate(&'static str),
 }
@@ -53,13 +53,13 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// A new key, in PEM.
+/// Generates a key, in PEM.
 pub(crate) fn new_key() -> Result<String, IdentityError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(IdentityError::Key)?;
     Ok(key.serialize_pem())
 }
 
-/// A request for a certificate of this key. What it says beside the key is the CA's business.
+/// Creates a certificate signing request for this key. The CA sets all other fields.
 pub(crate) fn signing_request(key_pem: &str) -> Result<String, IdentityError> {
     let key = KeyPair::from_pem(key_pem).map_err(IdentityError::Key)?;
     let mut params = CertificateParams::default();
@@ -70,10 +70,10 @@ pub(crate) fn signing_request(key_pem: &str) -> Result<String, IdentityError> {
 }
 
 impl Identity {
-    /// Puts an identity together and checks that its parts belong together.
+    /// Builds an identity from its parts.
     ///
     /// # Errors
-    /// When they do not.
+    /// Fails if the parts do not match.
     pub fn new(
         root_pem: String,
         certificate_pem: String,
@@ -81,13 +81,14 @@ impl Identity {
     ) -> Result<Identity, IdentityError> {
         let refuse = IdentityError::Certificate;
         let key = KeyPair::from_pem(&key_pem).map_err(IdentityError::Key)?;
-        let root = Certificate::from_pem(&root_pem).ok_or(refuse("the root is none"))?;
-        let read = Certificate::from_pem(&certificate_pem).ok_or(refuse("it is none"))?;
+        let root = Certificate::from_pem(&root_pem)
+            .ok_or(refuse("the root certificate cannot be parsed"))?;
+        let read = Certificate::from_pem(&certificate_pem).ok_or(refuse("it cannot be parsed"))?;
         if !read.is_signed_by(&root) {
-            return Err(refuse("it was not issued by the root that is kept with it"));
+            return Err(refuse("it was not issued by the stored root certificate"));
         }
         let certificate =
-            NodeCertificate::read(read.der()).ok_or(refuse("it does not say which node it is"))?;
+            NodeCertificate::read(read.der()).ok_or(refuse("it does not identify a node"))?;
         if certificate.public_key != key.public_key_raw() {
             return Err(refuse("it belongs to another key"));
         }
@@ -99,14 +100,14 @@ impl Identity {
         })
     }
 
-    /// Reads the identity below `dir`; none when there is none.
+    /// Loads the identity from `dir`, if there is one.
     ///
     /// # Errors
-    /// When a file cannot be read or they do not belong together.
+    /// Fails if a file cannot be read or the files do not match.
     pub fn load(dir: &Path) -> Result<Option<Identity>, IdentityError> {
         let read = |name: &str| {
             let path = dir.join(name);
-            files::read_if_there(&path).map_err(|source| IdentityError::Io { path, source })
+            files::read_if_exists(&path).map_err(|source| IdentityError::Io { path, source })
         };
         match (read(ROOT_FILE)?, read(CERTIFICATE_FILE)?, read(KEY_FILE)?) {
             (Some(root), Some(certificate), Some(key)) => {
@@ -117,7 +118,7 @@ impl Identity {
         }
     }
 
-    /// Writes it below `dir`. The certificate comes last: with it the identity is complete.
+    /// Writes the identity to `dir`. The certificate is written last and marks the identity as complete.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -145,12 +146,12 @@ impl Identity {
     pub fn renewed(&self, certificate_pem: String) -> Result<Identity, IdentityError> {
         let renewed = Identity::new(self.root_pem.clone(), certificate_pem, self.key_pem.clone())?;
         if renewed.node() != self.node() || renewed.cluster() != self.cluster() {
-            return Err(IdentityError::Certificate("it is of another node"));
+            return Err(IdentityError::Certificate("it belongs to another node"));
         }
         Ok(renewed)
     }
 
-    /// A request for a newer certificate, signed with the key.
+    /// Creates a signing request for a renewed certificate.
     ///
     /// # Errors
     /// When the key is unusable.
@@ -158,15 +159,15 @@ impl Identity {
         signing_request(&self.key_pem)
     }
 
-    /// This node.
+    /// The node's ID.
     pub fn node(&self) -> &NodeId {
         &self.certificate.node
     }
-    /// Its role.
+    /// The node's role.
     pub fn role(&self) -> Role {
         self.certificate.role
     }
-    /// Its cluster.
+    /// The ID of the node's cluster.
     pub fn cluster(&self) -> &ClusterId {
         &self.certificate.cluster
     }
@@ -174,7 +175,7 @@ impl Identity {
     pub fn root_pem(&self) -> &str {
         &self.root_pem
     }
-    /// Its certificate in PEM.
+    /// The node's certificate in PEM.
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
@@ -182,8 +183,8 @@ impl Identity {
         &self.key_pem
     }
 
-    /// How long until the certificate should be renewed; zero when that is due, or it has expired. `fraction` of
-    /// `[0, 1)` spreads nodes.
+    /// The time until the certificate should be renewed, or zero if renewal is due. `fraction`, in `[0, 1)`, adds
+    /// jitter.
     pub(crate) fn renew_in(&self, now: SystemTime, fraction: f64) -> Duration {
         let NodeCertificate {
             not_before,

@@ -1,7 +1,7 @@
 //! Identities: the certificate authority, certificates of nodes, join tokens.
 //!
-//! A node's identity is its key. Its certificate says who it is (CN: node id), what it may do (OU: role) and where it
-//! belongs (O: cluster id); it can be had again at any time against the last one and proof of the key.
+//! A node's identity is its key. Its certificate holds the node ID (CN), the role (OU) and the cluster ID (O). A node
+//! can get a new certificate at any time by presenting the last one and proving that it has the key.
 
 mod identity;
 mod root;
@@ -19,14 +19,14 @@ pub(crate) use x509::{Certificate, NodeCertificate};
 
 use model::Role;
 
-/// Organizational unit of managers' certificates, also the name that a manager's server answers to.
+/// The organizational unit of manager certificates, and the TLS server name of every manager.
 pub const MANAGER_UNIT: &str = "swarm-manager";
 /// Organizational unit of workers' certificates.
 pub const WORKER_UNIT: &str = "swarm-worker";
 /// Common name of the root certificate.
 pub const ROOT_NAME: &str = "swarm-ca";
 
-/// The role as certificates say it.
+/// The organizational unit for a role.
 pub(crate) fn unit(role: Role) -> &'static str {
     match role {
         Role::Manager => MANAGER_UNIT,
@@ -34,7 +34,7 @@ pub(crate) fn unit(role: Role) -> &'static str {
     }
 }
 
-/// The role that a certificate says.
+/// The role for an organizational unit.
 pub(crate) fn role_of_unit(unit: &str) -> Option<Role> {
     match unit {
         MANAGER_UNIT => Some(Role::Manager),

@@ -13,25 +13,25 @@ use std::time::{Duration, SystemTime};
 
 /// Validity of the root certificate, as in Docker Swarm: 20 years.
 const ROOT_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
-/// Certificates are valid from this long before they are made: clocks of nodes differ.
+/// Certificates are backdated by this much to tolerate clock skew between nodes.
 pub(crate) const BACKDATE: Duration = Duration::from_secs(3600);
 
-/// Why a certificate was not made.
+/// The reason a certificate was not issued.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
     /// The CA's own certificate or key cannot be read.
     #[error("the certificate authority of the cluster is unusable: {0}")]
     Authority(rcgen::Error),
-    /// The certificate cannot be made.
-    #[error("cannot make a certificate: {0}")]
+    /// The certificate cannot be created.
+    #[error("cannot create a certificate: {0}")]
     Make(rcgen::Error),
-    /// The request for a certificate is not signed with its key, or is none.
+    /// The signing request is malformed or not signed with its own key.
     #[error("invalid certificate signing request: {0}")]
     Request(rcgen::Error),
-    /// The last certificate is not of this cluster.
+    /// The previous certificate does not belong to this cluster.
     #[error("the certificate to be renewed was not issued by the CA of this cluster")]
     Foreign,
-    /// The request is signed with another key than the last certificate's.
+    /// The request is not signed with the key of the previous certificate.
     #[error("the certificate to be renewed belongs to another key")]
     OtherKey,
 }
@@ -42,24 +42,24 @@ pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate is to say.
+/// The contents of a certificate to issue.
 #[derive(Clone, Debug)]
 pub struct Issued<'a> {
-    /// For whom.
+    /// The node's ID.
     pub node: &'a NodeId,
-    /// What it may do.
+    /// The node's role.
     pub role: Role,
-    /// Where it belongs.
+    /// The cluster's ID.
     pub cluster: &'a ClusterId,
-    /// From now on.
+    /// How long the certificate is valid from now.
     pub validity: Duration,
 }
 
 impl CertificateAuthority {
-    /// Makes the CA of a new cluster.
+    /// Creates the CA of a new cluster.
     ///
     /// # Errors
-    /// When the random numbers or the signature fail.
+    /// Fails if key generation or signing fails.
     pub fn create() -> Result<RootCa, CaError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(CaError::Make)?;
         let mut params = params(ROOT_VALIDITY);
@@ -75,10 +75,10 @@ impl CertificateAuthority {
         })
     }
 
-    /// The CA as it lies in the replicated state.
+    /// Loads the CA from its form in the replicated state.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the key or the certificate cannot be parsed.
     pub fn load(ca: &RootCa) -> Result<CertificateAuthority, CaError> {
         let key = KeyPair::from_pem(&ca.key_pem).map_err(CaError::Authority)?;
         let unreadable = CaError::Authority(rcgen::Error::CouldNotParseCertificate);
@@ -87,7 +87,7 @@ impl CertificateAuthority {
         Ok(CertificateAuthority { root, issuer })
     }
 
-    /// Signs the key of a request; subject and names are ours, not the request's.
+    /// Issues a certificate for the key in a signing request. The request's subject and names are ignored.
     ///
     /// # Errors
     /// When the request is not signed with its own key.
@@ -111,11 +111,11 @@ impl CertificateAuthority {
         Ok(certificate.map_err(CaError::Make)?.pem())
     }
 
-    /// Whom a request for renewal comes from: proved by the last certificate, which may have expired, and a request
-    /// that is signed with its key.
+    /// Authenticates a renewal request and returns the node's ID. The proof is the previous certificate, which may have
+    /// expired, and a request signed with its key.
     ///
     /// # Errors
-    /// When the proof does not hold.
+    /// Fails if the proof is invalid.
     pub fn check_renewal(&self, csr_pem: &str, cert_pem: &str) -> Result<NodeId, CaError> {
         let request =
             CertificateSigningRequestParams::from_pem(csr_pem).map_err(CaError::Request)?;

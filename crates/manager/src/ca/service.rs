@@ -1,4 +1,4 @@
-//! The CA's calls. They are open to strangers: each brings its own proof.
+//! The CA's gRPC service. Callers need no client certificate, because each request carries its own proof.
 
 use super::{CertificateAuthority, Issued, JoinToken};
 use crate::control::forward::{self, status};
@@ -18,10 +18,10 @@ use tonic::{Request, Response, Status};
 use wire::pb::ca as pb;
 use wire::pb::ca::ca_server::Ca;
 
-/// What Docker says to a wrong token.
+/// Docker's error for an invalid token.
 const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
-/// Issues and renews certificates on the leader; hands the calls on elsewhere.
+/// Issues and renews certificates on the leader. Other managers forward the calls.
 #[derive(Clone)]
 pub(crate) struct CaService {
     pub(crate) machine: Arc<Machine>,
@@ -45,7 +45,7 @@ impl Ca for CaService {
         request: Request<pb::IssueRequest>,
     ) -> Result<Response<pb::IssueReply>, Status> {
         let request = request.into_inner();
-        // Checked before anything is forwarded, so that strangers cannot keep the leader busy.
+        // Check before forwarding, so that unauthenticated callers cannot keep the leader busy.
         let (role, _) = self.grant_of(&request.token).map_err(|e| status(&e))?;
         if request.check_only {
             return Ok(Response::new(pb::IssueReply {
@@ -56,17 +56,17 @@ impl Ca for CaService {
         let request = &request;
         let attempt = |route| async move {
             match route {
-                Route::Here => {
+                Route::Local => {
                     self.catch_up().await?;
                     let issued = self.issue_here(request).await;
                     issued.map_err(|error| match error {
-                        // It is the same node when it is asked again.
+                        // Retrying is safe: the same request yields the same node.
                         ControlError::Unavailable(text) => forward::no_answer(text),
                         error => Failed::Final(error),
                     })
                 }
-                Route::There(_) if request.forwarded => again(),
-                Route::There(channel) => {
+                Route::Remote(_) if request.forwarded => again(),
+                Route::Remote(channel) => {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::ca(channel).issue(request).await;
@@ -87,12 +87,12 @@ impl Ca for CaService {
         let request = &request;
         let attempt = |route| async move {
             match route {
-                Route::Here => {
+                Route::Local => {
                     self.catch_up().await?;
                     self.renew_here(request).map_err(Failed::Final)
                 }
-                Route::There(_) if request.forwarded => again(),
-                Route::There(channel) => {
+                Route::Remote(_) if request.forwarded => again(),
+                Route::Remote(channel) => {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::ca(channel).renew(request).await;
@@ -106,7 +106,7 @@ impl Ca for CaService {
     }
 }
 
-/// A call that was forwarded here and is not for us is not forwarded again.
+/// Rejects a forwarded call that reached a follower, so that it is not forwarded twice.
 fn again<T>() -> Result<T, Failed> {
     Err(Failed::Again(forward::NOT_LEADING.into()))
 }
@@ -126,7 +126,7 @@ impl CaService {
         cluster.ok_or_else(|| ControlError::Unavailable("this manager has no state yet".into()))
     }
 
-    /// A leader that was cut off a moment ago knows neither new tokens nor who was removed.
+    /// Waits for a read barrier. A leader that was just partitioned may have missed new tokens and removals.
     async fn catch_up(&self) -> Result<(), Failed> {
         let current = self.raft.read_barrier().await;
         current
@@ -134,7 +134,7 @@ impl CaService {
             .map_err(|error| Failed::Again(error.to_string()))
     }
 
-    /// The role and the labels that a token gives. All secrets are compared, whichever fits.
+    /// The role and labels that a token grants. Always compares all secrets, even after a match.
     fn grant_of(&self, token: &str) -> Result<(Role, Labels), ControlError> {
         let refused = || ControlError::InvalidArgument(NO_TOKEN.into());
         let cluster = self.cluster()?;
@@ -158,12 +158,12 @@ impl CaService {
     }
 
     async fn issue_here(&self, request: &pb::IssueRequest) -> Result<pb::IssueReply, ControlError> {
-        // Again, since it may have been rotated here.
+        // Check again: the token may have been rotated on the leader.
         let (role, labels) = self.grant_of(&request.token)?;
         let cluster = self.cluster()?;
         let availability = model_availability(request.availability)?;
-        // The id follows from the request, which is signed with a new key: a joiner that asks again, because it did
-        // not hear the answer, is the same node.
+        // The ID is derived from the request, which is signed with a new key. A joining node that retries after a lost
+        // response therefore gets the same ID.
         let node = node_of(&request.csr_pem);
         let reply = self.sign(&cluster, &request.csr_pem, &node, role)?;
         let object = Node {
@@ -258,7 +258,7 @@ fn model_availability(wire: i32) -> Result<Availability, ControlError> {
         Ok(Wire::Pause) => Ok(Availability::Pause),
         Ok(Wire::Drain) => Ok(Availability::Drain),
         Ok(Wire::Unspecified) | Err(_) => Err(ControlError::InvalidArgument(format!(
-            "the availability of a node has no value {wire}"
+            "{wire} is not a valid node availability"
         ))),
     }
 }

@@ -3,21 +3,21 @@
 use model::cluster::JoinSecret;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
-/// Prefix of a token with version.
+/// The token prefix, including the version.
 const PREFIX: &str = "SWMTKN-1-";
 /// Base-36 digits of the digest: 256 bits.
 const DIGEST_DIGITS: usize = 50;
 /// Base-36 digits of the secret.
 const SECRET_DIGITS: usize = 25;
 
-/// What a new node has to show.
+/// The token that a node presents to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
     digest: [u8; SHA256_OUTPUT_LEN],
     secret: JoinSecret,
 }
 
-/// The text is no token. It is not repeated: it may be one with a slip of the pen.
+/// The text is not a valid token. The error omits the text, which may be a real token with a typo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token")]
 pub struct InvalidToken;
@@ -38,10 +38,10 @@ impl JoinToken {
         }
     }
 
-    /// Reads a token.
+    /// Parses a token.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if `text` is not a valid token.
     pub fn parse(text: &str) -> Result<JoinToken, InvalidToken> {
         let rest = text.strip_prefix(PREFIX).ok_or(InvalidToken)?;
         let (digits, secret) = rest.split_once('-').ok_or(InvalidToken)?;
@@ -58,10 +58,10 @@ impl JoinToken {
         })
     }
 
-    /// Whether it was made for the cluster with this root certificate. The text is Docker's.
+    /// Checks that the token belongs to the cluster with this root certificate.
     ///
     /// # Errors
-    /// The digests, when they differ.
+    /// Returns Docker's error text, with both digests, if they differ.
     pub fn check_root(&self, root_pem: &str) -> Result<(), String> {
         let found = digest_of(root_pem);
         if found == self.digest {
@@ -74,15 +74,15 @@ impl JoinToken {
         ))
     }
 
-    /// Whether its secret is this one; the time that it takes says nothing about how much is right.
+    /// Compares the token's secret with `secret` in constant time.
     pub fn has_secret(&self, secret: &JoinSecret) -> bool {
-        // Digests of both, since lengths differ only for what is no secret anyway.
+        // Compare digests, which have a fixed length. Only invalid secrets differ in length anyway.
         let (ours, theirs) = (digest_of(&self.secret.0), digest_of(&secret.0));
         ours.iter().zip(theirs).fold(0, |sum, (a, b)| sum | (a ^ b)) == 0
     }
 }
 
-/// The token as operators see it. `Debug` hides the secret, this does not.
+/// Formats the token for operators. Unlike `Debug`, this reveals the secret.
 impl std::fmt::Display for JoinToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{PREFIX}{}-{}", to_base36(self.digest), self.secret.0)
@@ -93,7 +93,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// 50 base-36 digits, zeros in front.
+/// Encodes as 50 base-36 digits, padded with leading zeros.
 fn to_base36(mut number: [u8; SHA256_OUTPUT_LEN]) -> String {
     let mut digits = [b'0'; DIGEST_DIGITS];
     for digit in digits.iter_mut().rev() {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_refused() {
+    fn invalid_tokens_are_refused() {
         let good = JoinToken::new("x", &secret('1')).to_string();
         for bad in [
             "",

@@ -1,4 +1,4 @@
-//! What certificates say.
+//! Parsing of X.509 certificates.
 
 use super::role_of_unit;
 use model::{ClusterId, NodeId, Role};
@@ -12,7 +12,7 @@ pub(crate) struct Certificate {
     der: CertificateDer<'static>,
 }
 
-/// What a certificate of a node says.
+/// The contents of a node certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeCertificate {
     pub(crate) node: NodeId,
@@ -20,7 +20,7 @@ pub(crate) struct NodeCertificate {
     pub(crate) cluster: ClusterId,
     pub(crate) not_before: SystemTime,
     pub(crate) not_after: SystemTime,
-    /// The public key, as the certificate has it.
+    /// The raw public key from the certificate.
     pub(crate) public_key: Vec<u8>,
 }
 
@@ -35,7 +35,7 @@ impl Certificate {
         &self.der
     }
 
-    /// Whether `root` signed it. Its validity in time is not asked.
+    /// Whether `root` signed this certificate. Does not check the validity period.
     pub(crate) fn is_signed_by(&self, root: &Certificate) -> bool {
         let (Ok((_, certificate)), Ok((_, root))) = (
             X509Certificate::from_der(&self.der),
@@ -67,7 +67,7 @@ impl NodeCertificate {
     }
 }
 
-/// The value of an attribute that is there once.
+/// The value of an attribute that occurs exactly once.
 fn only<'a, I>(name: &'a X509Name<'a>, attribute: impl Fn(&'a X509Name<'a>) -> I) -> Option<&'a str>
 where
     I: Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>,

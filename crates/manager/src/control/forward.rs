@@ -1,4 +1,4 @@
-//! The way to the leader: here, or over a channel, as long as it takes to find one.
+//! Routes requests to the leader, locally or over a channel, and retries until a leader is found.
 
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::machine::Machine;
@@ -21,34 +21,34 @@ use wire::pb::membership::membership_client::MembershipClient;
 /// How long a request waits for a leader, as in Docker Swarm. An election takes about a second; a request that
 /// waits longer than this has lost its client.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(20);
-/// How long a request waits while nobody leads at all. An election takes about a second, so this many mean that
-/// too few managers are there.
+/// How long a request waits while there is no leader at all. An election takes about a second, so a longer wait means
+/// that the quorum is lost.
 const QUORUM_WAIT: Duration = Duration::from_secs(5);
-/// Pause before the leader is asked again, unless the leader changes before.
+/// The delay before a retry. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where the leader is.
 #[derive(Clone)]
 pub(crate) enum Route {
-    /// This manager leads.
-    Here,
-    /// Another one does.
-    There(Channel),
+    /// This manager is the leader.
+    Local,
+    /// Another manager is the leader.
+    Remote(Channel),
 }
 
-/// What a manager says that is asked for something which only the leader does. Nothing was done then.
+/// A follower's response to a request that only the leader handles. The request had no effect.
 pub(crate) const NOT_LEADING: &str = "this manager does not lead";
-/// Follows what is said when no answer came, if the leader may have had the request.
+/// Appended to the error if no response arrived but the leader may have received the request.
 const UNKNOWN: &str = "The request had reached a manager before: what it asks for may or may not have been done. Look before you try again.";
 
 /// Why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum Failed {
-    /// Nothing was done, since the leader could not be asked or does not lead: ask again.
+    /// The request had no effect, because the manager was unreachable or is not the leader. Retry.
     Again(String),
-    /// The leader was asked, and nobody says what became of it: ask again, and tell it when no answer comes.
+    /// The request was sent, but its outcome is unknown. Retry, and report this if no response arrives.
     Unknown(String),
-    /// This is the answer.
+    /// A definitive error.
     Final(ControlError),
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct LeaderChannel {
     raft: Raft,
     machine: Arc<Machine>,
     connector: Connector,
-    /// A channel to whoever leads, kept until somebody else does.
+    /// The channel to the current leader, cached until the leader changes.
     open: Mutex<Option<(Member, Channel)>>,
 }
 
@@ -87,12 +87,12 @@ impl LeaderChannel {
         }
     }
 
-    /// Makes attempts until one gives an answer, for `wait` at most. An attempt is given up when the leader changes:
-    /// it must be harmless to make it twice.
+    /// Retries `attempt` until it gets a response, for at most `wait`. An attempt is canceled when the leader changes,
+    /// so it must be idempotent.
     ///
     /// # Errors
-    /// The answer, or [`ControlError::Unavailable`] with [`ControlError::NO_LEADER`] and, when an attempt may have been
-    /// carried out, [`UNKNOWN`].
+    /// Returns the leader's error, or [`ControlError::Unavailable`] with [`ControlError::NO_LEADER`], followed by
+    /// [`UNKNOWN`] if an attempt may have been applied.
     pub(crate) async fn ask<T, F>(
         &self,
         wait: Duration,
@@ -141,7 +141,7 @@ impl LeaderChannel {
                     reason
                 }
             };
-            tracing::debug!(%reason, "asking the leader again");
+            tracing::debug!(%reason, "retrying a request to the leader");
             quorum.note(has_leader, reason == ControlError::NO_LEADER);
             let until = quorum.until().map_or(deadline, |at| deadline.min(at));
             if Instant::now() >= until {
@@ -152,12 +152,12 @@ impl LeaderChannel {
             } else {
                 until
             };
-            // Either is a reason to try again.
+            // Retry after either the timeout or a leader change.
             let _ = timeout_at(pause, leadership.changed()).await;
         }
     }
 
-    /// The same for a question: that nobody answered it is all there is to tell.
+    /// The same for a query, which changes nothing, so the error omits [`UNKNOWN`].
     pub(crate) async fn find<T, F>(
         &self,
         wait: Duration,
@@ -189,7 +189,7 @@ impl LeaderChannel {
             return match self.machine.broken() {
                 None => {
                     asked.store(true, Ordering::Relaxed);
-                    attempt(Route::Here).await
+                    attempt(Route::Local).await
                 }
                 Some(why) => Err(Failed::Final(ControlError::Unavailable(why.to_string()))),
             };
@@ -200,16 +200,16 @@ impl LeaderChannel {
         let channel = self.channel(leader).await;
         let channel = channel.map_err(|error| Failed::Again(error.to_string()))?;
         asked.store(true, Ordering::Relaxed);
-        attempt(Route::There(channel)).await
+        attempt(Route::Remote(channel)).await
     }
 
-    /// The leader, when it is another manager.
+    /// The leader, if it is another manager.
     fn other_leader<'a>(&self, known: &'a Leadership) -> Option<&'a Member> {
         let leader = known.leader.as_ref();
         leader.filter(|leader| leader.raft_id != self.me)
     }
 
-    /// A new connection to the leader, for what must not hold up requests.
+    /// Opens a new connection to the leader, for transfers that must not delay requests.
     pub(crate) async fn bulk_channel(&self) -> Result<Channel, Failed> {
         let leader = self.raft.leadership().borrow().leader.clone();
         let leader = leader.ok_or_else(|| Failed::Again(ControlError::NO_LEADER.into()))?;
@@ -230,8 +230,8 @@ impl LeaderChannel {
     }
 }
 
-/// Since when there is no leader, as far as a request has found out: nobody is known to lead, or whoever is says that
-/// it has lost its quorum, which is no silence and so would be asked again for ever.
+/// Tracks how long a request has seen no leader: either none is known, or the known one reports that it has lost its
+/// quorum. Such a leader still responds, so it would otherwise be retried forever.
 #[derive(Default)]
 struct Quorum {
     lost_at: Option<Instant>,
@@ -246,24 +246,24 @@ impl Quorum {
         }
     }
 
-    /// When waiting makes no sense any more.
+    /// The time at which the request gives up.
     fn until(&self) -> Option<Instant> {
         self.lost_at.map(|at| at + QUORUM_WAIT)
     }
 }
 
-/// Ends when leadership is not as it was known.
+/// Completes when leadership differs from `known`.
 async fn other_leader(leadership: &mut watch::Receiver<Leadership>, known: &Leadership) {
     let changed = |now: &Leadership| {
         now.leader != known.leader || now.i_lead != known.i_lead || now.halted != known.halted
     };
     if leadership.wait_for(changed).await.is_err() {
-        // Raft has ended; whoever waits here is about to end, too.
+        // Raft has stopped, so the caller is about to stop too.
         std::future::pending::<()>().await;
     }
 }
 
-/// What a refusal of another manager means.
+/// Classifies an error from another manager.
 pub(crate) fn failed(status: &Status) -> Failed {
     let text = status.message().to_owned();
     match status.code() {
@@ -280,8 +280,8 @@ pub(crate) fn failed(status: &Status) -> Failed {
     }
 }
 
-/// What it means that the leader says no more than this: nothing was done only when it does not lead. Leaders of all
-/// versions say it in these words.
+/// Classifies an "unavailable" error by its text. The request certainly had no effect only if the manager was not the
+/// leader. All versions use these exact texts.
 pub(crate) fn no_answer(text: String) -> Failed {
     let refused = [NOT_LEADING, ControlError::NO_LEADER].contains(&text.as_str())
         || text.starts_with("this manager is not the leader");
@@ -292,7 +292,7 @@ pub(crate) fn no_answer(text: String) -> Failed {
     }
 }
 
-/// Whether there was no connection to send the request over.
+/// Whether the request failed because no connection could be established.
 fn was_not_sent(status: &Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {
@@ -304,7 +304,7 @@ fn was_not_sent(status: &Status) -> bool {
     false
 }
 
-/// How an error is told to another node.
+/// Converts an error to the gRPC status that is sent to another node.
 pub(crate) fn status(error: &ControlError) -> Status {
     let code = match error {
         ControlError::InvalidArgument(_) => Code::InvalidArgument,
@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_does_not_lead_has_done_nothing() {
+    fn only_a_not_leader_error_means_no_effect() {
         let open = |status: Status| matches!(failed(&status), Failed::Unknown(_));
         assert!(!open(Status::unavailable(NOT_LEADING)));
         assert!(!open(Status::unavailable(ControlError::NO_LEADER)));

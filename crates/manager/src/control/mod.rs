@@ -1,4 +1,4 @@
-//! The control interface on any manager: carried out here when this manager leads, else handed to the leader.
+//! The control interface of a manager. The leader handles requests locally; followers forward them to the leader.
 
 pub(crate) mod forward;
 mod older;
@@ -21,21 +21,20 @@ use model::{Change, NodeId, NodeState};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for the leader to answer one attempt. A slow disk takes longer sometimes; the same request is then asked
-/// again and applied once.
+/// The timeout of one attempt. A slow disk sometimes exceeds it; the request is then retried and applied only once.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Answers as the leader.
+/// Handles requests on the leader.
 #[derive(Clone)]
-pub(crate) struct Here {
+pub(crate) struct LocalControl {
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
     pub(crate) driver: DriverHandle,
     pub(crate) doctor: Arc<Doctor>,
 }
 
-impl Here {
-    /// A refusal, too, is the state's as of now: a leader that was just cut off does not refuse by what it has not heard.
+impl LocalControl {
+    /// Applies a write. Refusals are linearizable too: a partitioned leader does not refuse based on stale state.
     pub(crate) async fn write(&self, request: WriteRequest) -> Result<Written, ControlError> {
         let term = || self.raft.leadership().borrow().term;
         let decided_in = term();
@@ -44,7 +43,7 @@ impl Here {
             answer => return answer,
         };
         self.raft.read_barrier().await.map_err(unavailable)?;
-        // Unless it led all the time, others may have decided something in between. The refused request did nothing.
+        // If the term changed, another leader may have changed the state. The refused request had no effect.
         if term() != decided_in {
             return Err(ControlError::Unavailable(forward::NOT_LEADING.into()));
         }
@@ -59,8 +58,8 @@ impl Here {
         self.driver.write(request).await
     }
 
-    /// A manager that is down leaves the Raft group before it is removed by force: nobody can ask it to. Refused when
-    /// the rest would have no quorum. Other nodes are left as they are.
+    /// Removes a down manager from the Raft group before its forced removal, since it cannot be asked to leave. Fails
+    /// if the remaining managers would have no quorum. Does nothing for other nodes.
     async fn expel(&self, id: &NodeId) -> Result<(), ControlError> {
         let member = {
             let view = self.machine.view();
@@ -85,7 +84,7 @@ impl Here {
         })
     }
 
-    /// Answers from the state as of now: nothing that was acknowledged before the question is missing.
+    /// Runs a linearizable query: the result includes every write that was acknowledged before it.
     pub(crate) async fn query(&self, query: &Query) -> Result<Found, ControlError> {
         self.raft.read_barrier().await.map_err(unavailable)?;
         if let Query::Plan(write) = query {
@@ -116,7 +115,7 @@ impl Here {
         query::answer(&self.machine.view(), &managers, wall(), query)
     }
 
-    /// Runs the loops on a copy of the state, beside everything else: it may take seconds.
+    /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.
     async fn plan(&self, write: &Write) -> Result<Found, ControlError> {
         let state = self.machine.view().clone();
         let readable = *self.raft.readable().borrow();
@@ -136,7 +135,7 @@ fn unavailable(error: consensus::ProposeError) -> ControlError {
     ControlError::Unavailable(error.to_string())
 }
 
-/// Whether the leader could not answer, which is a reason to ask again.
+/// Turns an "unavailable" error from the leader into a retry.
 fn again<T>(answer: Result<T, ControlError>) -> Result<T, Failed> {
     answer.map_err(|error| match error {
         ControlError::Unavailable(text) => forward::no_answer(text),
@@ -144,38 +143,38 @@ fn again<T>(answer: Result<T, ControlError>) -> Result<T, Failed> {
     })
 }
 
-/// Asks the leader for a change. The same request may be made more than once: it is applied once.
+/// Sends a write to the leader. A request that is sent more than once is applied only once.
 pub(crate) async fn write(
-    here: &Here,
+    here: &LocalControl,
     leader: &LeaderChannel,
     request: &WriteRequest,
 ) -> Result<Written, ControlError> {
     let attempt = |route| async move {
         match route {
-            Route::Here => again(here.write(request.clone()).await),
-            Route::There(channel) => {
+            Route::Local => again(here.write(request.clone()).await),
+            Route::Remote(channel) => {
                 older::admit(here, &channel, &request.write).await?;
                 let mut message = tonic::Request::new(request.into());
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).write(message).await;
                 let reply = reply.map_err(|status| forward::failed(&status))?;
-                again(intelligible(reply.into_inner().try_into())?)
+                again(decoded(reply.into_inner().try_into())?)
             }
         }
     };
     leader.ask(LEADER_WAIT, attempt).await
 }
 
-/// Asks the leader a question.
+/// Sends a query to the leader.
 pub(crate) async fn query(
-    here: &Here,
+    here: &LocalControl,
     leader: &LeaderChannel,
     query: &Query,
 ) -> Result<Found, ControlError> {
     let attempt = |route| async move {
         match route {
-            Route::Here => again(here.query(query).await),
-            Route::There(channel) => {
+            Route::Local => again(here.query(query).await),
+            Route::Remote(channel) => {
                 if let Some(found) = older::answer(here, &channel, query).await? {
                     return Ok(found);
                 }
@@ -183,17 +182,17 @@ pub(crate) async fn query(
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).query(message).await;
                 let reply = reply.map_err(|status| forward::failed(&status))?;
-                again(intelligible(reply.into_inner().try_into())?).map(older::completed)
+                again(decoded(reply.into_inner().try_into())?).map(older::completed)
             }
         }
     };
     leader.find(LEADER_WAIT, attempt).await
 }
 
-/// An answer of a leader of another version may say what this one does not know.
-fn intelligible<T>(answer: Result<T, wire::DecodeError>) -> Result<T, Failed> {
+/// Reports a decoding error. A leader of another version may send values that this version does not know.
+fn decoded<T>(answer: Result<T, wire::DecodeError>) -> Result<T, Failed> {
     answer.map_err(|error| {
-        let text = format!("the leader's answer cannot be understood: {error}");
+        let text = format!("cannot decode the leader's response: {error}");
         Failed::Final(ControlError::FailedPrecondition(text))
     })
 }

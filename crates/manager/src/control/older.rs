@@ -1,6 +1,6 @@
-//! A leader of an older version, which would skip the fields of a request that it does not know, and report success.
+//! Compatibility with an older leader, which would ignore unknown fields of a request and report success.
 
-use super::{ATTEMPT_TIMEOUT, Failed, Here, forward, query};
+use super::{ATTEMPT_TIMEOUT, Failed, LocalControl, forward, query};
 use crate::clock::wall;
 use model::claim::FORMAT_WITH_CLAIMS;
 use model::control::{ControlError, Found, Query, Write};
@@ -9,12 +9,16 @@ use tonic::transport::Channel;
 use wire::log::formats;
 use wire::pb::control::FormatRequest;
 
-/// Refuses what the leader would not read whole.
-pub(super) async fn admit(here: &Here, leader: &Channel, write: &Write) -> Result<(), Failed> {
+/// Refuses a write that the leader would not fully understand.
+pub(super) async fn admit(
+    here: &LocalControl,
+    leader: &Channel,
+    write: &Write,
+) -> Result<(), Failed> {
     is_known(write, reads(here, leader).await?).map_err(Failed::Final)
 }
 
-/// Refuses what `format` has no place for.
+/// Refuses a write that `format` cannot represent.
 pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
     if let Some(news) = formats::news_of_write(write, format) {
         return Err(unknown(&news.what));
@@ -34,7 +38,7 @@ fn unknown(what: &str) -> ControlError {
     ))
 }
 
-/// Plans of 0.1.0 do not say whether they fail.
+/// Fills in whether a plan fails, which version 0.1.0 does not report.
 pub(super) fn completed(mut found: Found) -> Found {
     if let Some(plan) = &mut found.plan {
         plan.fails |= !plan.unplaced.is_empty();
@@ -42,15 +46,15 @@ pub(super) fn completed(mut found: Found) -> Found {
     found
 }
 
-/// The answer to a question that the leader would not understand.
+/// Answers a query locally if the leader would not understand it.
 pub(super) async fn answer(
-    here: &Here,
+    here: &LocalControl,
     leader: &Channel,
     query: &Query,
 ) -> Result<Option<Found>, Failed> {
     match query {
         Query::Plan(write) => admit(here, leader, write).await.map(|()| None),
-        // Its cluster has none, so no view of them is behind.
+        // Such a cluster has no networks, so the local view cannot be stale.
         Query::Networks(_) if reads(here, leader).await? < formats::WITH_NETWORKS => {
             let found = query::answer(
                 &here.machine.view(),
@@ -67,8 +71,8 @@ pub(super) async fn answer(
     }
 }
 
-/// The newest format that the leader reads. The cluster's own is only the least: this manager's view may be behind.
-async fn reads(here: &Here, leader: &Channel) -> Result<u32, Failed> {
+/// The newest format that the leader reads. The cluster's format is only a lower bound: the local view may be stale.
+async fn reads(here: &LocalControl, leader: &Channel) -> Result<u32, Failed> {
     if here.machine.view().format() >= formats::NEWEST {
         return Ok(formats::NEWEST);
     }

@@ -1,4 +1,4 @@
-//! Answers to questions about the state.
+//! Queries of the replicated state.
 
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
 use model::node::Away;
@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::{FindError, Store};
 
-/// What only the leader knows of managers.
+/// Information about managers that only the leader has.
 #[derive(Default)]
 pub(crate) struct Managers {
-    /// The node that leads.
+    /// The leader's node ID.
     pub(crate) leader: Option<NodeId>,
-    /// Raft ids that the leader hears of.
+    /// The Raft IDs of the managers that the leader can reach.
     pub(crate) reachable: Vec<u64>,
 }
 
-/// Answers from `view` as of `now`. Objects are shared, not copied. Plans are not made here.
+/// Answers a query from `view` as of `now`. Objects are shared, not copied. Does not compute plans.
 pub(crate) fn answer(
     view: &Store,
     managers: &Managers,
@@ -58,7 +58,7 @@ pub(crate) fn answer(
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
         Query::Plan(_) | Query::Diagnosis => {
-            let text = "the leader does this";
+            let text = "only the leader can answer this query";
             return Err(ControlError::FailedPrecondition(text.into()));
         }
     }
@@ -74,8 +74,8 @@ fn found_node(node: Arc<Node>, managers: &Managers) -> FoundNode {
     }
 }
 
-/// A task that waits for its turn says why, and one whose node is away what becomes of it: the reasons follow from the
-/// state and are not kept.
+/// Adds the reason a task is waiting, or what happens to it while its node is away. These reasons are derived from the
+/// state and not stored.
 fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
     let service = view.service(&task.service);
     let node = task.node.as_ref().and_then(|id| view.node(id));
@@ -99,7 +99,7 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
     FoundTask { task, up_to_date }
 }
 
-/// The content of a secret is never given back: it leaves the managers only for the nodes that need it.
+/// Strips a secret's data, which the managers send only to the nodes that need it.
 fn without_secret(secret_or_config: Arc<SecretOrConfig>) -> Arc<SecretOrConfig> {
     if secret_or_config.kind != SecretOrConfigKind::Secret {
         return secret_or_config;

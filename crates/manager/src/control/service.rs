@@ -1,6 +1,6 @@
-//! What other managers ask of the leader.
+//! The gRPC service for requests that followers forward to the leader.
 
-use super::Here;
+use super::LocalControl;
 use super::forward::NOT_LEADING;
 use crate::auth::Gate;
 use model::control::{ControlError, Query, WriteRequest};
@@ -8,16 +8,16 @@ use tonic::{Request, Response, Status};
 use wire::pb::control as pb;
 use wire::pb::control::control_server::Control;
 
-/// Serves managers that do not lead. Nothing is forwarded again: who does not lead says so.
+/// Serves followers. A request is never forwarded twice: a manager that is not the leader returns an error.
 #[derive(Clone)]
 pub(crate) struct ControlService {
     pub(crate) gate: Gate,
-    pub(crate) here: Here,
+    pub(crate) here: LocalControl,
 }
 
 impl ControlService {
-    /// Refuses unless this manager leads. A leader that has lost its quorum says that nobody leads: whoever asks would
-    /// come back for ever otherwise, since it is not silent.
+    /// Fails unless this manager is the leader. A leader that has lost its quorum reports that there is no leader;
+    /// otherwise callers would retry it forever, since it still responds.
     fn leads(&self) -> Result<(), ControlError> {
         let leadership = self.here.raft.leadership();
         let state = leadership.borrow();

@@ -1,4 +1,4 @@
-//! The volumes that a node must not delete: those that are claimed there.
+//! The volumes that a node must not delete because they are claimed on it.
 
 use crate::Connector;
 use model::NodeId;
@@ -20,12 +20,12 @@ impl Connector {
     /// The volumes that are claimed on this node, and the marks of all other claims.
     ///
     /// # Errors
-    /// When the manager at `leader` cannot be reached or does not lead.
+    /// Fails if the manager at `leader` is unreachable or is not the leader.
     pub async fn claimed_volumes(&self, leader: &str) -> io::Result<VolumeNames> {
         let mut client = DispatcherClient::new(self.channel(leader).await?);
         match client.claimed_volumes(WhichVolumes {}).await {
             Ok(answer) => Ok(answer.into_inner()),
-            // A cluster with so old a manager has no claims.
+            // A cluster with a manager this old has no claims.
             Err(status) if status.code() == Code::Unimplemented => Ok(VolumeNames::default()),
             Err(status) => Err(io::Error::other(status)),
         }

@@ -1,4 +1,4 @@
-//! The images that nodes keep although no container of theirs uses them: a task may move there, or be rolled back.
+//! The images that nodes keep even when unused, because a task may be moved there or rolled back.
 
 use crate::Connector;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ impl Connector {
     /// The images of all services' current and previous revisions.
     ///
     /// # Errors
-    /// When the manager at `leader` cannot be reached, does not lead, or is of a version that does not tell.
+    /// Fails if the manager at `leader` is unreachable, is not the leader, or is too old to support this call.
     pub async fn service_images(&self, leader: &str) -> io::Result<Vec<String>> {
         let mut client = DispatcherClient::new(self.channel(leader).await?);
         let answer = client.service_images(WhichImages {}).await;

@@ -1,12 +1,12 @@
-//! Sessions of agents with the leader: what comes in goes to the driver, what the leader decides goes out.
+//! Sessions between agents and the leader. Passes agent messages to the driver, and the leader's decisions to agents.
 
-mod ask;
 mod claims;
 mod images;
+mod probe;
 mod service;
 mod sessions;
 mod unsent;
 
-pub(crate) use ask::ask_host;
+pub(crate) use probe::ask_host;
 pub(crate) use service::DispatcherService;
 pub(crate) use sessions::{Ability, Sessions};

@@ -23,14 +23,14 @@ use wire::pb::dispatcher::to_manager::Message;
 use wire::pb::dispatcher::{FactsSummary, ImageNames, VolumeNames, WhichImages, WhichVolumes};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
-/// Time for an agent to say Hello: it has nothing to wait for.
+/// The timeout for an agent's Hello, which it sends immediately.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often agents send a sign of life at the least, and how many of them fit into the time after which the leader
-/// calls a node silent.
+/// The maximum interval between agent heartbeats, and the number of heartbeats that must fit into the time after which
+/// the leader considers a node silent.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 const HEARTBEATS: u32 = 4;
 
-/// Serves sessions on the leader; sends agents on elsewhere.
+/// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
 pub(crate) struct DispatcherService {
     pub(crate) gate: Gate,
@@ -60,7 +60,7 @@ impl Dispatcher for DispatcherService {
             let leader = leadership.leader.map(|m| m.addr).unwrap_or_default();
             return Ok(Response::new(not_leader(leader)));
         }
-        // The leader's own agent may come by loopback, where no other node finds it.
+        // The leader's own agent may connect over loopback, an address that other nodes cannot use.
         let own = leadership.leader.filter(|me| me.node_id == node.as_str());
         let own = own.and_then(|me| me.addr.parse::<std::net::SocketAddr>().ok());
         let addr = own.map_or(addr, |own| own.ip().to_string());
@@ -78,7 +78,7 @@ impl Dispatcher for DispatcherService {
             held,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
-            .map_err(|_| Status::deadline_exceeded("a session begins with Hello"))??;
+            .map_err(|_| Status::deadline_exceeded("a session must start with Hello"))??;
         let Some(role) = known_role() else {
             return Err(was_removed(&node));
         };
@@ -103,7 +103,7 @@ impl Dispatcher for DispatcherService {
             closed,
         } = opened;
         tracing::debug!(%node, %addr, "session opened");
-        // Changes from now on are told to open sessions; one in between would be missed.
+        // Later role changes are sent to the open session. Catch a change that happened while it was opening.
         if let Some(now) = known_role().filter(|now| *now != role) {
             self.sessions.role_changed(id, now);
         }
@@ -160,7 +160,7 @@ fn not_leader(leader: String) -> Outgoing {
     let answer = message(ToAgentMessage::NotLeader(NotLeader { leader }));
     sender
         .try_send(Ok(answer))
-        .expect("an empty queue takes one message");
+        .expect("an empty queue has room for one message");
     ReceiverStream::new(receiver)
 }
 
@@ -177,7 +177,7 @@ struct Hello {
 async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
     let first = incoming.message().await?.and_then(|m| m.message);
     let Some(Message::Hello(hello)) = first else {
-        return Err(Status::invalid_argument("a session begins with Hello"));
+        return Err(Status::invalid_argument("a session must start with Hello"));
     };
     let description = hello
         .description
@@ -208,7 +208,7 @@ fn invalid(error: wire::DecodeError) -> Status {
 }
 
 impl DispatcherService {
-    /// Reads what the agent sends until either side ends the session.
+    /// Reads the agent's messages until either side closes the session.
     async fn serve(
         self,
         node: NodeId,
@@ -267,7 +267,7 @@ impl DispatcherService {
                             sequence,
                             updates,
                         },
-                        Err(error) => return format!("unintelligible report: {error}"),
+                        Err(error) => return format!("invalid report: {error}"),
                     }
                 }
                 Some(Message::Hello(_)) | None => return "an unexpected message".into(),

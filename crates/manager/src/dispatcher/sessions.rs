@@ -15,15 +15,15 @@ use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
 use wire::pb::dispatcher::{FactsSummary, Left, Managers, Reported, RoleChanged, ToAgent};
 
-/// Messages to an agent that may wait. An agent that is further behind is cut off: when it comes back it gets the
-/// complete set, which is shorter than what it has missed.
+/// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
+/// gets the complete set, which is smaller than the messages it missed.
 const OUTBOUND_QUEUE: usize = 256;
-/// From one round of facts to the next, for each open session and at most: a change concerns all hosts, and the leader sends no
-/// more than 500 messages a second for it. What comes meanwhile is folded; what comes alone waits for nothing.
+/// The pause between rounds of facts per open session, and its maximum. A change affects all hosts, and this limits the
+/// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
 const FACTS_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_FACTS_PAUSE: Duration = Duration::from_millis(250);
 
-/// What an agent is sent.
+/// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
 
 /// The open sessions.
@@ -37,20 +37,20 @@ struct Inner {
     last: u64,
     open: BTreeMap<SessionId, Open>,
     managers: Vec<String>,
-    /// Some session may have facts that wait.
+    /// Whether any session may have unsent facts.
     has_unsent: bool,
-    /// No round of facts begins earlier.
+    /// The earliest start of the next round of facts.
     next_round: Option<Instant>,
 }
 
-/// What else an agent has said of its node when the session began.
+/// The capabilities that an agent reported at the start of its session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ability {
-    /// It can try the ways to other nodes.
+    /// Whether the agent can probe the paths to other nodes.
     pub(crate) examines: bool,
-    /// It answers tunnels to its API.
+    /// Whether the agent accepts tunnels to its API.
     pub(crate) tunnels: bool,
-    /// Where it takes connections as long as tasks may run there.
+    /// The port on which the host accepts connections while tasks may be running.
     pub(crate) presence_port: Option<u16>,
 }
 
@@ -60,7 +60,7 @@ struct Open {
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
     unsent: Option<Unsent>,
-    /// What the agent knew of networks, until it is sent the first facts.
+    /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
 }
 
@@ -97,7 +97,7 @@ impl Sessions {
         let first = message(welcome(&inner.managers));
         outbound
             .try_send(Ok(first))
-            .expect("an empty queue takes one message");
+            .expect("an empty queue has room for one message");
         let closed = CancellationToken::new();
         inner.open.insert(
             id,
@@ -121,10 +121,10 @@ impl Sessions {
         self.lock().open.get(&session).map(|open| open.ability)
     }
 
-    /// The nodes with a session here.
+    /// The capabilities of each node that has a session with this manager.
     pub(crate) fn abilities(&self) -> BTreeMap<NodeId, Ability> {
         let inner = self.lock();
-        // A newer session takes the place of an older one.
+        // A newer session overrides an older one.
         let sessions = inner.open.values();
         sessions
             .map(|open| (open.node.clone(), open.ability))
@@ -132,7 +132,7 @@ impl Sessions {
     }
 
     pub(crate) fn assign(&self, session: SessionId, assignments: &Assignments) {
-        // A task needs its networks.
+        // Send the facts first, because a task needs its networks.
         self.lock().send_unsent(session);
         self.send(session, Message::Assignments(assignments.into()));
     }
@@ -145,11 +145,11 @@ impl Sessions {
         }
     }
 
-    /// Sends the facts that wait, if it is time for that. Returns when to call again, if some still wait.
+    /// Sends pending facts if a round is due. Returns when to call again if some are still pending.
     pub(crate) fn send_facts(&self, now: Instant) -> Option<Instant> {
         let mut inner = self.lock();
         if inner.has_unsent && inner.next_round.is_none_or(|at| at <= now) {
-            // An agent that is behind gets one message when it has caught up, not one for each round.
+            // An agent that is behind gets one message once it has caught up, not one per round.
             let reads = |open: &Open| open.outbound.capacity() == OUTBOUND_QUEUE;
             let ready = inner.open.iter().filter(|(_, open)| reads(open));
             for session in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -166,7 +166,7 @@ impl Sessions {
         self.send(session, Message::Reported(Reported { sequence }));
     }
 
-    /// The last message of a session.
+    /// Sends the last message of a session and closes it.
     pub(crate) fn left(&self, session: SessionId) {
         self.lock().send_unsent(session);
         self.send(session, Message::Left(Left {}));
@@ -178,7 +178,7 @@ impl Sessions {
         self.send(session, Message::RoleChanged(RoleChanged { role }));
     }
 
-    /// Sends a message; false when the session is not open (any more).
+    /// Sends a message. Returns `false` if the session is not open.
     pub(crate) fn send(&self, session: SessionId, content: Message) -> bool {
         self.lock().send(session, content)
     }
@@ -203,7 +203,7 @@ impl Sessions {
         }
     }
 
-    /// Agents hear of managers that come and go.
+    /// Sends the new list of managers to all agents.
     pub(crate) fn managers_changed(&self, addrs: Vec<String>) {
         let sessions: Vec<SessionId> = {
             let mut inner = self.lock();
@@ -230,7 +230,7 @@ impl Inner {
         match open.outbound.try_send(Ok(message(content))) {
             Ok(()) => return true,
             Err(TrySendError::Full(_)) => {
-                tracing::warn!(node = %open.node, "an agent does not read what it is sent: closing its session");
+                tracing::warn!(node = %open.node, "an agent is not reading its messages: closing its session");
             }
             Err(TrySendError::Closed(_)) => {}
         }

@@ -1,14 +1,14 @@
-//! Facts for one agent that wait to be sent, folded into one message.
+//! The pending facts for one agent, merged into one message.
 
 use model::network::{Fact, FactKey, Facts};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Has the effect of all that was added, and no more than one fact for each key.
+/// Has the same effect as all added messages, with at most one fact per key.
 #[derive(Default)]
 pub(super) struct Unsent {
     index: u64,
     complete: bool,
-    /// An agent removes first, so a network may be in both.
+    /// An agent applies removals first, so a network may be in both `removed` and `put`.
     removed: BTreeSet<FactKey>,
     put: BTreeMap<FactKey, Fact>,
 }

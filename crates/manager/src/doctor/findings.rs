@@ -1,26 +1,26 @@
-//! What the answers of hosts mean, in words that say what helps.
+//! Turns the responses of hosts into findings, each with a remedy.
 
-use super::questions::{Host, Questions, What};
-use super::ways::{Extent, Ways};
+use super::paths::{Extent, Paths};
+use super::questions::{Host, PortKind, Questions};
 use model::NodeState;
 use model::doctor::{Diagnosis, Finding, Heard, Problem, Reached, Symptoms, Tunnels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Clocks that are further apart put lines of logs into a wrong order that people notice, and may make certificates void.
+/// The tolerated clock skew. More than this visibly reorders log lines and may invalidate certificates.
 const CLOCKS_APART: Duration = Duration::from_secs(1);
 
-/// What a host answered.
+/// A host's response.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) symptoms: Symptoms,
-    /// Nanoseconds by which its clock was ahead of ours when the answer came.
+    /// How far the host's clock was ahead of the leader's when the response arrived, in nanoseconds.
     pub(super) ahead: i64,
 }
 
-/// What all answers together mean; they are in the order of the hosts that were asked.
+/// Evaluates all responses, which are in the same order as the hosts in `questions`.
 pub(super) fn diagnose(questions: &Questions, answers: &[Option<Answer>]) -> Diagnosis {
-    let mut desk = Desk {
+    let mut evaluation = Evaluation {
         hosts: &questions.hosts,
         answers,
         found: Diagnosis {
@@ -28,52 +28,52 @@ pub(super) fn diagnose(questions: &Questions, answers: &[Option<Answer>]) -> Dia
             ..Diagnosis::default()
         },
     };
-    desk.absent(&questions.absent);
-    let lacks_networks = desk.problems();
-    let mut troubled = desk.tunnels(questions.data_port);
+    evaluation.absent(&questions.absent);
+    let lacks_networks = evaluation.problems();
+    let mut troubled = evaluation.tunnels(questions.data_port);
     if lacks_networks {
-        // Any host's published port may lead to a task there.
+        // Any host's published port may forward to a task on the affected host.
         troubled.extend(0..questions.hosts.len());
     }
     if questions.encrypted {
-        desk.encrypted(questions.data_port.saturating_add(1));
-        desk.decrypted(questions.data_port.saturating_add(2));
+        evaluation.encrypted(questions.data_port.saturating_add(1));
+        evaluation.decrypted(questions.data_port.saturating_add(2));
     }
-    desk.ports(questions);
-    desk.published(questions, &troubled);
-    desk.resolvers();
-    desk.clocks();
-    let mut found = desk.found;
+    evaluation.ports(questions);
+    evaluation.published(questions, &troubled);
+    evaluation.resolvers();
+    evaluation.clocks();
+    let mut found = evaluation.found;
     let took_part = questions.hosts.iter().zip(answers);
     let took_part = took_part.filter(|(_, answer)| answer.is_some());
     found.hosts = took_part.map(|(host, _)| host.name.clone()).collect();
-    // What breaks services now comes first; otherwise the order stays.
+    // Put severe findings first and keep the order otherwise.
     found.findings.sort_by_key(|finding| !finding.severe);
     found
 }
 
-struct Desk<'a> {
+struct Evaluation<'a> {
     hosts: &'a [Host],
     answers: &'a [Option<Answer>],
     found: Diagnosis,
 }
 
-impl Desk<'_> {
-    fn name(&self, place: usize) -> &str {
-        &self.hosts[place].name
+impl Evaluation<'_> {
+    fn name(&self, index: usize) -> &str {
+        &self.hosts[index].name
     }
 
-    fn names(&self, places: impl IntoIterator<Item = usize>) -> Vec<String> {
-        let names = places.into_iter().map(|place| self.name(place).to_owned());
+    fn names(&self, indexes: impl IntoIterator<Item = usize>) -> Vec<String> {
+        let names = indexes.into_iter().map(|index| self.name(index).to_owned());
         names.collect()
     }
 
     fn symptoms(&self) -> impl Iterator<Item = (usize, &Symptoms)> {
         let answers = self.answers.iter().enumerate();
-        answers.filter_map(|(place, answer)| Some((place, &answer.as_ref()?.symptoms)))
+        answers.filter_map(|(index, answer)| Some((index, &answer.as_ref()?.symptoms)))
     }
 
-    /// About one host.
+    /// Adds a finding about one host.
     fn of_host(&mut self, severe: bool, check: &str, host: String, problem: String, remedy: &str) {
         self.found.findings.push(Finding {
             severe,
@@ -85,23 +85,23 @@ impl Desk<'_> {
         });
     }
 
-    /// About ways between hosts; `say` gets their words and makes the problem and the remedy of them.
-    fn of_ways(
+    /// Adds findings about paths between hosts. `describe` returns the problem and the remedy for each fault.
+    fn of_paths(
         &mut self,
         severe: bool,
         check: &str,
-        ways: &Ways,
-        say: impl Fn(&Fault<'_>) -> (String, String),
+        paths: &Paths,
+        describe: impl Fn(&Fault<'_>) -> (String, String),
     ) {
-        for extent in ways.faults() {
-            let (from, to) = ways.hosts(&extent);
+        for extent in paths.faults() {
+            let (from, to) = paths.hosts(&extent);
             let fault = Fault {
-                desk: self,
+                evaluation: self,
                 extent,
                 from: &from,
                 to: &to,
             };
-            let (problem, remedy) = say(&fault);
+            let (problem, remedy) = describe(&fault);
             let finding = Finding {
                 severe,
                 check: check.into(),
@@ -126,17 +126,17 @@ impl Desk<'_> {
             let problem = format!("{name} is {state}");
             self.of_host(true, "node", name.clone(), problem, &remedy);
         }
-        for (place, answer) in self.answers.iter().enumerate() {
+        for (index, answer) in self.answers.iter().enumerate() {
             if answer.is_none() {
-                let name = self.name(place).to_owned();
-                let problem = format!("{name} was asked and did not answer in time");
-                let remedy = "see its load and the log of its daemon, and try again";
+                let name = self.name(index).to_owned();
+                let problem = format!("{name} did not answer in time");
+                let remedy = "check its load and its daemon's log, and try again";
                 self.of_host(true, "node", name, problem, remedy);
             }
         }
     }
 
-    /// What daemons know of their own hosts. Returns whether one of them lacks a network.
+    /// Adds the problems that daemons report about their own hosts. Returns whether any host lacks a network.
     fn problems(&mut self) -> bool {
         let mut lacks_networks = false;
         for (host, answer) in self.hosts.iter().zip(self.answers) {
@@ -144,7 +144,9 @@ impl Desk<'_> {
                 continue;
             };
             let Some(problems) = &answer.symptoms.problems else {
-                let text = format!("what the daemon of {name} knows: older version, see its log");
+                let text = format!(
+                    "problems reported by the daemon of {name}: older version, see its log"
+                );
                 self.found.unchecked.push(text);
                 continue;
             };
@@ -163,9 +165,9 @@ impl Desk<'_> {
         lacks_networks
     }
 
-    /// The host's own daemon has said why a published port does not answer.
-    fn is_explained(&self, place: usize, port: u16) -> bool {
-        let answer = self.answers[place].iter();
+    /// Whether the host's daemon has already reported why a published port does not respond.
+    fn is_explained(&self, index: usize, port: u16) -> bool {
+        let answer = self.answers[index].iter();
         let mut problems = answer.flat_map(|answer| answer.symptoms.problems.iter().flatten());
         problems.any(|problem| problem.port == Some(port))
     }
@@ -174,33 +176,33 @@ impl Desk<'_> {
     fn tunnels(&mut self, port: u16) -> BTreeSet<usize> {
         let mut ends: BTreeMap<usize, Tunnels> = BTreeMap::new();
         let (mut none, mut busy) = (Vec::new(), Vec::new());
-        for (place, symptoms) in self.symptoms() {
+        for (index, symptoms) in self.symptoms() {
             match &symptoms.tunnels {
-                Ok(tunnels) if tunnels.heard.is_empty() => busy.push(place),
-                Ok(tunnels) => _ = ends.insert(place, tunnels.clone()),
-                Err(why) => none.push((place, why.clone())),
+                Ok(tunnels) if tunnels.heard.is_empty() => busy.push(index),
+                Ok(tunnels) => _ = ends.insert(index, tunnels.clone()),
+                Err(why) => none.push((index, why.clone())),
             }
         }
         for name in self.names(busy) {
             let text = format!("tunnels of {name}: it is too busy");
             self.found.unchecked.push(text);
         }
-        let mut troubled: BTreeSet<usize> = none.iter().map(|(place, _)| *place).collect();
-        for (place, why) in none {
-            let name = self.name(place).to_owned();
-            let problem = format!("{name} can have no tunnels to other hosts ({why})");
+        let mut troubled: BTreeSet<usize> = none.iter().map(|(index, _)| *index).collect();
+        for (index, why) in none {
+            let name = self.name(index).to_owned();
+            let problem = format!("{name} cannot create tunnels to other hosts ({why})");
             let remedy = format!(
-                "see that its kernel has VXLAN ('modprobe vxlan') and that no other program there uses UDP port {port}"
+                "check that its kernel supports VXLAN ('modprobe vxlan') and that no other process on it uses UDP port {port}"
             );
             self.of_host(true, "tunnels", name, problem, &remedy);
         }
         if ends.len() < 2 {
-            let text = "tunnels: there are no two hosts that could have one";
+            let text = "tunnels: fewer than two hosts can create one";
             self.found.unchecked.push(text.into());
             return troubled;
         }
-        // Each fault hides those that come after it.
-        let [mut closed, mut large, mut summed, mut stream] = [(); 4].map(|()| Ways::default());
+        // Each fault masks the ones after it.
+        let [mut closed, mut large, mut summed, mut stream] = [(); 4].map(|()| Paths::default());
         let heard = |from: usize, to: usize| -> Heard {
             let heard = ends.get(&to).and_then(|end| end.heard.get(from));
             heard.copied().unwrap_or_default()
@@ -221,54 +223,54 @@ impl Desk<'_> {
                 }
             }
         }
-        self.of_ways(true, "tunnels", &closed, |fault| {
-            let problem = format!("UDP port {port} {} is closed", fault.way());
+        self.of_paths(true, "tunnels", &closed, |fault| {
+            let problem = format!("UDP port {port} {} is closed", fault.path());
             (problem, format!("open it in {}", fault.firewall()))
         });
-        self.of_ways(true, "large packets", &large, |fault| {
+        self.of_paths(true, "large packets", &large, |fault| {
             let mtus = fault.from.iter().chain(fault.to);
-            let mtus: BTreeSet<u32> = mtus.map(|place| ends[place].mtu).collect();
+            let mtus: BTreeSet<u32> = mtus.map(|index| ends[index].mtu).collect();
             let (least, most) = (mtus.first().copied(), mtus.last().copied());
             let (least, most) = (least.unwrap_or_default(), most.unwrap_or_default());
             let problem = format!(
                 "packets of {most} bytes {} are lost in the tunnels, while small ones arrive",
-                fault.way()
+                fault.path()
             );
             let remedy = match least == most {
                 true => format!(
-                    "raise the MTU of all that is on the way to {most}, or lower that of the hosts' own devices ({}) to what the way carries",
+                    "raise the MTU of every device on the path to {most}, or lower the MTU of the hosts' devices ({}) to the path MTU",
                     fault.devices(&ends)
                 ),
                 false => format!(
-                    "give the hosts' devices ({}) the same MTU, which is from {least} to {most} now",
+                    "give the hosts' devices ({}) the same MTU, which now ranges from {least} to {most}",
                     fault.devices(&ends)
                 ),
             };
             (problem, remedy)
         });
-        self.of_ways(true, "checksum offload", &summed, |fault| {
+        self.of_paths(true, "checksum offload", &summed, |fault| {
             let problem = format!(
                 "packets with checksums {} are lost in the tunnels, while others arrive",
-                fault.way()
+                fault.path()
             );
             (problem, fault.ethtool(&ends, "tx off"))
         });
-        self.of_ways(true, "segmentation offload", &stream, |fault| {
+        self.of_paths(true, "segmentation offload", &stream, |fault| {
             let problem = format!(
                 "TCP {} gets stuck in the tunnels, while single packets arrive",
-                fault.way()
+                fault.path()
             );
             let off = "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off";
             (problem, fault.ethtool(&ends, off))
         });
-        for ways in [&closed, &large, &summed, &stream] {
-            for (from, to) in ways.faults().iter().map(|extent| ways.hosts(extent)) {
+        for paths in [&closed, &large, &summed, &stream] {
+            for (from, to) in paths.faults().iter().map(|extent| paths.hosts(extent)) {
                 troubled.extend(from.into_iter().chain(to));
             }
         }
         let mtu = ends.values().map(|end| end.mtu).max().unwrap_or_default();
         self.found.checked.push(format!(
-            "the tunnels between them (UDP port {port}) both ways, with small packets, packets of {mtu} bytes and TCP"
+            "the tunnels between them (UDP port {port}) in both directions, with small packets, packets of {mtu} bytes and TCP"
         ));
         troubled
     }
@@ -276,21 +278,21 @@ impl Desk<'_> {
     /// Only hosts with a task on an encrypted network have such tunnels.
     fn encrypted(&mut self, port: u16) {
         let ends = self.symptoms();
-        let ends = ends.filter_map(|(place, s)| Some((place, s.encrypted.clone()?)));
+        let ends = ends.filter_map(|(index, s)| Some((index, s.encrypted.clone()?)));
         let ends: BTreeMap<usize, Vec<bool>> = ends.collect();
         if ends.len() < 2 {
-            let text = "encrypted tunnels: there are no two hosts with tasks on encrypted networks";
+            let text = "encrypted tunnels: fewer than two hosts have tasks on encrypted networks";
             self.found.unchecked.push(text.into());
             return;
         }
-        let mut ways = Ways::default();
+        let mut paths = Paths::default();
         for (to, asked) in &ends {
             for from in ends.keys().filter(|from| *from != to) {
-                ways.note(*from, *to, asked.get(*from) == Some(&true));
+                paths.note(*from, *to, asked.get(*from) == Some(&true));
             }
         }
-        self.of_ways(true, "encrypted tunnels", &ways, |fault| {
-            let problem = format!("UDP port {port} {} is closed", fault.way());
+        self.of_paths(true, "encrypted tunnels", &paths, |fault| {
+            let problem = format!("UDP port {port} {} is closed", fault.path());
             let remedy = format!("open it in {} for encrypted networks", fault.firewall());
             (problem, remedy)
         });
@@ -298,7 +300,7 @@ impl Desk<'_> {
         self.found.checked.push(text);
     }
 
-    /// What comes out of encrypted tunnels meets the firewall again. Only hosts that share a network have a tunnel.
+    /// Checks decrypted packets, which pass the firewall a second time. Only hosts that share a network have a tunnel.
     fn decrypted(&mut self, port: u16) {
         let ends: BTreeMap<usize, &Symptoms> = self.symptoms().collect();
         let is_open = |from: usize, to: &Symptoms| {
@@ -306,59 +308,59 @@ impl Desk<'_> {
                 .as_ref()
                 .is_some_and(|asked| asked.get(from) == Some(&true))
         };
-        let (mut ways, mut is_checked) = (Ways::default(), false);
+        let (mut paths, mut is_checked) = (Paths::default(), false);
         for (to, receiver) in &ends {
             for from in &receiver.decrypted.peers {
                 let sender = ends
                     .get(from)
                     .filter(|sender| sender.decrypted.peers.contains(to));
-                // A tunnel needs its outer port both ways, and that has a finding of its own.
+                // A tunnel needs its outer port open in both directions, which is a separate finding.
                 if sender.is_some_and(|sender| is_open(*to, sender) && is_open(*from, receiver)) {
-                    ways.note(*from, *to, receiver.decrypted.heard.contains(from));
+                    paths.note(*from, *to, receiver.decrypted.heard.contains(from));
                     is_checked = true;
                 }
             }
         }
-        self.of_ways(true, "encrypted tunnels", &ways, |fault| {
-            let problem = format!("UDP port {port} is closed inside of the encrypted tunnels {}", fault.way());
-            let hosts = fault.desk.names(fault.to.iter().copied()).join(", ");
-            let remedy = format!("let the firewall of {hosts} accept what comes in by the device starling-sec, which is IPv6");
+        self.of_paths(true, "encrypted tunnels", &paths, |fault| {
+            let problem = format!("UDP port {port} is closed inside of the encrypted tunnels {}", fault.path());
+            let hosts = fault.evaluation.names(fault.to.iter().copied()).join(", ");
+            let remedy = format!("let the firewall of {hosts} accept incoming IPv6 traffic on the device starling-sec");
             (problem, remedy)
         });
         if is_checked {
-            let text = format!("the way inside of them (UDP port {port})");
+            let text = format!("the path inside them (UDP port {port})");
             self.found.checked.push(text);
         }
     }
 
-    /// The ports that hosts need of one another.
+    /// Checks the ports that must be open between hosts.
     fn ports(&mut self, questions: &Questions) {
-        let mut managers: BTreeMap<u16, Ways> = BTreeMap::new();
-        let mut presences: BTreeMap<u16, Ways> = BTreeMap::new();
+        let mut managers: BTreeMap<u16, Paths> = BTreeMap::new();
+        let mut presences: BTreeMap<u16, Paths> = BTreeMap::new();
         for (from, symptoms) in self.symptoms() {
-            for (way, reached) in questions.ways[from].iter().zip(&symptoms.connections) {
-                let ports = match way.what {
-                    What::Manager => &mut managers,
-                    What::Presence => &mut presences,
-                    What::Published { .. } => continue,
+            for (path, reached) in questions.paths[from].iter().zip(&symptoms.connections) {
+                let ports = match path.what {
+                    PortKind::Manager => &mut managers,
+                    PortKind::Presence => &mut presences,
+                    PortKind::Published { .. } => continue,
                 };
-                let ways = ports.entry(way.addr.port()).or_default();
-                ways.note(from, way.to, *reached == Reached::Answered);
+                let paths = ports.entry(path.addr.port()).or_default();
+                paths.note(from, path.to, *reached == Reached::Answered);
             }
         }
-        for (port, ways) in &managers {
-            self.of_ways(true, "managers", ways, |fault| {
-                let problem = format!("TCP port {port} {} is closed", fault.way());
+        for (port, paths) in &managers {
+            self.of_paths(true, "managers", paths, |fault| {
+                let problem = format!("TCP port {port} {} is closed", fault.path());
                 (problem, format!("open it in {}", fault.firewall()))
             });
             let text = format!("TCP port {port} of managers");
             self.found.checked.push(text);
         }
-        for (port, ways) in &presences {
-            self.of_ways(false, "presence", ways, |fault| {
-                let problem = format!("TCP port {port} {} is closed", fault.way());
+        for (port, paths) in &presences {
+            self.of_paths(false, "presence", paths, |fault| {
+                let problem = format!("TCP port {port} {} is closed", fault.path());
                 let remedy = format!(
-                    "open it in {}, or tasks that died with their daemon are replaced after a minute, not at once",
+                    "open it in {}, or tasks that died with their daemon are replaced after a minute, not immediately",
                     fault.firewall()
                 );
                 (problem, remedy)
@@ -367,20 +369,20 @@ impl Desk<'_> {
         if !presences.is_empty() {
             let ports = presences.keys().map(ToString::to_string);
             let ports = ports.collect::<Vec<_>>().join(", ");
-            let text = format!("the ports by which managers see hosts (TCP {ports})");
+            let text = format!("the presence ports that managers probe (TCP {ports})");
             self.found.checked.push(text);
         }
     }
 
     fn published(&mut self, questions: &Questions, troubled: &BTreeSet<usize>) {
-        /// What became of the visits to a port, by host.
+        /// The outcomes of the connections to a port, by target host.
         type Visits = BTreeMap<usize, Vec<(usize, Reached)>>;
-        let mut ports: BTreeMap<(u16, &What), Visits> = BTreeMap::new();
+        let mut ports: BTreeMap<(u16, &PortKind), Visits> = BTreeMap::new();
         for (from, symptoms) in self.symptoms() {
-            for (way, reached) in questions.ways[from].iter().zip(&symptoms.connections) {
-                if let What::Published { .. } = way.what {
-                    let port = ports.entry((way.addr.port(), &way.what)).or_default();
-                    port.entry(way.to).or_default().push((from, *reached));
+            for (path, reached) in questions.paths[from].iter().zip(&symptoms.connections) {
+                if let PortKind::Published { .. } = path.what {
+                    let port = ports.entry((path.addr.port(), &path.what)).or_default();
+                    port.entry(path.to).or_default().push((from, *reached));
                 }
             }
         }
@@ -388,7 +390,7 @@ impl Desk<'_> {
         let mut left_out = BTreeSet::new();
         let mut findings = Vec::new();
         for ((port, what), visits) in ports {
-            let What::Published { service, target } = what else {
+            let PortKind::Published { service, target } = what else {
                 continue;
             };
             let fails = |visits: &[(usize, Reached)]| {
@@ -398,7 +400,7 @@ impl Desk<'_> {
             let bad = visits
                 .iter()
                 .filter(|(to, visits)| fails(visits) && !self.is_explained(**to, port));
-            // A port may lead to a task on another host. Then the tunnels are the fault.
+            // A port may forward to a task on another host, in which case the tunnels are at fault.
             let (hidden, bad): (Vec<_>, Vec<_>) = bad.partition(|(to, _)| troubled.contains(to));
             left_out.extend(hidden.into_iter().map(|(to, _)| *to));
             let everywhere = bad.len() == visits.len() && !bad.is_empty();
@@ -411,7 +413,7 @@ impl Desk<'_> {
                     from: Vec::new(),
                     to: self.names(bad.iter().map(|(to, _)| **to)),
                     problem: format!("TCP port {port} of service {service} refuses connections on all hosts"),
-                    remedy: format!("see that its program listens on port {target} of all addresses, not of 127.0.0.1 alone"),
+                    remedy: format!("check that its process listens on port {target} on all addresses, not only on 127.0.0.1"),
                 });
                 continue;
             }
@@ -446,17 +448,16 @@ impl Desk<'_> {
     fn resolvers(&mut self) {
         let mut silent = Vec::new();
         let mut asked = 0;
-        for (place, symptoms) in self.symptoms() {
+        for (index, symptoms) in self.symptoms() {
             asked += symptoms.resolvers;
             if !symptoms.silent_resolvers.is_empty() {
-                silent.push((place, symptoms.silent_resolvers.len(), symptoms.resolvers));
+                silent.push((index, symptoms.silent_resolvers.len(), symptoms.resolvers));
             }
         }
-        for (place, silent, of) in silent {
-            let name = self.name(place).to_owned();
-            let problem = format!(
-                "{silent} of {of} containers on {name} get no answer when they ask for names"
-            );
+        for (index, silent, of) in silent {
+            let name = self.name(index).to_owned();
+            let problem =
+                format!("{silent} of {of} containers on {name} get no answer to DNS queries");
             let remedy = format!("restart the daemon of {name}, which answers them");
             self.of_host(true, "names", name, problem, &remedy);
         }
@@ -468,25 +469,25 @@ impl Desk<'_> {
         }
     }
 
-    /// Compares with the host in the middle: the leader's clock may be the one that is wrong.
+    /// Compares each clock with the median, because the leader's clock may be the wrong one.
     fn clocks(&mut self) {
         let answers = self.answers.iter().enumerate();
-        let ahead = answers.filter_map(|(place, answer)| Some((answer.as_ref()?.ahead, place)));
+        let ahead = answers.filter_map(|(index, answer)| Some((answer.as_ref()?.ahead, index)));
         let mut ahead: Vec<(i64, usize)> = ahead.collect();
         ahead.sort_unstable();
         let Some((middle, reference)) = ahead.get(ahead.len() / 2).copied() else {
             return;
         };
-        for (ahead, place) in ahead.iter().copied() {
+        for (ahead, index) in ahead.iter().copied() {
             let apart = Duration::from_nanos(ahead.abs_diff(middle));
             if apart <= CLOCKS_APART {
                 continue;
             }
-            let (name, other) = (self.name(place).to_owned(), self.name(reference));
+            let (name, other) = (self.name(index).to_owned(), self.name(reference));
             let how = if ahead > middle { "ahead of" } else { "behind" };
             let seconds = apart.as_secs_f64();
             let problem = format!("the clock of {name} is {seconds:.1} s {how} that of {other}");
-            let remedy = "let all hosts follow a time server, for example with chrony";
+            let remedy = "synchronize all hosts with a time server, for example with chrony";
             self.of_host(false, "clocks", name, problem, remedy);
         }
         if ahead.len() > 1 {
@@ -495,17 +496,17 @@ impl Desk<'_> {
     }
 }
 
-/// Ways that have the same fault.
+/// A group of paths that have the same fault.
 struct Fault<'a> {
-    desk: &'a Desk<'a>,
+    evaluation: &'a Evaluation<'a>,
     extent: Extent,
     from: &'a BTreeSet<usize>,
     to: &'a BTreeSet<usize>,
 }
 
 impl Fault<'_> {
-    fn way(&self) -> String {
-        let name = |place: usize| self.desk.name(place);
+    fn path(&self) -> String {
+        let name = |index: usize| self.evaluation.name(index);
         match self.extent {
             Extent::All => "between all hosts".into(),
             Extent::To(to) => format!("from all others to {}", name(to)),
@@ -514,14 +515,14 @@ impl Fault<'_> {
         }
     }
 
-    /// Where to look.
+    /// Describes which firewall to check.
     fn firewall(&self) -> String {
         match self.extent {
             Extent::All => "the firewalls of all hosts and between them".into(),
             Extent::To(host) | Extent::From(host) => {
                 format!(
                     "the firewall of {0}, or between {0} and the others",
-                    self.desk.name(host)
+                    self.evaluation.name(host)
                 )
             }
             Extent::One(..) => "the firewall between them".into(),
@@ -529,21 +530,21 @@ impl Fault<'_> {
     }
 
     fn devices(&self, ends: &BTreeMap<usize, Tunnels>) -> String {
-        let places = self.from.union(self.to);
-        let devices: BTreeSet<&str> = places.map(|place| ends[place].device.as_str()).collect();
+        let indexes = self.from.union(self.to);
+        let devices: BTreeSet<&str> = indexes.map(|index| ends[index].device.as_str()).collect();
         devices.into_iter().collect::<Vec<_>>().join(", ")
     }
 
-    /// The sender's network card is at fault.
+    /// The remedy for a fault in the sender's network card.
     fn ethtool(&self, ends: &BTreeMap<usize, Tunnels>, off: &str) -> String {
-        let commands = self.from.iter().map(|place| ends[place].device.as_str());
+        let commands = self.from.iter().map(|index| ends[index].device.as_str());
         let commands: BTreeSet<String> = commands
             .map(|device| format!("'ethtool -K {device} {off}'"))
             .collect();
         let commands: Vec<String> = commands.into_iter().collect();
-        let hosts = self.desk.names(self.from.iter().copied()).join(", ");
+        let hosts = self.evaluation.names(self.from.iter().copied()).join(", ");
         format!(
-            "the network card does this work badly: let the kernel do it, with {} on {hosts}",
+            "the network card's offload is faulty: turn it off with {} on {hosts}",
             commands.join(" or ")
         )
     }

@@ -1,10 +1,10 @@
-//! `swarm doctor`: the leader asks all nodes at once to try their ways to one another, and says what that means.
+//! `swarm doctor`: the leader has all nodes probe their paths to one another concurrently, and evaluates the results.
 
 mod findings;
+mod paths;
 mod questions;
 #[cfg(test)]
 mod tests;
-mod ways;
 
 use crate::clock::wall;
 use crate::dispatcher::Sessions;
@@ -24,16 +24,16 @@ use tokio::time::{Instant, timeout_at};
 use wire::pb::dispatcher::Examined;
 use wire::pb::dispatcher::to_agent::Message;
 
-/// Nodes answer after 3 s. Whoever needs twice as long is not waited for: a client has to get its answer from a manager that
-/// does not lead within 8 s.
-const PATIENCE: Duration = Duration::from_secs(6);
-/// Examinations are numbered up to this. The numbers are those of networks for the time of the examination; those of users
-/// begin above.
+/// Nodes respond after 3 s, and the leader waits twice that long. A request that a follower forwards must complete
+/// within 8 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+/// The highest examination number. It serves as a network number during the examination; user networks have higher
+/// numbers.
 const LAST_NUMBER: u32 = 4095;
 
 type Answers = mpsc::UnboundedSender<(NodeId, Answer)>;
 
-/// The examinations of this manager.
+/// Runs examinations on this manager.
 pub(crate) struct Doctor {
     machine: Arc<Machine>,
     sessions: Arc<Sessions>,
@@ -42,9 +42,9 @@ pub(crate) struct Doctor {
 
 #[derive(Default)]
 struct Inner {
-    /// Whoever asks meanwhile gets the same answer.
+    /// The running examination. Concurrent callers share its result.
     running: Option<Shared<BoxFuture<'static, Option<Diagnosis>>>>,
-    /// The number of the examination, and where answers to it go.
+    /// The number of the running examination, and the channel for its responses.
     open: Option<(u32, Answers)>,
 }
 
@@ -61,7 +61,7 @@ impl Doctor {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Examines the ways between all nodes that have a session here. None when this manager ends meanwhile.
+    /// Examines the paths between all nodes that have a session. Returns `None` if this manager stops meanwhile.
     pub(crate) async fn examine(self: &Arc<Self>) -> Option<Diagnosis> {
         let answer = {
             let mut inner = self.lock();
@@ -69,7 +69,7 @@ impl Doctor {
             match running {
                 Some(running) => running.clone(),
                 None => {
-                    // In a task of its own: whoever asked first may go.
+                    // Use a separate task, because the first caller may be canceled.
                     let work = tokio::spawn(Arc::clone(self).run());
                     let new = work.map(Result::ok).boxed().shared();
                     inner.running = Some(new.clone());
@@ -85,10 +85,10 @@ impl Doctor {
         let number = 1 + u32::from_ne_bytes(random::bytes()) % LAST_NUMBER;
         let (sender, answers) = mpsc::unbounded_channel();
         self.lock().open = Some((number, sender));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let mut asked = 0;
-        for (place, host) in questions.hosts.iter().enumerate() {
-            let examine = Message::Examine((&questions.of(number, place)).into());
+        for (index, host) in questions.hosts.iter().enumerate() {
+            let examine = Message::Examine((&questions.of(number, index)).into());
             let session = self.sessions.of_node(&host.node);
             if session.is_some_and(|session| self.sessions.send(session, examine)) {
                 asked += 1;
@@ -99,7 +99,7 @@ impl Doctor {
         diagnose(&questions, &answers)
     }
 
-    /// Takes a node's answer in.
+    /// Accepts a node's response.
     pub(crate) fn take(&self, node: &NodeId, examined: Examined) {
         let now = wall();
         let inner = self.lock();
@@ -109,30 +109,32 @@ impl Doctor {
         match wire::doctor::symptoms(examined) {
             Ok(symptoms) => {
                 let ahead = symptoms.clock.0.saturating_sub(now.0);
-                // Nobody may wait any more.
+                // The examination may have finished.
                 let _ = answers.send((node.clone(), Answer { symptoms, ahead }));
             }
-            Err(error) => tracing::warn!(%node, %error, "the answer to an examination is left out"),
+            Err(error) => {
+                tracing::warn!(%node, %error, "ignoring an invalid response to an examination")
+            }
         }
     }
 }
 
-/// The answers by the place of their host, until all are there or time is up.
+/// Collects responses by host index until all have arrived or the deadline passes.
 async fn collect(
     questions: &Questions,
     asked: usize,
     mut answers: mpsc::UnboundedReceiver<(NodeId, Answer)>,
     deadline: Instant,
 ) -> Vec<Option<Answer>> {
-    let places = questions.hosts.iter().enumerate();
-    let places: BTreeMap<&NodeId, usize> = places.map(|(place, h)| (&h.node, place)).collect();
+    let indexes = questions.hosts.iter().enumerate();
+    let indexes: BTreeMap<&NodeId, usize> = indexes.map(|(index, h)| (&h.node, index)).collect();
     let mut all: Vec<Option<Answer>> = questions.hosts.iter().map(|_| None).collect();
     let mut came = 0;
     while came < asked
         && let Ok(Some((node, answer))) = timeout_at(deadline, answers.recv()).await
     {
-        if let Some(place) = places.get(&node)
-            && all[*place].replace(answer).is_none()
+        if let Some(index) = indexes.get(&node)
+            && all[*index].replace(answer).is_none()
         {
             came += 1;
         }

@@ -1,4 +1,4 @@
-//! Who takes part in an examination, and who connects to whom.
+//! Selects the hosts that take part in an examination, and the connections that each one tries.
 
 use crate::dispatcher::Ability;
 use model::doctor::Examination;
@@ -9,9 +9,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use store::Store;
 
-/// Hosts that try the published ports of another one: a way that is closed to one of them may be open to users.
+/// The number of hosts that probe each host's published ports. A port that is closed to one may be open to users.
 const VISITORS: usize = 2;
-/// Published ports that are tried on each host.
+/// The maximum number of published ports that are probed on each host.
 const MOST_PORTS: usize = 64;
 
 /// A host that takes part.
@@ -20,51 +20,51 @@ pub(super) struct Host {
     pub(super) node: NodeId,
     pub(super) name: String,
     pub(super) addr: IpAddr,
-    /// Where it takes packets of overlays, if not at `addr`.
+    /// The address for overlay traffic, if it differs from `addr`.
     pub(super) data_path: Option<IpAddr>,
-    /// Where it takes calls of other nodes, if it is a manager.
+    /// The manager address, if the host is a manager.
     pub(super) manager: Option<SocketAddr>,
-    /// Where it takes connections as long as tasks may run there.
+    /// The port on which the host accepts connections while tasks may be running.
     pub(super) presence: Option<u16>,
 }
 
 /// Why one host connects to another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum What {
-    /// The port of managers.
+pub(super) enum PortKind {
+    /// The manager port.
     Manager,
-    /// The port by which managers see that tasks may run on.
+    /// The presence port, which managers probe to see whether tasks may still be running.
     Presence,
-    /// A service publishes the port and listens on another one.
+    /// A published port of a service that listens on `target`.
     Published { service: String, target: u16 },
 }
 
 /// A connection that a host is asked to try.
 #[derive(Clone, Debug)]
-pub(super) struct Way {
-    /// The place of the other host.
+pub(super) struct Connection {
+    /// The index of the target host.
     pub(super) to: usize,
     pub(super) addr: SocketAddr,
-    pub(super) what: What,
+    pub(super) what: PortKind,
 }
 
-/// What is asked in one examination.
+/// The checks of one examination.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Questions {
-    /// By name.
+    /// The hosts, sorted by name.
     pub(super) hosts: Vec<Host>,
     pub(super) data_port: u16,
     pub(super) encrypted: bool,
-    /// What each host connects to, by its place.
-    pub(super) ways: Vec<Vec<Way>>,
-    /// Nodes that nobody can ask, and how they are.
+    /// The connections that each host tries, by host index.
+    pub(super) paths: Vec<Vec<Connection>>,
+    /// The names and states of unreachable nodes.
     pub(super) absent: Vec<(String, NodeState)>,
-    /// What is left out, and why.
+    /// The skipped checks, with reasons.
     pub(super) unchecked: Vec<String>,
 }
 
 impl Questions {
-    /// What the host at this place is asked.
+    /// The request for the host at this index.
     pub(super) fn of(&self, number: u32, place: usize) -> Examination {
         Examination {
             number,
@@ -76,12 +76,12 @@ impl Questions {
                 .collect(),
             data_port: self.data_port,
             encrypted: self.encrypted,
-            connect: self.ways[place].iter().map(|way| way.addr).collect(),
+            connect: self.paths[place].iter().map(|path| path.addr).collect(),
         }
     }
 }
 
-/// All nodes that can be asked, and what.
+/// Selects the nodes to examine and their checks.
 pub(super) fn questions(view: &Store, able: &BTreeMap<NodeId, Ability>) -> Questions {
     let networks = view.cluster().map(|cluster| cluster.spec.networks.clone());
     let mut questions = Questions {
@@ -107,23 +107,23 @@ pub(super) fn questions(view: &Store, able: &BTreeMap<NodeId, Ability>) -> Quest
                 presence: ability.presence_port,
             }),
             Ok(_) => {
-                let text = format!("{name}: older version, which does not know how");
+                let text = format!("{name}: older version, which does not support this check");
                 questions.unchecked.push(text);
             }
             Err(_) => {
-                let text = format!("{name}: the address from which it came is not known");
+                let text = format!("{name}: its source address is unknown");
                 questions.unchecked.push(text);
             }
         }
     }
     questions.hosts.sort_by(|a, b| a.name.cmp(&b.name));
-    questions.ways = vec![Vec::new(); questions.hosts.len()];
+    questions.paths = vec![Vec::new(); questions.hosts.len()];
     add_nodes(&mut questions);
     add_published(&mut questions, view);
     questions
 }
 
-/// The name of each node's host, or its id when others have the same name.
+/// Each node's hostname, or its ID if the hostname is not unique.
 fn names(view: &Store) -> BTreeMap<NodeId, String> {
     let hostname = |node: &Node| {
         let description = node.description.as_ref();
@@ -139,20 +139,20 @@ fn names(view: &Store) -> BTreeMap<NodeId, String> {
     view.nodes().map(name).collect()
 }
 
-/// Everybody needs the managers, and any of these may lead and look for everybody.
+/// Every node must reach the managers, and any manager may become the leader and probe every node.
 fn add_nodes(questions: &mut Questions) {
-    for (from, ways) in questions.ways.iter_mut().enumerate() {
+    for (from, paths) in questions.paths.iter_mut().enumerate() {
         let others = questions.hosts.iter().enumerate();
         for (to, host) in others.filter(|(to, _)| *to != from) {
             if let Some(addr) = host.manager {
-                let what = What::Manager;
-                ways.push(Way { to, addr, what });
+                let what = PortKind::Manager;
+                paths.push(Connection { to, addr, what });
             }
             if let Some(port) = host.presence
                 && questions.hosts[from].manager.is_some()
             {
-                let (addr, what) = (SocketAddr::new(host.addr, port), What::Presence);
-                ways.push(Way { to, addr, what });
+                let (addr, what) = (SocketAddr::new(host.addr, port), PortKind::Presence);
+                paths.push(Connection { to, addr, what });
             }
         }
     }
@@ -163,7 +163,7 @@ struct Published {
     service: String,
     port: u16,
     target: u16,
-    /// None for all.
+    /// The nodes that publish the port, or `None` for all nodes.
     nodes: Option<BTreeSet<NodeId>>,
 }
 
@@ -177,7 +177,7 @@ fn add_published(questions: &mut Questions, view: &Store) {
     }
     let count = questions.hosts.len();
     for (to, host) in questions.hosts.iter().enumerate() {
-        // The next ones, and a host that is alone itself.
+        // Probe from the following hosts. The only host of a cluster probes itself.
         let visitors = (1..=VISITORS).map(|step| (to + step) % count);
         let visitors: BTreeSet<usize> = visitors.filter(|from| *from != to || count == 1).collect();
         for published in all.iter().take(MOST_PORTS) {
@@ -186,10 +186,10 @@ fn add_published(questions: &mut Questions, view: &Store) {
                 continue;
             }
             for from in &visitors {
-                questions.ways[*from].push(Way {
+                questions.paths[*from].push(Connection {
                     to,
                     addr: SocketAddr::new(host.addr, published.port),
-                    what: What::Published {
+                    what: PortKind::Published {
                         service: published.service.clone(),
                         target: published.target,
                     },
@@ -199,7 +199,7 @@ fn add_published(questions: &mut Questions, view: &Store) {
     }
 }
 
-/// The TCP ports of a service with a task that answers there.
+/// The published TCP ports of a service that has a running task.
 fn published(view: &Store, service: &Service) -> Vec<Published> {
     let tasks = view.tasks_of_service(&service.id);
     let running = tasks.filter(|task| {

@@ -1,8 +1,8 @@
-//! What answers mean.
+//! Tests of how responses are evaluated.
 
 use super::findings::{Answer, diagnose};
-use super::questions::{Host, Questions, Way, What};
-use super::ways::{Extent, Ways};
+use super::paths::{Extent, Paths};
+use super::questions::{Connection, Host, PortKind, Questions};
 use model::doctor::{Decrypted, Diagnosis, Heard, Problem, Reached, Symptoms, Tunnels};
 use model::{NodeState, Timestamp};
 use std::net::SocketAddr;
@@ -14,12 +14,12 @@ const ALL: Heard = Heard {
     stream: true,
 };
 
-/// Hosts that hear one another well, with nothing else to try.
+/// Hosts with working tunnels and nothing else to check.
 fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
-    let host = |place: usize| Host {
-        node: format!("node{place}").into(),
-        name: format!("h{place}"),
-        addr: format!("10.0.0.{place}").parse().unwrap(),
+    let host = |index: usize| Host {
+        node: format!("node{index}").into(),
+        name: format!("h{index}"),
+        addr: format!("10.0.0.{index}").parse().unwrap(),
         data_path: None,
         manager: None,
         presence: None,
@@ -27,7 +27,7 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
     let questions = Questions {
         hosts: (0..count).map(host).collect(),
         data_port: 4789,
-        ways: vec![Vec::new(); count],
+        paths: vec![Vec::new(); count],
         ..Questions::default()
     };
     let answer = || Answer {
@@ -50,11 +50,11 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
     (questions, (0..count).map(|_| Some(answer())).collect())
 }
 
-fn symptoms(answers: &mut [Option<Answer>], place: usize) -> &mut Symptoms {
-    &mut answers[place].as_mut().unwrap().symptoms
+fn symptoms(answers: &mut [Option<Answer>], index: usize) -> &mut Symptoms {
+    &mut answers[index].as_mut().unwrap().symptoms
 }
 
-/// What comes from one host to another.
+/// Sets which packets arrive from one host at another.
 fn hears(answers: &mut [Option<Answer>], from: usize, to: usize, heard: Heard) {
     symptoms(answers, to).tunnels.as_mut().unwrap().heard[from] = heard;
 }
@@ -64,25 +64,25 @@ fn connects(
     answers: &mut [Option<Answer>],
     (from, to): (usize, usize),
     port: u16,
-    what: What,
+    what: PortKind,
     reached: Reached,
 ) {
     let addr = SocketAddr::new(questions.hosts[to].addr, port);
-    questions.ways[from].push(Way { to, addr, what });
+    questions.paths[from].push(Connection { to, addr, what });
     symptoms(answers, from).connections.push(reached);
 }
 
-fn told(diagnosis: &Diagnosis) -> Vec<String> {
+fn descriptions(diagnosis: &Diagnosis) -> Vec<String> {
     let findings = diagnosis.findings.iter();
-    let told = findings.map(|finding| format!("{}: {}", finding.problem, finding.remedy));
-    told.collect()
+    let descriptions = findings.map(|finding| format!("{}: {}", finding.problem, finding.remedy));
+    descriptions.collect()
 }
 
 #[test]
 fn healthy_hosts_have_no_findings() {
     let (questions, answers) = healthy(3);
     let diagnosis = diagnose(&questions, &answers);
-    assert_eq!(told(&diagnosis), [""; 0]);
+    assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.unchecked, [""; 0]);
     assert_eq!(diagnosis.hosts, ["h0", "h1", "h2"]);
     assert_eq!(diagnosis.checked.len(), 2, "{diagnosis:?}");
@@ -92,7 +92,7 @@ fn healthy_hosts_have_no_findings() {
 fn a_host_that_is_alone_has_no_tunnels() {
     let (questions, answers) = healthy(1);
     let diagnosis = diagnose(&questions, &answers);
-    assert_eq!(told(&diagnosis), [""; 0]);
+    assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.checked, [""; 0]);
     assert_eq!(diagnosis.unchecked.len(), 1);
 }
@@ -103,10 +103,10 @@ fn each_fault_of_a_tunnel_has_its_own_name() {
         let (questions, mut answers) = healthy(3);
         hears(&mut answers, 1, 2, heard);
         let diagnosis = diagnose(&questions, &answers);
-        let told = told(&diagnosis);
-        assert_eq!(told.len(), 1, "{told:?}");
+        let descriptions = descriptions(&diagnosis);
+        assert_eq!(descriptions.len(), 1, "{descriptions:?}");
         for text in texts {
-            assert!(told[0].contains(text), "{told:?}");
+            assert!(descriptions[0].contains(text), "{descriptions:?}");
         }
         assert_eq!(diagnosis.findings[0].from, ["h1"]);
         assert_eq!(diagnosis.findings[0].to, ["h2"]);
@@ -137,7 +137,7 @@ fn each_fault_of_a_tunnel_has_its_own_name() {
 }
 
 #[test]
-fn different_mtus_are_told_as_such() {
+fn different_mtus_are_reported_as_such() {
     let (questions, mut answers) = healthy(2);
     let small = Heard {
         large: false,
@@ -145,31 +145,34 @@ fn different_mtus_are_told_as_such() {
     };
     hears(&mut answers, 0, 1, small);
     symptoms(&mut answers, 0).tunnels.as_mut().unwrap().mtu = 9000;
-    let told = told(&diagnose(&questions, &answers));
-    assert!(told[0].contains("from 1500 to 9000"), "{told:?}");
+    let descriptions = descriptions(&diagnose(&questions, &answers));
+    assert!(
+        descriptions[0].contains("from 1500 to 9000"),
+        "{descriptions:?}"
+    );
 }
 
 #[test]
-fn a_closed_host_is_one_finding_each_way() {
+fn a_closed_host_is_one_finding_per_direction() {
     let (questions, mut answers) = healthy(5);
     for other in [0, 1, 2, 4] {
         hears(&mut answers, other, 3, Heard::default());
     }
-    let told = told(&diagnose(&questions, &answers));
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].starts_with("UDP port 4789 from all others to h3 is closed"));
+    let descriptions = descriptions(&diagnose(&questions, &answers));
+    assert_eq!(descriptions.len(), 1, "{descriptions:?}");
+    assert!(descriptions[0].starts_with("UDP port 4789 from all others to h3 is closed"));
 }
 
 #[test]
-fn faults_of_many_ways_come_together() {
+fn faults_of_many_paths_are_grouped() {
     let faults = |count: usize, bad: &[(usize, usize)]| {
-        let mut ways = Ways::default();
+        let mut paths = Paths::default();
         for from in 0..count {
             for to in (0..count).filter(|to| *to != from) {
-                ways.note(from, to, !bad.contains(&(from, to)));
+                paths.note(from, to, !bad.contains(&(from, to)));
             }
         }
-        ways.faults()
+        paths.faults()
     };
     assert_eq!(faults(3, &[]), []);
     assert_eq!(faults(2, &[(0, 1)]), [Extent::One(0, 1)]);
@@ -186,18 +189,18 @@ fn faults_of_many_ways_come_together() {
 #[test]
 fn ports_between_hosts() {
     let (mut questions, mut answers) = healthy(2);
-    let ways = [
-        ((0, 1), 7946, What::Presence, Reached::Silent),
-        ((1, 0), 2377, What::Manager, Reached::Refused),
+    let paths = [
+        ((0, 1), 7946, PortKind::Presence, Reached::Silent),
+        ((1, 0), 2377, PortKind::Manager, Reached::Refused),
     ];
-    for (hosts, port, what, reached) in ways {
+    for (hosts, port, what, reached) in paths {
         connects(&mut questions, &mut answers, hosts, port, what, reached);
     }
     let diagnosis = diagnose(&questions, &answers);
-    let told = told(&diagnosis);
+    let descriptions = descriptions(&diagnosis);
     let manager = "TCP port 2377 from h1 to h0 is closed: open it in the firewall between them";
-    assert_eq!(told[0], manager, "the worst comes first");
-    assert!(told[1].starts_with("TCP port 7946 from h0 to h1 is closed"));
+    assert_eq!(descriptions[0], manager, "the worst comes first");
+    assert!(descriptions[1].starts_with("TCP port 7946 from h0 to h1 is closed"));
     assert!(!diagnosis.findings[1].severe);
 }
 
@@ -207,17 +210,20 @@ fn the_port_of_encrypted_tunnels_matters_where_there_are_some() {
     questions.encrypted = true;
     symptoms(&mut answers, 0).encrypted = Some(vec![false; 3]);
     let diagnosis = diagnose(&questions, &answers);
-    assert_eq!((told(&diagnosis).len(), diagnosis.unchecked.len()), (0, 1));
+    assert_eq!(
+        (descriptions(&diagnosis).len(), diagnosis.unchecked.len()),
+        (0, 1)
+    );
     symptoms(&mut answers, 2).encrypted = Some(vec![true; 3]);
     let diagnosis = diagnose(&questions, &answers);
-    let told = told(&diagnosis);
-    assert!(told[0].starts_with("UDP port 4790 from h2 to h0 is closed"));
-    assert_eq!((told.len(), diagnosis.unchecked.len()), (1, 0));
+    let descriptions = descriptions(&diagnosis);
+    assert!(descriptions[0].starts_with("UDP port 4790 from h2 to h0 is closed"));
+    assert_eq!((descriptions.len(), diagnosis.unchecked.len()), (1, 0));
 }
 
 #[test]
 fn published_ports() {
-    let published = || What::Published {
+    let published = || PortKind::Published {
         service: "web".into(),
         target: 80,
     };
@@ -238,10 +244,10 @@ fn published_ports() {
             );
         }
         let diagnosis = diagnose(&questions, &answers);
-        let told: Vec<String> = told(&diagnosis).split_off(usize::from(closed));
-        assert_eq!(told.len(), expected.len(), "{told:?}");
-        for (told, expected) in told.iter().zip(expected) {
-            assert!(told.contains(expected), "{told}");
+        let descriptions: Vec<String> = descriptions(&diagnosis).split_off(usize::from(closed));
+        assert_eq!(descriptions.len(), expected.len(), "{descriptions:?}");
+        for (descriptions, expected) in descriptions.iter().zip(expected) {
+            assert!(descriptions.contains(expected), "{descriptions}");
         }
         assert_eq!(diagnosis.unchecked.len(), usize::from(closed));
     };
@@ -249,24 +255,26 @@ fn published_ports() {
     check([Answered, Silent, Answered, Answered], false, &[]);
     let one = "TCP port 8080 of h1, which service web publishes, does not answer h0 and h2";
     check([Silent, Silent, Answered, Answered], false, &[one]);
-    let program = "see that its program listens on port 80";
+    let program = "check that its process listens on port 80";
     check([Refused; 4], false, &[program]);
-    // The way to the task leads through the tunnels.
+    // The path to the task goes through the tunnels.
     check([Silent, Silent, Answered, Answered], true, &[]);
 }
 
 #[test]
-fn hosts_that_say_nothing_are_findings() {
+fn unresponsive_hosts_are_findings() {
     let (mut questions, mut answers) = healthy(3);
     questions.absent.push(("h9".into(), NodeState::Down));
     answers[1] = None;
     symptoms(&mut answers, 2).tunnels = Err("the kernel lacks it".into());
     let diagnosis = diagnose(&questions, &answers);
-    let told = told(&diagnosis);
-    assert!(told[0].starts_with("h9 is down: start its daemon"));
-    assert!(told[1].starts_with("h1 was asked and did not answer"));
-    assert!(told[2].contains("h2 can have no tunnels to other hosts (the kernel lacks it)"));
-    assert_eq!(told.len(), 3, "what nobody could see is no finding");
+    let descriptions = descriptions(&diagnosis);
+    assert!(descriptions[0].starts_with("h9 is down: start its daemon"));
+    assert!(descriptions[1].starts_with("h1 did not answer"));
+    assert!(
+        descriptions[2].contains("h2 cannot create tunnels to other hosts (the kernel lacks it)")
+    );
+    assert_eq!(descriptions.len(), 3, "an unchecked path is not a finding");
     assert_eq!(diagnosis.hosts, ["h0", "h2"]);
     assert_eq!(diagnosis.unchecked.len(), 1);
 }
@@ -279,24 +287,24 @@ fn a_busy_host_is_not_taken_for_one_that_is_cut_off() {
         hears(&mut answers, 1, other, Heard::default());
     }
     let diagnosis = diagnose(&questions, &answers);
-    assert_eq!(told(&diagnosis), [""; 0]);
+    assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.unchecked, ["tunnels of h1: it is too busy"]);
 }
 
 #[test]
 fn clocks_and_names() {
     let (questions, mut answers) = healthy(3);
-    // The leader is the one that is wrong: all others are ahead of it.
-    for place in [1, 2] {
-        answers[place].as_mut().unwrap().ahead = 3_200_000_000;
+    // The leader's clock is wrong: all others are ahead of it.
+    for index in [1, 2] {
+        answers[index].as_mut().unwrap().ahead = 3_200_000_000;
     }
     let names = symptoms(&mut answers, 1);
     names.resolvers = 4;
     names.silent_resolvers = vec!["task".into()];
-    let told = told(&diagnose(&questions, &answers));
-    assert!(told[0].starts_with("1 of 4 containers on h1 get no answer"));
-    assert!(told[1].starts_with("the clock of h0 is 3.2 s behind that of h"));
-    assert_eq!(told.len(), 2, "{told:?}");
+    let descriptions = descriptions(&diagnose(&questions, &answers));
+    assert!(descriptions[0].starts_with("1 of 4 containers on h1 get no answer"));
+    assert!(descriptions[1].starts_with("the clock of h0 is 3.2 s behind that of h"));
+    assert_eq!(descriptions.len(), 2, "{descriptions:?}");
 }
 
 #[test]
@@ -310,14 +318,14 @@ fn what_a_daemon_knows_is_a_finding_and_replaces_guesses() {
         let (mut questions, mut answers) = healthy(3);
         for (hosts, reached) in [((0, 1), Reached::Refused), ((0, 2), Reached::Answered)] {
             let (service, target) = ("web".into(), 80);
-            let what = What::Published { service, target };
+            let what = PortKind::Published { service, target };
             connects(&mut questions, &mut answers, hosts, 8080, what, reached);
         }
         symptoms(&mut answers, 1).problems = Some(vec![problem.clone()]);
         symptoms(&mut answers, 2).problems = None;
         let diagnosis = diagnose(&questions, &answers);
-        assert_eq!(told(&diagnosis), [format!("on h1, {problem}")]);
-        assert!(diagnosis.unchecked[0].contains("h2 knows: older version"));
+        assert_eq!(descriptions(&diagnosis), [format!("on h1, {problem}")]);
+        assert!(diagnosis.unchecked[0].contains("h2: older version"));
     }
 }
 
@@ -325,24 +333,24 @@ fn what_a_daemon_knows_is_a_finding_and_replaces_guesses() {
 fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
     let (mut questions, mut answers) = healthy(4);
     questions.encrypted = true;
-    // h2 has a tunnel to h1 alone, and h3 is of a version that does not probe.
+    // h2 has a tunnel only to h1, and h3 runs a version that does not probe.
     let probes = [
         (vec![1, 3], vec![1]),
         (vec![0, 2], vec![0, 2]),
         (vec![1], vec![1]),
         (vec![], vec![]),
     ];
-    for (place, (peers, heard)) in probes.into_iter().enumerate() {
-        let symptoms = symptoms(&mut answers, place);
+    for (index, (peers, heard)) in probes.into_iter().enumerate() {
+        let symptoms = symptoms(&mut answers, index);
         symptoms.encrypted = Some(vec![true; 4]);
         symptoms.decrypted = Decrypted { peers, heard };
     }
-    assert_eq!(told(&diagnose(&questions, &answers)), [""; 0]);
+    assert_eq!(descriptions(&diagnose(&questions, &answers)), [""; 0]);
     symptoms(&mut answers, 1).decrypted.heard.clear();
-    let told = told(&diagnose(&questions, &answers));
-    assert_eq!(told.len(), 1, "{told:?}");
+    let descriptions = descriptions(&diagnose(&questions, &answers));
+    assert_eq!(descriptions.len(), 1, "{descriptions:?}");
     for text in ["UDP port 4791", "firewall of h1", "starling-sec"] {
-        assert!(told[0].contains(text), "{told:?}");
+        assert!(descriptions[0].contains(text), "{descriptions:?}");
     }
 }
 

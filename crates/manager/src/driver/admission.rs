@@ -1,23 +1,23 @@
-//! What is not even proposed, because of how the cluster is now: older managers would not understand it, or the state would
-//! become larger than managers can hold.
+//! Admission control. A proposal is refused before it reaches Raft if older managers would not understand it, or if the
+//! state would grow larger than managers can hold.
 
 use model::{Change, NodeId, Proposal, Refusal};
 use store::Store;
 use wire::log::formats;
 
-/// How the cluster is.
+/// The cluster conditions that proposals are checked against.
 pub(super) struct Admission<'a> {
     pub(super) view: &'a Store,
     /// The format of the next entry.
     pub(super) format: u32,
-    /// Most bytes of the state.
+    /// The maximum size of the state in bytes.
     pub(super) max_state: u64,
-    /// Managers that do not read the newest format, or have not said that they do.
+    /// Lists the managers that have not reported support for the newest format.
     pub(super) behind: &'a dyn Fn() -> Vec<NodeId>,
 }
 
 impl Admission<'_> {
-    /// Whether a proposal may go into the log.
+    /// Checks whether a proposal may be appended to the log.
     pub(super) fn admit(&self, proposal: &Proposal) -> Result<(), Refusal> {
         self.is_understood(proposal)?;
         self.has_room(proposal)
@@ -30,7 +30,7 @@ impl Admission<'_> {
         let Some(news) = formats::news(proposal, self.format) else {
             return Ok(());
         };
-        // What a manager decides by itself is no wish that must not be lost.
+        // Unlike a client's request, a manager's own decision may lose non-vital fields.
         if !news.is_vital && proposal.request.is_none() {
             return Ok(());
         }
@@ -53,7 +53,7 @@ impl Admission<'_> {
         description.map_or_else(|| id.to_string(), |d| d.hostname.clone())
     }
 
-    /// Only clients are refused: what the loops do follows from what clients were allowed to.
+    /// Checks the size limit. Only clients are refused, because the loops only act on requests that were admitted.
     fn has_room(&self, proposal: &Proposal) -> Result<(), Refusal> {
         if proposal.request.is_none() {
             return Ok(());
@@ -155,7 +155,7 @@ mod tests {
         let view = Store::new();
         let plain = proposal(Some(1), vec![config("c", 10)]);
         assert_eq!(admit(&view, formats::OLDEST, &plain), Ok(()));
-        // The raise itself is what they need not understand: none of them is left then.
+        // The raise itself is exempt, because no older manager is left by then.
         let raise = proposal(None, vec![Change::RaiseFormat { format: 3 }]);
         assert_eq!(admit(&view, formats::OLDEST, &raise), Ok(()));
         assert_eq!(raised(&raise), Some(3));

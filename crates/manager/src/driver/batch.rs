@@ -1,4 +1,4 @@
-//! Proposals that wait for the next entry, and those under way.
+//! Proposals that are waiting for the next entry or are in flight.
 
 use super::ProposalError;
 use crate::leader::ProposalToken;
@@ -7,16 +7,16 @@ use model::{Change, Proposal, Refusal};
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
-/// Whose proposal it is.
+/// The source of a proposal.
 pub(super) enum Origin {
-    /// The leader's.
+    /// The leader's state machine.
     Leader(ProposalToken),
-    /// This manager's own; somebody may wait for the outcome.
+    /// The manager itself. A caller may be waiting for the outcome.
     Manager(Option<oneshot::Sender<Result<(), ProposalError>>>),
 }
 
 impl Origin {
-    /// Tells whoever waits; the leader's outcome is returned.
+    /// Sends the outcome to the waiting caller, or returns it if the proposal is the leader's.
     pub(super) fn settle(
         self,
         outcome: Result<(), Refusal>,
@@ -26,7 +26,7 @@ impl Origin {
             Origin::Manager(reply) => {
                 match (reply, outcome) {
                     (Some(reply), outcome) => {
-                        // Whoever asked may be gone.
+                        // The caller may have stopped waiting.
                         let _ = reply.send(outcome.map_err(ProposalError::Refused));
                     }
                     (None, Err(refusal)) => {
@@ -39,7 +39,7 @@ impl Origin {
         }
     }
 
-    /// Leadership was lost. The leader knows by itself.
+    /// Reports the loss of leadership to the waiting caller. The leader is notified separately.
     pub(super) fn abandon(self) {
         if let Origin::Manager(Some(reply)) = self {
             let _ = reply.send(Err(ProposalError::Lost));
@@ -47,14 +47,14 @@ impl Origin {
     }
 }
 
-/// The entry under way.
+/// The entry in flight.
 pub(super) struct InFlight {
     pub(super) batch: u64,
-    /// In the order of its proposals.
+    /// The origins, in the order of the entry's proposals.
     pub(super) origins: Vec<Origin>,
 }
 
-/// What waits for the next entry.
+/// The proposals for the next entry.
 #[derive(Default)]
 pub(super) struct Batch {
     waiting: VecDeque<(Origin, Proposal, usize)>,
@@ -66,7 +66,7 @@ impl Batch {
         self.waiting.push_back((origin, proposal, bytes));
     }
 
-    /// Something waits, and it is nothing but statuses of tasks.
+    /// Whether the batch is non-empty and contains only task statuses.
     pub(super) fn has_only_statuses(&self) -> bool {
         let mut changes = self
             .waiting
@@ -75,9 +75,9 @@ impl Batch {
         !self.waiting.is_empty() && changes.all(|c| matches!(c, Change::SetTaskStatus { .. }))
     }
 
-    /// An entry in this format of what waits, as much as fits into `max_bytes` and at least one.
+    /// Encodes an entry in `format` from as many proposals as fit into `max_bytes`, and at least one.
     pub(super) fn take(&mut self, format: u32, max_bytes: usize) -> Option<(InFlight, Vec<u8>)> {
-        /// Bytes of an entry beside its proposals.
+        /// The size of an entry without its proposals, in bytes.
         const HEAD: usize = 64;
         let mut bytes = HEAD;
         let (mut origins, mut proposals) = (Vec::new(), Vec::new());
@@ -98,7 +98,7 @@ impl Batch {
         Some((InFlight { batch, origins }, entry))
     }
 
-    /// Forgets what waits.
+    /// Discards the waiting proposals and returns their origins.
     pub(super) fn clear(&mut self) -> Vec<Origin> {
         let waiting = self.waiting.drain(..);
         waiting.map(|(origin, _, _)| origin).collect()
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_shares_entries_up_to_their_limit_and_keeps_its_order() {
+    fn proposals_share_entries_up_to_the_size_limit_in_order() {
         let mut batch = Batch::default();
         assert!(batch.take(0, 1000).is_none());
         for (token, letters) in [(1, 300), (2, 300), (3, 2000), (4, 10), (5, 10)] {
@@ -132,7 +132,7 @@ mod tests {
             let decoded = wire::log::decode_entry(&entry).unwrap();
             assert_eq!(decoded.batch, in_flight.batch);
             assert_eq!(decoded.proposals.len(), in_flight.origins.len());
-            // Only a proposal that is too large by itself makes an entry that is; Raft refuses it.
+            // An entry exceeds the limit only if a single proposal does. Raft refuses such an entry.
             assert!(entry.len() <= 1000 || in_flight.origins.len() == 1);
             let settled = in_flight
                 .origins
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_is_told_when_leadership_is_lost() {
+    fn waiting_callers_are_notified_when_leadership_is_lost() {
         let (reply, mut answer) = oneshot::channel();
         Origin::Manager(Some(reply)).abandon();
         assert!(matches!(answer.try_recv(), Ok(Err(ProposalError::Lost))));

@@ -1,37 +1,37 @@
-//! How other tasks reach the driver.
+//! The handle through which other tasks use the driver.
 
 use crate::leader::{Input, Limits};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
 use tokio::sync::{mpsc, oneshot};
 
-/// What other tasks ask of the driver.
+/// A command for the driver.
 pub(super) enum Command {
     /// A client's change.
     Write {
         request: WriteRequest,
         reply: oneshot::Sender<Result<Written, ControlError>>,
     },
-    /// Changes that this manager decided itself (certificates, membership).
+    /// Changes that originate in this manager (certificates, membership).
     Propose {
         changes: Vec<Change>,
         reply: oneshot::Sender<Result<(), ProposalError>>,
     },
-    /// Something of a session.
+    /// An input from a session.
     Session(Input),
 }
 
-/// Why changes of this manager were not made.
+/// The reason this manager's own proposal failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ProposalError {
     #[error(transparent)]
     Refused(Refusal),
-    /// Not leading, or leadership was lost: then they may have been made.
+    /// This manager is not the leader, or lost leadership. In the latter case the changes may have been applied.
     #[error("this manager lost its leadership")]
     Lost,
 }
 
-/// Hands commands to the driver. Cheap to clone.
+/// Sends commands to the driver. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct DriverHandle {
     commands: mpsc::Sender<Command>,
@@ -43,7 +43,7 @@ impl DriverHandle {
         DriverHandle { commands, limits }
     }
 
-    /// The leader's bounds.
+    /// The leader's limits.
     pub(crate) fn limits(&self) -> Limits {
         self.limits
     }
@@ -66,9 +66,9 @@ impl DriverHandle {
         answer.await.unwrap_or(Err(ProposalError::Lost))
     }
 
-    /// Waits while the driver is busy: the sender's session waits with it.
+    /// Sends a session input. Waits while the driver is busy, which applies backpressure to the session.
     pub(crate) async fn session(&self, input: Input) {
-        // A driver that is gone has closed all sessions.
+        // A driver that has stopped has closed all sessions.
         let _ = self.commands.send(Command::Session(input)).await;
     }
 }

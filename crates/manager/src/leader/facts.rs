@@ -1,5 +1,5 @@
-//! What hosts have to know of networks: all at first, then what changes. A host knows the networks of its tasks and standalone containers,
-//! and that of published ports.
+//! The network facts for each host: the complete set first, then incremental changes. A host gets the facts of the
+//! ingress network and of the networks of its tasks and standalone containers.
 
 use super::io::Output;
 use super::members::{names, sends_from_host};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use store::{Changed, Event, Holder, Store};
 
 impl Leader {
-    /// Tells a node all that it has to know. Before its assignments: a task needs its networks.
+    /// Sends a node all of its facts. They precede its assignments, because a task needs its networks.
     pub(super) fn send_all_facts(&mut self, step: &mut Step<'_>, node: &NodeId) {
         let Some(session) = self.sessions.get_mut(node) else {
             return;
@@ -44,10 +44,10 @@ impl Leader {
         });
     }
 
-    /// Tells every node what an entry changed on its networks.
+    /// Sends every node the changes that an entry made to its networks.
     pub(super) fn send_facts(&mut self, step: &mut Step<'_>, index: u64, events: &[Event]) {
         let touched = touched(step.view, events);
-        // Which networks a host has to know follows from its tasks, and from whether there are published ports.
+        // The networks that a host needs depend on its tasks and on whether an ingress network exists.
         let mut moved: BTreeSet<&NodeId> = BTreeSet::new();
         let mut has_new_network = false;
         for event in events {
@@ -56,7 +56,7 @@ impl Leader {
                     old: Some(old),
                     new: Some(new),
                     ..
-                }) if place(old) == place(new) => {}
+                }) if placement(old) == placement(new) => {}
                 Event::Task(Changed { old, new, .. }) => {
                     let tasks = [old, new].into_iter().flatten();
                     let tasks = tasks.filter(|task| !task.attachments.is_empty());
@@ -71,16 +71,16 @@ impl Leader {
         });
     }
 
-    /// Tells every node that new connections may go to the tasks of one, or may not any more.
-    pub(super) fn tell_of_node(&mut self, step: &mut Step<'_>, node: &NodeId) {
+    /// Notifies every node that the tasks on `node` have become available or unavailable for new connections.
+    pub(super) fn send_node_facts(&mut self, step: &mut Step<'_>, node: &NodeId) {
         let mut touched = BTreeSet::new();
         let tasks = step.view.tasks_on_node(node);
         tasks.for_each(|task| note_task(&mut touched, task));
-        // A host that follows these facts may not have heard yet what the state has besides.
+        // Use the last seen index: the state may contain later changes that hosts have not received yet.
         self.inform(step, self.leaving.seen, &touched, |_| false);
     }
 
-    /// Tells nodes what is new of what was touched on their networks. Which ones these are `may_differ` from before.
+    /// Sends nodes the `touched` facts of their networks. Recomputes a node's set of networks if it `may_differ`.
     fn inform(
         &mut self,
         step: &mut Step<'_>,
@@ -135,7 +135,7 @@ impl Leader {
     }
 }
 
-/// The networks that a host has to know.
+/// The networks whose facts a host needs.
 pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     let visits = |network: &Network| {
         network
@@ -150,14 +150,14 @@ pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     others.chain(own.map(|own| own.network.clone())).collect()
 }
 
-/// What a leader knows of networks: the replicated state, and which nodes are quiet.
+/// The source of facts: the replicated state and the set of quiet nodes.
 struct Seen<'a> {
     view: &'a Store,
     quiet: &'a BTreeSet<NodeId>,
 }
 
 impl Seen<'_> {
-    /// Everything on a network.
+    /// All facts of a network.
     fn of_network(&self, id: &NetworkId) -> Vec<Fact> {
         let view = self.view;
         let network = view.network(id).map(itself);
@@ -166,19 +166,19 @@ impl Seen<'_> {
             Holder::Task(task) => view.task(task),
             Holder::Service(_) | Holder::Node(_) | Holder::StandaloneContainer(..) => None,
         });
-        // A task with addresses of both families comes twice.
+        // A dual-stack task appears twice.
         let members: BTreeSet<&TaskId> = members.map(|task| &task.id).collect();
         let members = members
             .into_iter()
             .filter_map(|task| self.member(view.task(task)?, id));
         let hosts = view.network(id).into_iter().flat_map(|network| {
-            let places = network.hosts.iter();
+            let host_endpoints = network.hosts.iter();
             let standalone_containers = network
                 .standalone_containers
                 .values()
                 .filter_map(|g| standalone_container(view, network, g));
-            places
-                .filter_map(|place| host(view, network, place))
+            host_endpoints
+                .filter_map(|host_endpoint| host(view, network, host_endpoint))
                 .chain(standalone_containers)
         });
         let things = network.into_iter().chain(services).chain(members);
@@ -197,15 +197,16 @@ impl Seen<'_> {
                     if let Some(found) = network.standalone_containers.get(id.as_str()) {
                         return standalone_container(view, network, found);
                     }
-                    let mut places = network.hosts.iter();
-                    let place = places.find(|place| place.node.as_str() == id.as_str())?;
-                    host(view, network, place)
+                    let mut host_endpoints = network.hosts.iter();
+                    let host_endpoint = host_endpoints
+                        .find(|host_endpoint| host_endpoint.node.as_str() == id.as_str())?;
+                    host(view, network, host_endpoint)
                 }
             },
         }
     }
 
-    /// A task that has a host.
+    /// The fact for a task that is assigned to a node.
     fn member(&self, task: &Task, network: &NetworkId) -> Option<Fact> {
         if !task.may_run() {
             return None;
@@ -224,7 +225,7 @@ impl Seen<'_> {
             host,
             sends_from_host: sends_from_host(node),
             tunnel_key: tunnel_key(self.view.network(network)?, node),
-            // A task that runs and has an error is about to be stopped for it.
+            // A running task with an error is about to be stopped.
             serves: runs
                 && task.status.error.is_empty()
                 && can_be_reached(node)
@@ -233,7 +234,8 @@ impl Seen<'_> {
     }
 }
 
-/// A network without what only managers need: its versions, and the addresses of hosts and standalone containers, which are facts of their own.
+/// The fact for a network. It omits the versions, which only managers need, and the addresses of hosts and standalone
+/// containers, which are separate facts.
 fn itself(network: &Arc<Network>) -> Fact {
     Fact::Network(Arc::new(Network {
         meta: Meta::default(),
@@ -243,36 +245,36 @@ fn itself(network: &Arc<Network>) -> Fact {
     }))
 }
 
-/// What of a task decides which networks its node has to know.
-fn place(task: &Task) -> impl PartialEq + '_ {
+/// The fields of a task that determine which networks its node needs.
+fn placement(task: &Task) -> impl PartialEq + '_ {
     (&task.node, &task.attachments, task.may_run())
 }
 
-/// What hosts see of a task. All else of it may change as often as it likes.
+/// The fields of a task that hosts can see. Changes to other fields send no facts.
 fn shown(task: &Task) -> impl PartialEq + '_ {
     let status = &task.status;
     (
         (task.placed_on(), &task.attachments, task.may_run()),
-        // Whoever waits to stop it waits for an answer to this.
+        // A held stop waits for hosts to acknowledge this change.
         task.is_wanted(),
         status.container.as_ref().map(|container| &container.id),
         status.state == TaskState::Running && status.error.is_empty(),
     )
 }
 
-/// Its tasks run and go on to run, as far as is known.
+/// Whether the node's tasks are running and will keep running, as far as the leader knows.
 fn can_be_reached(node: &Node) -> bool {
     node.status.state != NodeState::Down && node.status.away != Away::Host
 }
 
-/// Where packets of networks come to a host.
+/// The address at which a host receives overlay traffic.
 fn data_path(node: &Node) -> Option<IpAddr> {
     let description = node.description.as_ref();
     let own = description.and_then(|d| d.data_path);
     own.or_else(|| node.status.addr.parse().ok())
 }
 
-/// Those that work on a node.
+/// Filters out the addresses that the node cannot use.
 fn reachable(node: &Node, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let lacks_ipv6 = node.description.as_ref().is_some_and(|d| d.lacks_ipv6);
     addresses
@@ -280,7 +282,7 @@ fn reachable(node: &Node, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr
         .collect()
 }
 
-/// Other networks have no use for it.
+/// The node's tunnel key, for encrypted networks only.
 fn tunnel_key(network: &Network, node: &Node) -> Option<TunnelKey> {
     let description = node.description.as_ref();
     description.and_then(|d| d.tunnel_key.filter(|_| network.spec.is_encrypted()))
@@ -291,7 +293,7 @@ fn note_task(touched: &mut BTreeSet<FactKey>, task: &Task) {
     touched.extend(networks.map(|network| FactKey::Member(network, task.id.clone())));
 }
 
-/// What events touched, whether it is still there or not.
+/// The keys of the facts that `events` created, changed or removed.
 fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
     let mut touched = BTreeSet::new();
     let mut services = Vec::new();
@@ -309,7 +311,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
             }
             Event::Service(Changed { old, new, .. }) => services.extend(old.iter().chain(new)),
             Event::Network(Changed { id, old, new, .. }) => {
-                // The hosts on it come and go.
+                // Changes to the network's hosts do not change the network's own fact.
                 if old.as_ref().map(itself) != new.as_ref().map(itself) {
                     networks.push(FactKey::Network(id.clone()));
                 }
@@ -321,14 +323,19 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     new.as_deref(),
                     old.as_deref(),
                 ));
-                let places = |network: &Option<Arc<Network>>| {
+                let host_endpoints = |network: &Option<Arc<Network>>| {
                     let network = network.as_ref();
                     network.map(|n| n.hosts.clone()).unwrap_or_default()
                 };
-                let (old, new) = (places(old), places(new));
-                let changed = old.iter().filter(|place| !new.contains(place));
-                let changed = changed.chain(new.iter().filter(|place| !old.contains(place)));
-                networks.extend(changed.map(|place| host_key(id, &place.node)));
+                let (old, new) = (host_endpoints(old), host_endpoints(new));
+                let changed = old
+                    .iter()
+                    .filter(|host_endpoint| !new.contains(host_endpoint));
+                let changed = changed.chain(
+                    new.iter()
+                        .filter(|host_endpoint| !old.contains(host_endpoint)),
+                );
+                networks.extend(changed.map(|host_endpoint| host_key(id, &host_endpoint.node)));
             }
             Event::Node(Changed { id, old, new, .. }) => {
                 let shown = |node: &Option<Arc<Node>>| {
@@ -371,19 +378,19 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
     touched
 }
 
-/// A host counts as a member that serves nobody, under its own id.
+/// A host endpoint is represented as a non-serving member with the node's ID.
 fn host_key(network: &NetworkId, node: &NodeId) -> FactKey {
     FactKey::Member(network.clone(), TaskId::from(node.as_str()))
 }
 
-fn host(view: &Store, network: &Network, place: &HostPlace) -> Option<Fact> {
-    let node = view.node(&place.node)?;
+fn host(view: &Store, network: &Network, host_endpoint: &HostPlace) -> Option<Fact> {
+    let node = view.node(&host_endpoint.node)?;
     Some(Fact::Member(MemberFact {
         task: TaskId::from(node.id.as_str()),
         network: network.id.clone(),
         service: ServiceId::from(""),
         names: Vec::new(),
-        addresses: reachable(node, place.addresses.iter().map(|a| a.addr())),
+        addresses: reachable(node, host_endpoint.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
         host: data_path(node)?,
         sends_from_host: sends_from_host(node),
@@ -402,7 +409,7 @@ fn standalone_container_key(
     )
 }
 
-/// Guests that one version of a network has, and the other has not or otherwise.
+/// The keys of the standalone containers in `one` that are missing or different in `other`.
 fn standalone_containers_only_in(one: Option<&Network>, other: Option<&Network>) -> Vec<FactKey> {
     let Some(one) = one else { return Vec::new() };
     let standalone_containers = one.standalone_containers.values();
@@ -413,7 +420,8 @@ fn standalone_containers_only_in(one: Option<&Network>, other: Option<&Network>)
         .collect()
 }
 
-/// On a node that is down it keeps its addresses, for it may still run; but no name leads there.
+/// The fact for a standalone container. If its node is down, it keeps its addresses, since it may still be running, but
+/// its names no longer resolve.
 fn standalone_container(
     view: &Store,
     network: &Network,
@@ -459,22 +467,24 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
         return None;
     }
     let is_ingress = view.network(network).is_some_and(|n| n.spec.ingress);
-    let mut wishes = service.serving_spec().task.networks.iter();
-    let wish = wishes.find(|wish| wish.target == network.as_str());
-    let aliases = wish.map(|wish| wish.aliases.clone()).unwrap_or_default();
+    let mut attachments = service.serving_spec().task.networks.iter();
+    let attachment = attachments.find(|attachment| attachment.target == network.as_str());
+    let aliases = attachment
+        .map(|attachment| attachment.aliases.clone())
+        .unwrap_or_default();
     let virtual_addresses = service.endpoint.addresses.iter();
     let virtual_addresses = virtual_addresses.filter(|a| a.network == *network);
     let ports = service.endpoint.ports.iter();
     let ports = ports.filter(|port| match is_ingress {
-        // A port of one host is that host's business.
+        // A host-mode port matters only to its own host.
         true => port.mode == PublishMode::Ingress,
-        // Others may ask where the service listens.
+        // Other containers may look up the service's named ports.
         false => !port.name.is_empty(),
     });
     Some(Fact::Service(ServiceFact {
         service: service.id.clone(),
         network: network.clone(),
-        // Nobody looks for names on the network of published ports.
+        // Names are not resolved on the ingress network.
         names: match is_ingress {
             true => Vec::new(),
             false => [vec![service.spec.name.clone()], aliases].concat(),

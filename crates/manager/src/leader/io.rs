@@ -1,4 +1,4 @@
-//! Inputs and outputs of the leader, and its bounds.
+//! The leader's inputs, outputs and limits.
 
 use model::assignment::{Assignments, HeldAssignments};
 use model::control::{ControlError, WriteRequest, Written};
@@ -9,234 +9,234 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use store::Event;
 
-/// Names a proposal of this leader until it is committed.
+/// Identifies a proposal of this leader until it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProposalToken(pub u64);
 
-/// Names a client's request until it is answered.
+/// Identifies a client's request until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestToken(pub u64);
 
-/// Names one session of an agent: never used twice in the life of a daemon.
+/// Identifies an agent session. IDs are not reused within the life of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionId(pub u64);
 
-/// What happens to a leader.
+/// An event that the leader handles.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// This manager leads, and has applied everything that was committed before.
+    /// This manager became the leader and has applied all previously committed entries.
     BecameLeader,
-    /// It leads no more; what was under way may have been committed or not.
+    /// This manager lost leadership. Proposals in flight may or may not have been committed.
     LostLeadership,
     /// An entry was applied (of this manager or of an earlier leader).
     Committed {
-        /// Its index.
+        /// The entry's log index.
         index: u64,
-        /// What became of this leader's proposals in it.
+        /// The outcomes of this leader's proposals in the entry.
         outcomes: Vec<(ProposalToken, Result<(), Refusal>)>,
-        /// What it changed.
+        /// The changes that the entry made.
         events: Vec<Event>,
     },
-    /// A client asks for a change.
+    /// A client requests a change.
     Request {
-        /// For the answer.
+        /// The token for the reply.
         token: RequestToken,
         /// The change.
         request: WriteRequest,
     },
-    /// An agent said who it is, and its certificate proves it. An older session of the node is void.
+    /// An authenticated agent opened a session, which replaces any older session of its node.
     SessionOpened {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
-        /// What it says of itself.
+        /// The node's description of itself.
         description: NodeDescription,
         /// Address that the connection came from, without the port.
         addr: String,
-        /// How long its tasks run on without its daemon before the host stops them; none when it never does.
+        /// How long the host keeps its tasks running without its daemon, or `None` if it never stops them.
         absence_limit: Option<Duration>,
-        /// Where it takes connections as long as tasks may run there.
+        /// The port on which the host accepts connections while tasks may be running.
         presence_port: Option<u16>,
-        /// What it need not be sent again.
+        /// The assignments that the agent already has.
         held: Option<HeldAssignments>,
     },
-    /// An agent says that its daemon or its host ends.
+    /// An agent announces that its daemon or its host is shutting down.
     Leaves {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
-        /// What ends.
+        /// Whether the daemon or the host is shutting down.
         away: Away,
     },
-    /// A node's host was asked whether it is there, and has answered.
+    /// A node's host responded to a probe.
     HostAnswers {
-        /// Which.
+        /// The node's ID.
         node: NodeId,
-        /// Who answered.
+        /// The target of the probe.
         witness: Witness,
     },
-    /// A node's host was asked whether it is there, and has refused the connection or not answered in time.
+    /// A probe of a node's host was refused or timed out.
     ProbeFailed {
-        /// Which.
+        /// The node's ID.
         node: NodeId,
-        /// Who was asked.
+        /// The target of the probe.
         witness: Witness,
     },
-    /// A session ended with a sign: the connection was closed or reset. The host is not silent.
+    /// A session's connection was closed or reset, which shows that the host is not silent.
     SessionClosed {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
     },
-    /// Anything came in on a session.
+    /// A heartbeat arrived on a session.
     Heartbeat {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
     },
-    /// An agent says that its host's networks follow the facts that it was told.
+    /// An agent confirms that its host has applied the facts it was sent.
     Follows {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
-        /// Log index of the newest of them.
+        /// The log index of the newest applied facts.
         index: u64,
     },
-    /// An agent says how its tasks are.
+    /// An agent reports the status of its tasks.
     Report {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
-        /// Number of the report in its session, ascending.
+        /// The report's sequence number, which increases within a session.
         sequence: u64,
-        /// Statuses.
+        /// The new task statuses.
         updates: Vec<(TaskId, TaskStatus)>,
     },
-    /// An agent computed another digest than it was sent.
+    /// An agent's digest of its assignments differs from the one it was sent.
     NeedComplete {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
         /// The session.
         session: SessionId,
     },
-    /// Time has come that was asked for.
+    /// The time requested with [`Output::WakeAt`] has come.
     Tick,
 }
 
-/// What a leader wants done.
+/// An action that the leader requests from the driver.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Commit this. Proposals that arise while an entry is under way share the next one.
+    /// Commit a proposal. Proposals made while an entry is in flight share the next entry.
     Propose {
-        /// For the outcome.
+        /// The token for the outcome.
         token: ProposalToken,
-        /// What.
+        /// The proposal.
         proposal: Proposal,
     },
-    /// Answer a client. What it says is committed.
+    /// Reply to a client. Any change that the reply reports is committed.
     Reply {
-        /// Which request.
+        /// The request's token.
         token: RequestToken,
         /// The answer.
         result: Result<Written, ControlError>,
     },
     /// Send a node its assignments. Messages of one session keep their order.
     Assign {
-        /// To whom.
+        /// The recipient.
         node: NodeId,
-        /// On which session.
+        /// The session to send on.
         session: SessionId,
-        /// What.
+        /// The assignments.
         assignments: Assignments,
     },
-    /// Tell a node what it has to know of networks. It keeps its order with the assignments of the session.
+    /// Send a node its network facts, in order with the session's assignments.
     Inform {
-        /// Whom.
+        /// The recipient.
         node: NodeId,
-        /// On which session.
+        /// The session to send on.
         session: SessionId,
-        /// What.
+        /// The facts.
         facts: Facts,
     },
-    /// Tell an agent that its reports up to this one are committed.
+    /// Acknowledge that an agent's reports up to `sequence` are committed.
     Reported {
-        /// Whom.
+        /// The recipient.
         node: NodeId,
-        /// On which session.
+        /// The session to send on.
         session: SessionId,
-        /// Up to which report.
+        /// The sequence number of the last committed report.
         sequence: u64,
     },
-    /// End a session: the node is not one of ours any more, or this manager does not lead any more.
+    /// Close a session, because the node is no longer in the cluster or this manager is no longer the leader.
     CloseSession {
-        /// Whose.
+        /// The node's ID.
         node: NodeId,
-        /// Which.
+        /// The session to close.
         session: SessionId,
     },
-    /// Tell an agent that it is written down that its daemon ends, and end its session.
+    /// Confirm to an agent that its daemon's shutdown is recorded, and close its session.
     Left {
-        /// Whom.
+        /// The recipient.
         node: NodeId,
-        /// On which session.
+        /// The session to send on.
         session: SessionId,
     },
-    /// Ask a node's host whether it is there, apart from its daemon. The outcome is an [`Input::HostAnswers`] or an [`Input::ProbeFailed`].
+    /// Probe a node's host independently of its daemon. The outcome is an [`Input::HostAnswers`] or an
+    /// [`Input::ProbeFailed`].
     AskHost {
-        /// Which.
+        /// The node's ID.
         node: NodeId,
-        /// Where.
+        /// The address to connect to.
         addr: SocketAddr,
-        /// Whose answer counts.
+        /// The target of the probe, which determines what counts as a response.
         witness: Witness,
     },
-    /// Give an [`Input::Tick`] at this time; the last word counts.
+    /// Deliver an [`Input::Tick`] at this time. Replaces any earlier request.
     WakeAt(Timestamp),
 }
 
-/// Who answers for a node whose daemon does not.
+/// The target of a probe of a node whose daemon does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Witness {
-    /// The host's kernel, also by refusing: tasks may still run there.
+    /// The host's kernel. A refused connection also counts as a response: tasks may still be running.
     Kernel,
-    /// Whoever takes connections on this port as long as tasks may run there: when they are refused, none does.
+    /// The presence port, which accepts connections while tasks may be running. A refusal means that none is.
     Presence(u16),
 }
 
-/// Bounds of a leader.
+/// The leader's timeouts and limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// A session that is silent for this long means that its host is down, unless the cluster's settings say something
-    /// else. Agents speak every half second, so three messages are missing by then.
+    /// A node whose session is silent for this long is down, unless the cluster's settings override it. Agents send a
+    /// heartbeat every half second, so three are missing by then.
     pub node_silence: Duration,
-    /// After a session ended with a sign, the daemon may be restarting while its containers run on: this
-    /// long for it to come back when there is nothing on the node that could run twice, or when the node never stops its
-    /// tasks by itself. A restart takes well below a second; a service manager may wait a little first.
+    /// How long a daemon has to reconnect after its session was closed, if the node has no tasks that could run twice
+    /// or never stops its tasks by itself. The daemon may be restarting while its containers keep running. A restart
+    /// takes well under a second, but a service manager may wait briefly first.
     pub daemon_restart_grace: Duration,
-    /// A host that stops tasks by itself notices the end of its daemon this much later than the leader at most, the time
-    /// that killed processes need to end included.
+    /// The maximum time by which a host that stops its own tasks notices its daemon's exit later than the leader,
+    /// including the time that killed processes need to exit.
     pub stop_slack: Duration,
-    /// After a change of leader, this long for agents to find the new one before their nodes count as down.
+    /// How long agents have to find a new leader before their nodes count as down.
     pub new_leader_grace: Duration,
-    /// When most nodes fall silent at the same time, the fault is more likely in between (this manager's own link)
-    /// than in all of them: their tasks stay for this long. When the nodes are gone indeed, that is how much later
-    /// their tasks run elsewhere.
+    /// How long tasks stay in place when most nodes fall silent at the same time, which more likely means a network
+    /// fault such as this manager's own link. If the nodes really are down, rescheduling is delayed by this much.
     pub mass_loss_delay: Duration,
-    /// Nodes that have to be silent for that at the least: of two or three nodes, two can well fail together.
+    /// The minimum number of silent nodes for a mass loss. Two of two or three nodes may well fail together.
     pub mass_loss_nodes: usize,
-    /// No task is moved for the sake of an even spread before nodes have neither come nor gone for this long.
+    /// Automatic rebalancing waits until no node has joined or left for this long.
     pub rebalance_quiet: Duration,
-    /// Bounds of the orchestrator.
+    /// The orchestrator's limits.
     pub orchestrator: orchestrator::Limits,
-    /// Bounds of the allocator.
+    /// The allocator's limits.
     pub allocator: allocator::Limits,
-    /// Bounds of the scheduler.
+    /// The scheduler's limits.
     pub scheduler: scheduler::Limits,
 }
 

@@ -1,5 +1,5 @@
-//! A task that is to stop leaves the networks first: its node is told only when all hosts on them say that they send nobody
-//! there any more.
+//! Takes a task out of load balancing before it is stopped. Its node gets the new desired state only after all hosts on
+//! the task's networks confirm that they no longer send it new connections.
 
 use super::{Leader, Step};
 use model::node::Away;
@@ -8,36 +8,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::{Changed, Event};
 
-/// Hosts that have not said so by then are not waited for. It takes them milliseconds, and seconds only when they have no time
-/// for it, or when their daemon has just ended and the next one begins. One that is down is not waited for.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long to wait for hosts to confirm. They normally take milliseconds, and seconds only when overloaded or while
+/// their daemon restarts. The leader does not wait for a host that is down.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Tasks whose nodes have yet to hear that they are to stop.
+/// Tasks whose stop has not yet been sent to their nodes.
 #[derive(Default)]
 pub(super) struct Leaving {
     tasks: BTreeSet<TaskId>,
-    /// Those that the same hosts are waited for.
+    /// The tasks, grouped by the hosts that they wait for.
     groups: Vec<Group>,
-    /// Index of the last entry whose events were seen. The state may be ahead of them.
+    /// The index of the last entry whose events were handled. The state may be further ahead.
     pub(super) seen: u64,
 }
 
-/// Tasks that are to stop, by the networks that they are on.
+/// Tasks to stop, grouped by their networks.
 type Stops<'a> = BTreeMap<BTreeSet<&'a NetworkId>, Vec<TaskId>>;
-/// Hosts with the networks that they know.
+/// Hosts, each with the networks that it has facts for.
 type Hosts<'a> = Vec<(&'a NodeId, BTreeSet<NetworkId>)>;
 
 struct Group {
     tasks: Vec<TaskId>,
-    /// Facts of this log index say that they serve nobody.
+    /// The log index of the facts that mark these tasks as not serving.
     index: u64,
     until: Timestamp,
-    /// Hosts that may still send somebody there.
+    /// The hosts that may still send connections to these tasks.
     hosts: BTreeSet<NodeId>,
 }
 
 impl Leaving {
-    /// What the node of a task is told that it should be.
+    /// The desired state to send to the task's node.
     pub(super) fn desired(&self, task: &Task) -> DesiredState {
         let is_news = task.meta.changed > self.seen && serves_and_should_not(task);
         match is_news || self.tasks.contains(&task.id) {
@@ -50,14 +50,14 @@ impl Leaving {
         self.groups.iter().map(|group| group.until).min()
     }
 
-    /// A host follows the facts of this log index.
+    /// Records that a host has applied the facts up to this log index.
     pub(super) fn follows(&mut self, host: &NodeId, index: u64) {
         let groups = self.groups.iter_mut();
         let heard = groups.filter(|group| group.index <= index);
         heard.for_each(|group| _ = group.hosts.remove(host));
     }
 
-    /// A host is down.
+    /// Stops waiting for a host that is down.
     pub(super) fn forget(&mut self, host: &NodeId) {
         self.follows(host, u64::MAX);
     }
@@ -77,13 +77,13 @@ impl Leaving {
             self.groups.push(Group {
                 tasks,
                 index,
-                until: now + PATIENCE,
+                until: now + CONFIRM_TIMEOUT,
                 hosts,
             });
         }
     }
 
-    /// Those that nobody is waited for any more.
+    /// Removes and returns the tasks that no longer wait for any host.
     fn free(&mut self, now: Timestamp) -> Vec<TaskId> {
         let is_free = |group: &mut Group| group.hosts.is_empty() || group.until <= now;
         let free = self.groups.extract_if(.., is_free);
@@ -92,23 +92,25 @@ impl Leaving {
     }
 }
 
-/// Somebody may be connected to it, or about to be, though it should stop.
+/// Whether a task should stop but may still have or receive connections.
 fn serves_and_should_not(task: &Task) -> bool {
     task.status.state == TaskState::Running && !task.is_wanted() && !task.attachments.is_empty()
 }
 
-/// Its kernel still does what it was told last, and a daemon that is restarted hears within seconds what is new.
+/// Whether the node's daemon may reconnect within seconds. Until then its kernel keeps the last configuration.
 fn may_be_back_soon(node: &Node, now: Timestamp) -> bool {
     let status = &node.status;
     match status.state {
         NodeState::Ready => true,
-        NodeState::Disconnected => status.away == Away::Daemon && status.since + PATIENCE > now,
+        NodeState::Disconnected => {
+            status.away == Away::Daemon && status.since + CONFIRM_TIMEOUT > now
+        }
         _ => false,
     }
 }
 
 impl Leader {
-    /// Notes tasks that an entry wants stopped, after hosts were told of it and before their nodes are.
+    /// Holds back the stops in an entry. Runs after the facts are sent and before the assignments are.
     pub(super) fn hold_stops(&mut self, step: &Step<'_>, index: u64, events: &[Event]) {
         let mut stops = Stops::new();
         for event in events {
@@ -116,7 +118,7 @@ impl Leader {
                 continue;
             };
             let Some(task) = new.as_ref().filter(|task| serves_and_should_not(task)) else {
-                // It has ended by itself, or nobody knows it any more.
+                // The task has exited by itself or was deleted.
                 self.leaving.tasks.remove(id);
                 continue;
             };
@@ -138,7 +140,7 @@ impl Leader {
         }
     }
 
-    /// A new leader does not know whom the last one had heard.
+    /// Holds back all pending stops, because a new leader does not know which hosts have already confirmed.
     pub(super) fn hold_all_stops(&mut self, step: &Step<'_>) {
         self.leaving = Leaving {
             seen: step.view.index(),
@@ -161,17 +163,19 @@ impl Leader {
         self.leaving.hold_all(stops, index, step.now, &hosts);
     }
 
-    /// Tells nodes to stop what has left the networks.
-    pub(super) fn let_go(&mut self, step: &mut Step<'_>) {
+    /// Sends the stops of the tasks that no longer receive connections.
+    pub(super) fn release_stops(&mut self, step: &mut Step<'_>) {
         let free = self.leaving.free(step.now);
         if !free.is_empty() {
             let tasks = free.iter().filter_map(|id| step.view.task(id)).cloned();
             let tasks = tasks.map(|task| (task, true)).collect();
-            self.tell(step, step.view.index(), tasks);
+            self.send_task_changes(step, step.view.index(), tasks);
         }
     }
 }
 
 fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
-    task.attachments.iter().map(|place| &place.network)
+    task.attachments
+        .iter()
+        .map(|attachment| &attachment.network)
 }

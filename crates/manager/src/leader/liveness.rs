@@ -1,8 +1,8 @@
-//! Which nodes are there: from their sessions and their hosts' answers, never from the log.
+//! Node liveness, derived from sessions and host probes, never from the log.
 //!
-//! A host that is silent is down, and its tasks run elsewhere within seconds. A host that lives while its daemon does
-//! not keeps its tasks: they are replaced once the host itself has stopped them, which it does after the time that its
-//! node told. What is known of such a node is in its status, so a change of leader does not begin anew.
+//! A silent host is down, and its tasks are rescheduled within seconds. A live host whose daemon is gone keeps its
+//! tasks until it stops them itself, after the absence limit that the node reported; only then are they replaced. This
+//! is recorded in the node's status, so a leader change does not restart the wait.
 
 use super::io::{Limits, SessionId, Witness};
 use super::{Leader, Output, Step};
@@ -20,79 +20,79 @@ use store::{Changed, Event, Store};
 mod hosts;
 mod slow;
 
-/// The period of signs of life that Docker's command line sends when nobody says one: it stands for our own default.
-const UNSAID_PERIOD: Duration = Duration::from_secs(5);
-/// Missing signs of life that make a node silent, as in Docker.
-const MISSING_SIGNS: u32 = 3;
-/// A node is not called silent earlier, whatever is asked for: a busy host would be.
+/// The heartbeat period that Docker's CLI sends by default. It is taken to mean Starling's own default.
+const DOCKER_DEFAULT_PERIOD: Duration = Duration::from_secs(5);
+/// The number of missed heartbeats that makes a node silent, as in Docker.
+const MISSED_HEARTBEATS: u32 = 3;
+/// The minimum silence timeout, regardless of settings. A shorter one would expire on busy hosts.
 const LEAST_SILENCE: Duration = Duration::from_secs(1);
-/// New connections go to no node of which nothing was heard for so long, or for half of the time that makes it silent: two
-/// messages are missing by then. Its tasks stay, so being wrong costs nothing but an uneven load.
+/// A node that is silent for this long, or for half its silence timeout, is quiet and gets no new connections. Two
+/// heartbeats are missing by then. Its tasks stay, so a false positive only causes uneven load.
 const QUIET: Duration = Duration::from_secs(1);
-/// Messages come at least every half second: who is that close to being quiet has missed one.
+/// Heartbeats arrive at least every half second, so a node this close to being quiet has missed one.
 const AS_GOOD_AS_QUIET: Duration = Duration::from_millis(400);
-/// A presence port that does not answer at the start of a session is probed so many times more; then it counts as firewalled.
+/// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
-/// The grace of a task that says none, as in Docker.
+/// The stop grace period of a task that sets none, as in Docker.
 const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 
-/// What a node says of itself when its session begins.
-pub(super) struct Here {
+/// The information that a node provides when its session starts.
+pub(super) struct NodeHello {
     pub(super) description: NodeDescription,
-    /// Address that it came from.
+    /// The address that the node connected from.
     pub(super) addr: String,
     pub(super) absence_limit: Option<Duration>,
     pub(super) presence_port: Option<u16>,
 }
 
-/// A port of which a node says that it takes connections as long as tasks may run there.
+/// The presence port that a node reported.
 struct Presence {
     port: u16,
-    /// This manager has reached it.
+    /// Whether this manager has reached the port.
     reached: bool,
     /// Probes that may still be sent if one fails.
     retries: u32,
 }
 
-/// When each node will count as down unless something is heard of it.
+/// Tracks when each node will count as down unless a message arrives from it.
 #[derive(Default)]
 pub(super) struct Liveness {
     deadlines: BTreeMap<NodeId, Deadline>,
     hosts: Hosts,
-    /// Sessions of nodes that said that they leave.
+    /// The nodes that announced a shutdown and still have a session.
     leaving: BTreeMap<NodeId, Away>,
-    /// Of nodes that are there, as long as it is not in their status.
+    /// The presence ports of connected nodes that are not yet recorded in the node's status.
     presences: BTreeMap<NodeId, Presence>,
-    /// Nodes of which nothing was heard for [`QUIET`].
+    /// The nodes that have been silent for [`QUIET`].
     quiet: BTreeSet<NodeId>,
     verdicts: Verdicts,
 }
 
 struct Deadline {
     at: Timestamp,
-    /// When the node counts as quiet; none when that changes nothing.
+    /// When the node counts as quiet, or `None` if that would have no effect.
     quiet_at: Option<Timestamp>,
     cause: Cause,
-    /// When the wait began.
+    /// When the wait started.
     since: Timestamp,
-    /// From then on an answer of its host says that the node is slow, not gone; none when the host cannot say that.
+    /// A probe response after this time means that the node is slow, not down. `None` if probes cannot show that.
     asked_from: Option<Timestamp>,
-    /// It was moved once because this leader was late itself.
+    /// Whether the deadline was already postponed because this leader ran late.
     is_postponed: bool,
 }
 
-/// What a node is down for when its time is up.
+/// The reason a node is marked down when its deadline expires.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    /// Nothing came in on its session.
+    /// No message arrived on its session.
     Silence,
-    /// It was there under the last leader, and has not found the new one.
+    /// It was connected to the previous leader, and has not found the new one.
     NewLeader,
-    /// It was not there under the last leader either.
+    /// It was not connected to the previous leader either.
     Unseen,
-    /// Its session ended with a sign.
+    /// Its session was closed or reset.
     Away,
-    /// It was silent with most of the others, and was given more time.
+    /// It fell silent together with most other nodes, and was given more time.
     MassLoss,
 }
 
@@ -107,34 +107,34 @@ impl Cause {
     }
 }
 
-/// What a node is down for whose host has fallen silent after its daemon had ended.
+/// The status message of a node whose host fell silent after its daemon exited.
 const HOST_SILENT: &str = "nothing on its host answers any more, after its daemon had ended";
-/// What a node is down for that has stopped its tasks before it went.
+/// The status message of a node that stopped its tasks and shut down.
 const SHUT_DOWN: &str = "the node has stopped its tasks and gone";
-/// What a node is told to be while most of the nodes are silent.
+/// The status message of a node during a mass loss.
 const MASS_LOSS: &str = "silent with most of the nodes: its tasks stay for now, since the fault may lie between them and this manager";
 
-/// How long a node may be silent, as the cluster's settings say: three times their period, as in Docker.
+/// How long a node may be silent: three times the cluster's heartbeat period, as in Docker.
 pub(crate) fn silence(view: &Store, limits: &Limits) -> Duration {
     let period = view.cluster().map(|cluster| cluster.spec.heartbeat_period);
     match period {
-        None | Some(UNSAID_PERIOD) => limits.node_silence,
-        Some(period) => period.saturating_mul(MISSING_SIGNS).max(LEAST_SILENCE),
+        None | Some(DOCKER_DEFAULT_PERIOD) => limits.node_silence,
+        Some(period) => period.saturating_mul(MISSED_HEARTBEATS).max(LEAST_SILENCE),
     }
 }
 
-/// How long nothing may be heard of a node before new connections go elsewhere.
+/// How long a node may be silent before new connections go elsewhere.
 fn quiet(silence: Duration) -> Duration {
     QUIET.min(silence / 2)
 }
 
-/// Tasks of a node that may run there, or come to.
+/// The tasks of a node that are running or may still start.
 fn live_tasks<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<Item = &'a Task> {
     let tasks = view.tasks_on_node(node).map(AsRef::as_ref);
     tasks.filter(|task: &&Task| task.may_run())
 }
 
-/// How long tasks may run on a node that is away, from the moment that it went.
+/// How long tasks may keep running on a node, from the moment it went away.
 fn tasks_end_within(view: &Store, node: &Node, away: Away, limits: &Limits) -> Duration {
     let Some(limit) = node.status.absence_limit else {
         return limits.daemon_restart_grace;
@@ -154,8 +154,8 @@ fn tasks_end_within(view: &Store, node: &Node, away: Away, limits: &Limits) -> D
 }
 
 impl Liveness {
-    /// After a change of leader every node that was not down is given time to find the new one. Whoever was away goes on
-    /// with the time that is left.
+    /// After a leader change, gives every node that is not down time to find the new leader. A node that was already
+    /// away keeps its remaining time.
     pub(super) fn start(&mut self, now: Timestamp, view: &Store, limits: &Limits) {
         let silence = silence(view, limits);
         let grace = limits.new_leader_grace.max(silence);
@@ -167,14 +167,14 @@ impl Liveness {
                 (_, Away::No) => (now + grace, Cause::NewLeader),
                 (_, away) => {
                     let whole = tasks_end_within(view, node, away, limits);
-                    // Clocks of managers differ: never longer than all of it.
+                    // Cap at the full duration, because the clocks of managers differ.
                     let left = (node.status.since + whole).since(now).min(whole);
                     (now + left.max(grace), Cause::Away)
                 }
             };
             match cause {
                 Cause::Away => self.hosts.watch(node, now, silence),
-                // In time to know at the end whether it is only the daemon that is not there.
+                // Probe early enough to know by the deadline whether only the daemon is gone.
                 _ if node.status.absence_limit.is_some() => {
                     self.hosts.ask_from(&node.id, at - silence);
                 }
@@ -201,19 +201,19 @@ impl Liveness {
         deadlines.chain(self.hosts.due()).min()
     }
 
-    /// Nodes of which nothing was heard for a while.
+    /// The nodes that have been silent for a short while.
     pub(super) fn quiet(&self) -> &BTreeSet<NodeId> {
         &self.quiet
     }
 
-    /// Those that have just become quiet. When most of them are at once, the fault is more likely in between: they are looked
-    /// at again later.
+    /// Returns the nodes that have just become quiet. If most nodes do so together, a network fault is more likely, and
+    /// they are checked again later.
     fn fallen_quiet(&mut self, now: Timestamp, limits: &Limits) -> Vec<NodeId> {
         let due = |deadline: &Deadline, at: Timestamp| deadline.quiet_at.is_some_and(|q| q <= at);
         if !self.deadlines.values().any(|deadline| due(deadline, now)) {
             return Vec::new();
         }
-        // Others that have missed a message are as good as quiet, too.
+        // Also count nodes that have missed a heartbeat and are about to become quiet.
         let missing = self
             .deadlines
             .values()
@@ -233,7 +233,7 @@ impl Liveness {
         fallen
     }
 
-    /// Writes down, once, where a node that is ready was reached. Before that state is applied it would be undone.
+    /// Records a reached presence port, once. Waits until the node is ready, since that status change would undo it.
     fn reached(&mut self, node: &Node) -> Option<Change> {
         let presence = self.presences.get(&node.id)?;
         if !presence.reached || node.status.state != NodeState::Ready {
@@ -250,8 +250,8 @@ impl Liveness {
         })
     }
 
-    /// Whether more than half of the nodes that were there are silent at the same time. The others' messages are
-    /// due within half of the time that makes a node silent: one that has missed them is as good as silent, too.
+    /// Whether more than half of the connected nodes are silent at the same time. Heartbeats are due within half the
+    /// silence timeout, so a node that has missed those counts as silent too.
     fn is_mass_loss(&self, now: Timestamp, silence: Duration, limits: &Limits) -> bool {
         let soon = now + silence / 2;
         let there = self.deadlines.values();
@@ -265,39 +265,39 @@ impl Liveness {
 }
 
 impl Leader {
-    /// A node opened a session: it is ready, and it says what it is.
-    pub(super) fn node_is_here(&mut self, step: &mut Step<'_>, id: &NodeId, here: Here) {
+    /// Marks a node that opened a session as ready, and records its description.
+    pub(super) fn node_connected(&mut self, step: &mut Step<'_>, id: &NodeId, hello: NodeHello) {
         self.liveness.leaving.remove(id);
         self.liveness.hosts.rest(id);
-        self.expect_signs(step, id);
+        self.expect_heartbeats(step, id);
         self.liveness.presences.remove(id);
         let Some(node) = step.view.node(id) else {
             return;
         };
-        if here.absence_limit.is_some() {
-            self.try_witnesses(step, node, &here);
+        if hello.absence_limit.is_some() {
+            self.probe_new_session(step, node, &hello);
         }
         let mut changes = Vec::new();
-        if node.description.as_ref() != Some(&here.description) {
+        if node.description.as_ref() != Some(&hello.description) {
             changes.push(Change::SetNodeDescription {
                 id: id.clone(),
-                description: Box::new(here.description),
+                description: Box::new(hello.description),
             });
         }
         let known = &node.status;
         let presence_port = known
             .presence_port
-            .filter(|port| Some(*port) == here.presence_port);
+            .filter(|port| Some(*port) == hello.presence_port);
         if known.state != NodeState::Ready
-            || known.addr != here.addr
-            || known.absence_limit != here.absence_limit
+            || known.addr != hello.addr
+            || known.absence_limit != hello.absence_limit
             || known.presence_port != presence_port
         {
             let status = NodeStatus {
                 state: NodeState::Ready,
-                addr: here.addr,
+                addr: hello.addr,
                 since: step.now,
-                absence_limit: here.absence_limit,
+                absence_limit: hello.absence_limit,
                 presence_port,
                 ..NodeStatus::default()
             };
@@ -309,9 +309,9 @@ impl Leader {
         self.propose_status(step, changes);
     }
 
-    /// A node that was called down or disconnected just before it came back: what was under way then is applied
-    /// after its session opened, and nothing else would put it right. And the daemon that said that it leaves may end
-    /// once that is written down.
+    /// Corrects the status of a node that was marked down or disconnected just before it reconnected: that proposal is
+    /// applied after the session opened, and nothing else would undo it. Also releases a daemon that announced its
+    /// shutdown, once that is recorded.
     pub(super) fn correct_states(&mut self, step: &mut Step<'_>, events: &[Event]) {
         let mut changes = Vec::new();
         let touched = events.iter().filter_map(|event| match event {
@@ -322,7 +322,7 @@ impl Leader {
             let Some(session) = self.sessions.get(id) else {
                 continue;
             };
-            // As all of the entry left it: an event shows the node between two changes of one proposal.
+            // Use the state after the entire entry. An event may show the node between two changes of one proposal.
             let Some(node) = step.view.node(id) else {
                 continue;
             };
@@ -337,7 +337,7 @@ impl Leader {
                     step.out.push(Output::Left { node, session });
                 }
                 Some(_) => {}
-                // A status that was under way may also have brought the node's last address or limit back.
+                // A status that was in flight may also have restored the node's previous address or absence limit.
                 None if node.status.state == NodeState::Ready
                     && node.status.addr == session.addr
                     && node.status.absence_limit == session.absence_limit =>
@@ -361,15 +361,15 @@ impl Leader {
         self.propose_status(step, changes);
     }
 
-    /// Anything heard on a session pushes the node's deadline out, unless it is about to leave.
+    /// Extends the node's deadline after any message on its session, unless it is shutting down.
     pub(super) fn heard(&mut self, step: &mut Step<'_>, node: &NodeId, session: SessionId) {
         let current = self.sessions.get(node).is_some_and(|s| s.id == session);
         if current && !self.liveness.leaving.contains_key(node) {
-            self.expect_signs(step, node);
+            self.expect_heartbeats(step, node);
         }
     }
 
-    /// The node says why its session will end.
+    /// Handles a node's announcement that it is shutting down.
     pub(super) fn node_leaves(
         &mut self,
         step: &mut Step<'_>,
@@ -382,25 +382,25 @@ impl Leader {
         }
         let before = self.liveness.leaving.insert(id.clone(), away);
         match (before, away) {
-            // Its tasks have ended.
+            // Its tasks have stopped.
             (Some(Away::Host), Away::Daemon) => self.is_down(step, id, SHUT_DOWN),
             _ => self.goes_away(step, id, away, "the daemon was stopped"),
         }
     }
 
-    /// The connection ended with a sign, so the host is not silent: its daemon may be restarting.
+    /// Handles a closed or reset connection. The host is not silent, so its daemon may be restarting.
     pub(super) fn close_session(&mut self, step: &mut Step<'_>, id: &NodeId, session: SessionId) {
         if self.sessions.get(id).is_none_or(|s| s.id != session) {
             return;
         }
         self.sessions.remove(id);
-        // What said that it leaves has its deadline already.
+        // A node that announced its shutdown already has a deadline.
         if self.liveness.leaving.remove(id).is_none() {
             self.goes_away(step, id, Away::Daemon, "the daemon closed its session");
         }
     }
 
-    /// The host lives, and its tasks run until it stops them.
+    /// Marks a node as away: the host is alive, and its tasks run until it stops them.
     fn goes_away(&mut self, step: &mut Step<'_>, id: &NodeId, away: Away, what: &str) {
         let Some(node) = step.view.node(id) else {
             return;
@@ -445,7 +445,7 @@ impl Leader {
         self.propose_status(step, vec![Change::SetNodeStatus { id, status }]);
     }
 
-    fn expect_signs(&mut self, step: &mut Step<'_>, node: &NodeId) {
+    fn expect_heartbeats(&mut self, step: &mut Step<'_>, node: &NodeId) {
         let silence = silence(step.view, &self.limits);
         let last = self
             .liveness
@@ -458,7 +458,7 @@ impl Leader {
             self.liveness.ask_when_overdue(known, silence);
         }
         if self.liveness.quiet.remove(node) {
-            self.tell_of_node(step, node);
+            self.send_node_facts(step, node);
         }
     }
 
@@ -474,12 +474,12 @@ impl Leader {
         self.liveness.deadlines.insert(node.clone(), deadline);
     }
 
-    /// Whether its host can be asked at all, for when its session has ended.
-    fn try_witnesses(&mut self, step: &mut Step<'_>, node: &Node, here: &Here) {
-        let Some(kernel) = hosts::kernel(node, &here.addr) else {
+    /// Tests whether the host can be probed at all, in preparation for the end of its session.
+    fn probe_new_session(&mut self, step: &mut Step<'_>, node: &Node, hello: &NodeHello) {
+        let Some(kernel) = hosts::kernel(node, &hello.addr) else {
             return;
         };
-        let new = here.presence_port;
+        let new = hello.presence_port;
         let new = new.filter(|port| node.status.presence_port != Some(*port));
         let presence = new.map(|port| {
             let presence = Presence {
@@ -540,21 +540,21 @@ impl Leader {
         }
     }
 
-    /// Nodes whose time is up are down, all of them in one proposal. When they are most of the nodes, they are given
-    /// more time.
+    /// Marks the nodes whose deadline has expired as down, in one proposal. If they are the majority, they get more
+    /// time instead.
     pub(super) fn check_liveness(&mut self, step: &mut Step<'_>) {
         if self.liveness.due().is_none_or(|at| at > step.now) {
             return;
         }
         self.liveness.postpone_if_late(step.now);
-        for id in self.liveness.hosts.whose_turn(step.now) {
+        for id in self.liveness.hosts.due_probes(step.now) {
             self.ask_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);
         self.liveness.spare_slow(step.now, silence);
         let mass_loss = self.liveness.is_mass_loss(step.now, silence, &self.limits);
         for id in self.liveness.fallen_quiet(step.now, &self.limits) {
-            self.tell_of_node(step, &id);
+            self.send_node_facts(step, &id);
         }
         let late = |(id, deadline): (&NodeId, &Deadline)| {
             (deadline.at <= step.now).then(|| (id.clone(), deadline.cause))
@@ -600,7 +600,7 @@ impl Leader {
             changes.push(Change::SetNodeStatus { id, status });
         }
         self.propose_status(step, changes);
-        // Those that fall silent while most of the others do, too, may only be out of this manager's reach.
+        // Hosts that fall silent during a mass loss may only be unreachable from this manager.
         for id in self.liveness.hosts.fallen_silent(step.now, mass_loss) {
             self.is_down(step, &id, HOST_SILENT);
         }

@@ -6,31 +6,31 @@ use scheduler::Scheduler;
 use std::collections::BTreeMap;
 use store::{Dirty, Store};
 
-/// What the loops remember of the state that this leader saw. Each leadership begins with new ones.
+/// The state that the loops keep between runs. It is reset when leadership changes.
 #[derive(Default)]
-pub(crate) struct Minds {
+pub(crate) struct LoopState {
     pub(crate) scheduler: Scheduler,
     pub(crate) allocator: allocator::Memory,
 }
 
-/// What the loops want changed, and when they want to be called though nothing happens.
+/// The changes that the loops propose, and when they must run again without an event.
 pub(crate) struct Decided {
-    /// One proposal for each service, one for each other loop: they decide on one view, and where the first takes
-    /// back what another builds on, only that one is refused and decided again.
+    /// One proposal per service and one for each other loop. All are based on the same view, so if one invalidates
+    /// another, only the later one is refused and decided again.
     pub(crate) proposals: Vec<Vec<Change>>,
-    /// When something is due, by service.
+    /// The next wake-up time of each service.
     pub(crate) wake: BTreeMap<ServiceId, Timestamp>,
-    /// Still dirty.
+    /// The services that are still dirty.
     pub(crate) postponed: Vec<ServiceId>,
 }
 
-/// Runs the loops over what is dirty. `minds` are kept from one decision to the next.
+/// Runs the loops over the dirty objects. `loop_state` is kept between calls.
 pub(crate) fn decide(
     now: Timestamp,
     view: &Store,
     ids: &mut dyn IdSource,
     limits: &Limits,
-    minds: &mut Minds,
+    loop_state: &mut LoopState,
     dirty: &Dirty,
 ) -> Decided {
     let mut context = orchestrator::Context {
@@ -45,7 +45,7 @@ pub(crate) fn decide(
 
     let mut context = allocator::Context {
         now,
-        memory: &mut minds.allocator,
+        memory: &mut loop_state.allocator,
         limits: &limits.allocator,
     };
     let allocated = allocator::reconcile(&mut context, view, dirty);
@@ -56,7 +56,7 @@ pub(crate) fn decide(
         now,
         limits: &limits.scheduler,
     };
-    let placed = minds.scheduler.reconcile(&mut context, view, dirty);
+    let placed = loop_state.scheduler.reconcile(&mut context, view, dirty);
     postponed.extend(placed.postponed);
     proposals.push(placed.changes);
     proposals.retain(|changes| !changes.is_empty());
@@ -67,7 +67,7 @@ pub(crate) fn decide(
     }
 }
 
-/// Marks the services whose time has come, and forgets their times.
+/// Marks the services that are due as dirty, and clears their wake-up times.
 pub(crate) fn mark_due(
     due: &mut BTreeMap<ServiceId, Timestamp>,
     now: Timestamp,
@@ -83,7 +83,7 @@ pub(crate) fn mark_due(
 }
 
 impl Leader {
-    /// Runs the loops over what is dirty; what they want is proposed, and they see the result when it is applied.
+    /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
         if !self.deciding.is_empty() {
             return;
@@ -102,7 +102,7 @@ impl Leader {
             step.view,
             step.ids,
             &self.limits,
-            &mut self.minds,
+            &mut self.loop_state,
             &dirty,
         );
         self.due.extend(decided.wake);
@@ -112,7 +112,7 @@ impl Leader {
         }
     }
 
-    /// Proposes what a loop wants; no loop runs before it is decided.
+    /// Proposes a loop's changes. No loop runs until the outcome is known.
     pub(super) fn propose_decision(&mut self, step: &mut Step<'_>, changes: Vec<Change>) {
         let proposal = Proposal {
             request: None,

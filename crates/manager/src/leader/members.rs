@@ -1,16 +1,16 @@
-//! What hosts are told of a member of a network beside its addresses.
+//! The facts about a network member other than its addresses.
 
 use model::{Network, Node, Task};
 use notation::template::service::expand;
 
-/// The names that mean this task alone: the first is that of its addresses, the last that in SRV records. Between them are
-/// those that it calls itself by, and tells its peers.
+/// The DNS names that refer only to this task. The first is the name of its addresses, and the last is used in SRV
+/// records. Between them are the names that the task uses for itself and gives to its peers.
 pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> {
     let mut names = vec![task.name()];
     if !network.spec.ingress {
         let container = task.status.container.iter();
         names.extend(container.map(|container| format!("{:.12}", container.id)));
-        // A name of the service leads only to tasks that serve, and has to stay so.
+        // A service name must keep resolving only to tasks that are serving.
         let attachments = task.spec.networks.iter();
         let aliases = attachments
             .filter(|on| on.target == network.id.as_str())
@@ -26,7 +26,7 @@ pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> 
     names
 }
 
-/// As the task's node expands it. A template that fails there makes no container.
+/// Expands the hostname template as the task's node does. If that fails, the node creates no container.
 fn hostname(task: &Task, node: &Node) -> Option<String> {
     let template = &task.spec.container.hostname;
     if !template.contains("{{") {
@@ -46,8 +46,8 @@ fn hostname(task: &Task, node: &Node) -> Option<String> {
     expand(template, &context).ok()
 }
 
-/// Whether a node's packets of overlays come from the address at which it takes them. Without `--data-path-addr`, versions up
-/// to 0.2 send from the address of their route to any manager.
+/// Whether a node sends overlay traffic from the address at which it receives it. Without `--data-path-addr`, versions
+/// up to 0.2 send from the source address of their route to any manager.
 pub(super) fn sends_from_host(node: &Node) -> bool {
     node.description.as_ref().is_some_and(|description| {
         let is = |release: &&str| description.engine_version.starts_with(release);

@@ -1,11 +1,11 @@
-//! What a leader decides: the composition of the loops, requests, sessions and reports. Pure.
+//! The leader as a pure state machine that combines the loops, requests, sessions and reports.
 //!
-//! [`Leader::step`] is the same code in production and in the simulator: it gets the time, one input and
-//! the state as it is applied, and says what has to be done. It keeps nothing that a new leader would
-//! miss: what it remembers are hints (what is dirty, who was heard when) and answers that are owed.
+//! [`Leader::step`] is the same code in production and in the simulator. It takes the time, one input and the applied
+//! state, and returns the actions to perform. It keeps nothing that a new leader would need: only hints (dirty objects,
+//! heartbeat times) and pending replies.
 //!
-//! Proposals are refused or applied as a whole. Each loop has at most one under way, and none of them runs
-//! while another's is, so that they never decide twice; clients' requests and reports go beside them.
+//! Proposals are applied or refused atomically. Each loop has at most one in flight, and no loop runs while another's
+//! is, so nothing is decided twice. Client requests and reports are proposed independently of the loops.
 
 mod assign;
 mod facts;
@@ -30,17 +30,17 @@ use model::{IdSource, NodeId, Proposal, ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Dirty, Store};
 
-/// The state of a leader beside the replicated one. A manager that follows keeps one, too; it does nothing.
+/// The leader's non-replicated state. A follower has one too, which stays idle.
 pub struct Leader {
     limits: Limits,
     leading: bool,
     next_token: u64,
-    /// What the loops have to look at.
+    /// The objects that the loops must reconcile.
     dirty: Dirty,
-    minds: loops::Minds,
-    /// The loops' proposals under way.
+    loop_state: loops::LoopState,
+    /// The loops' proposals in flight.
     deciding: BTreeSet<ProposalToken>,
-    /// When something is due for a service though nothing happens.
+    /// When each service must be reconciled even without an event.
     due: BTreeMap<ServiceId, Timestamp>,
     rebalance: rebalance::Rebalance,
     requests: requests::Pending,
@@ -50,7 +50,7 @@ pub struct Leader {
     leaving: leaving::Leaving,
 }
 
-/// What a step works with.
+/// The context of one step.
 struct Step<'a> {
     now: Timestamp,
     view: &'a Store,
@@ -59,14 +59,14 @@ struct Step<'a> {
 }
 
 impl Leader {
-    /// A manager that does not lead yet.
+    /// Creates the state for a manager that is not the leader yet.
     pub fn new(limits: Limits) -> Leader {
         Leader {
             limits,
             leading: false,
             next_token: 0,
             dirty: Dirty::default(),
-            minds: loops::Minds::default(),
+            loop_state: loops::LoopState::default(),
             deciding: BTreeSet::new(),
             due: BTreeMap::new(),
             rebalance: rebalance::Rebalance::default(),
@@ -78,9 +78,8 @@ impl Leader {
         }
     }
 
-    /// Takes one input in. `view` is the state up to the last applied entry, the one of a
-    /// [`Input::Committed`] included. `now` never goes back within one leadership as far as the loops are
-    /// concerned: a clock that is set back only makes them wait.
+    /// Handles one input. `view` includes the last applied entry, and thus the entry of an [`Input::Committed`]. The
+    /// loops treat `now` as monotonic within one leadership: a clock that is set back only makes them wait.
     pub fn step(
         &mut self,
         now: Timestamp,
@@ -97,7 +96,7 @@ impl Leader {
         self.take(&mut step, input);
         if self.leading {
             self.check_liveness(&mut step);
-            self.let_go(&mut step);
+            self.release_stops(&mut step);
             self.propose_reports(&mut step);
             self.run_loops(&mut step);
             self.ask_to_be_woken(&mut step);
@@ -115,7 +114,7 @@ impl Leader {
                 outcomes,
                 events,
             } => {
-                // Without events it may be an answer alone, with the index of the state.
+                // An input without events may carry only outcomes, with the current index of the state.
                 if !events.is_empty() {
                     self.leaving.seen = index;
                 }
@@ -142,13 +141,13 @@ impl Leader {
                 presence_port,
                 held,
             } => {
-                let here = liveness::Here {
+                let hello = liveness::NodeHello {
                     description,
                     addr,
                     absence_limit,
                     presence_port,
                 };
-                self.open_session(step, node, session, here, held);
+                self.open_session(step, node, session, hello, held);
             }
             Input::Leaves {
                 node,
@@ -189,7 +188,7 @@ impl Leader {
     fn become_leader(&mut self, step: &mut Step<'_>) {
         self.leading = true;
         self.dirty = Dirty::everything();
-        self.minds = loops::Minds::default();
+        self.loop_state = loops::LoopState::default();
         self.deciding.clear();
         self.due.clear();
         self.rebalance.wait(step.now, self.limits.rebalance_quiet);
@@ -199,10 +198,10 @@ impl Leader {
         self.hold_all_stops(step);
     }
 
-    /// Whatever is under way may have been committed or not: say so to whoever waits, and forget it.
+    /// Fails pending requests and drops the proposals in flight, which may or may not have been committed.
     fn lose_leadership(&mut self, step: &mut Step<'_>) {
         self.leading = false;
-        self.minds = loops::Minds::default();
+        self.loop_state = loops::LoopState::default();
         self.deciding.clear();
         self.requests.abandon(&mut step.out);
         for (node, session) in std::mem::take(&mut self.sessions) {
@@ -228,7 +227,7 @@ impl Leader {
     ) {
         if self.deciding.remove(&token) {
             if outcome.is_err() {
-                // It was decided on a view that has changed since: decide again, with the new one.
+                // The decision was based on a stale view, so decide again.
                 self.dirty.everything = true;
             }
         } else if self.reports.is_under_way(token) {
@@ -239,7 +238,7 @@ impl Leader {
     }
 
     fn ask_to_be_woken(&mut self, step: &mut Step<'_>) {
-        // While a decision is under way, its outcome is the next call.
+        // While a decision is in flight, its outcome triggers the next step.
         let loops = [self.due.values().min().copied(), self.rebalance.due()];
         let loops = loops.into_iter().flatten().min();
         let loops = loops.filter(|_| self.deciding.is_empty());

@@ -1,8 +1,8 @@
-//! Tasks move to nodes that joined, slowly, where a service asks for it (`auto_rebalance`).
+//! Gradually moves tasks to newly joined nodes, for services that set `auto_rebalance`.
 //!
-//! Nothing moves before the cluster has been quiet for a while, and one task of a service moves at a time: it is
-//! marked, the orchestrator replaces it under the service's update configuration, and only when its successor runs
-//! and all is quiet again the next one is looked for.
+//! Nothing moves until the cluster has been quiet for a while, and only one task per service moves at a time. The task
+//! is marked, and the orchestrator replaces it under the service's update configuration. The next task is chosen only
+//! once the successor is running and the cluster is quiet again.
 
 use super::{Leader, Step};
 use model::service::Service;
@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event, Store};
 
-/// Moves of all services together that begin at the same time: a node that joins a large cluster is not flooded with
-/// images to pull.
+/// The maximum number of moves that start together, across all services. This keeps a node that joins a large cluster
+/// from being flooded with image pulls.
 pub const MOVES_AT_ONCE: usize = 5;
 
-/// Pause between two looks while there is something to move: the successor has to run first.
+/// The interval between checks while there are tasks to move, which gives each successor time to start.
 pub const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// When to look whether something has to move. A hint: a new leader looks, too.
+/// When to check for tasks to move. This is only a hint: a new leader checks anyway.
 #[derive(Default)]
 pub(super) struct Rebalance {
     look_at: Option<Timestamp>,
@@ -35,8 +35,8 @@ impl Rebalance {
         self.look_at = Some(now + quiet);
     }
 
-    /// A node that comes or goes begins the wait anew; so does a service that is asked to keep its tasks even. Room that
-    /// a task leaves is looked at too, but delays nothing: where jobs come and go, the cluster would never be quiet.
+    /// Restarts the wait when a node joins or leaves, or a service with `auto_rebalance` changes. Freed resources also
+    /// schedule a check but never delay one, because a cluster that runs jobs would otherwise never be quiet.
     pub(super) fn note(&mut self, now: Timestamp, quiet: Duration, events: &[Event]) {
         let disturbed = events.iter().any(|event| match event {
             Event::Node(Changed { old, new, .. }) => {
@@ -68,7 +68,7 @@ impl Rebalance {
     }
 }
 
-/// What a task held on its node is free again, so that another one may fit there.
+/// Whether the event frees a task's resources, so that another task may fit on its node.
 fn leaves_room(event: &Event) -> bool {
     let Event::Task(Changed { old, new, .. }) = event else {
         return false;
@@ -78,7 +78,7 @@ fn leaves_room(event: &Event) -> bool {
 }
 
 impl Leader {
-    /// Marks one task of each service that wants it, as far as there is a better node for it.
+    /// Marks one task of each auto-rebalanced service for replacement, if a better node exists for it.
     pub(super) fn rebalance(&mut self, step: &mut Step<'_>) {
         if self.rebalance.look_at.is_none_or(|at| at > step.now) {
             return;
@@ -113,8 +113,7 @@ impl Leader {
     }
 }
 
-/// No task of the service is on the move: neither for an update, nor for a move that began before, nor for want of
-/// a node.
+/// Whether none of the service's tasks is being updated, being moved, or waiting for a node.
 fn is_settled(view: &Store, service: &Service) -> bool {
     let updating = service.update_status.as_ref();
     !updating.is_some_and(|status| status.state.is_under_way())

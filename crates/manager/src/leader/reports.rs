@@ -1,4 +1,4 @@
-//! Agents' reports: gathered while one batch is being committed, acknowledged when they are.
+//! Agent reports. They accumulate while a batch is being committed, and are acknowledged once committed.
 
 use super::io::{Output, ProposalToken, SessionId};
 use super::{Leader, Step};
@@ -8,18 +8,19 @@ use model::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Most statuses in one proposal: an entry stays well below the largest message between managers.
+/// The maximum number of statuses per proposal. It keeps an entry well below the message size limit.
 const MAX_BATCH: usize = 4_000;
-/// So long the steps of a task on its way to running wait for the next one. Nothing is decided on them, and most tasks run by then.
+/// How long the intermediate states of a starting task are held back. No decision depends on them, and most tasks are
+/// running by then.
 const PROGRESS_DELAY: Duration = Duration::from_millis(200);
 
-/// Reports that wait, and those under way.
+/// The reports that are waiting or in flight.
 #[derive(Default)]
 pub(super) struct Reports {
     waiting: BTreeMap<TaskId, TaskStatus>,
-    /// Last report of each session that waits.
+    /// The last waiting report of each session.
     waiting_acks: BTreeMap<NodeId, (SessionId, u64)>,
-    /// All that waits is mere progress, and may wait until then.
+    /// Set if all waiting reports are intermediate states, which can wait until this time.
     not_before: Option<Timestamp>,
     under_way: Option<Batch>,
 }
@@ -32,7 +33,7 @@ struct Batch {
 }
 
 impl Reports {
-    /// When what waits has to be proposed though nothing else happens.
+    /// When the waiting reports must be proposed even without another event.
     pub(super) fn due(&self) -> Option<Timestamp> {
         self.not_before.filter(|_| self.under_way.is_none())
     }
@@ -41,8 +42,8 @@ impl Reports {
         self.under_way.as_ref().is_some_and(|b| b.token == token)
     }
 
-    /// A batch that was applied is acknowledged. One that was refused (a task of it was forgotten meanwhile) waits
-    /// again, and goes without what is no news any more.
+    /// Acknowledges an applied batch. A refused batch (one of its tasks was deleted meanwhile) is queued again, and its
+    /// outdated statuses are dropped later.
     pub(super) fn settle(&mut self, applied: bool, out: &mut Vec<Output>) {
         let Some(batch) = self.under_way.take() else {
             return;
@@ -70,7 +71,7 @@ impl Reports {
 }
 
 impl Leader {
-    /// Takes a report in: what is not news, or not the node's business, is left out.
+    /// Queues a report. Ignores statuses that are not new or whose task is not on this node.
     pub(super) fn report(
         &mut self,
         step: &mut Step<'_>,
@@ -113,7 +114,7 @@ impl Leader {
             let Some((id, mut status)) = self.reports.waiting.pop_first() else {
                 break;
             };
-            // The view has moved on since the report came in: what it says may be old or nobody's by now.
+            // The state may have changed since the report arrived: the status may be outdated or the task deleted.
             let Some(task) = step.view.task(&id) else {
                 continue;
             };
@@ -151,8 +152,8 @@ impl Leader {
     }
 }
 
-/// An agent that was told to stop a task says that it does so, and nothing of why: that is known here, such as that the
-/// node does not suit the task any more.
+/// Preserves the reason a task is being stopped, such as a node that no longer suits it. Only the leader knows the
+/// reason, so the agent's report lacks it.
 fn keep_reason(task: &Task, known: &TaskStatus, status: &mut TaskStatus) {
     let is_stopped = !task.is_wanted() && status.state != TaskState::Complete;
     if is_stopped && status.error.is_empty() {
@@ -160,7 +161,7 @@ fn keep_reason(task: &Task, known: &TaskStatus, status: &mut TaskStatus) {
     }
 }
 
-/// The task goes on by itself from there.
+/// Whether this is an intermediate state, from which the task advances by itself.
 fn is_progress(task: &Task, status: &TaskStatus) -> bool {
     match status.state {
         TaskState::Ready => task.desired > DesiredState::Ready,
@@ -168,7 +169,7 @@ fn is_progress(task: &Task, status: &TaskStatus) -> bool {
     }
 }
 
-/// Higher on the ladder, or the same state with something else to tell.
+/// Whether the status has a later state, or the same state with different details.
 fn is_news(known: &TaskStatus, status: &TaskStatus) -> bool {
     status.state > known.state
         || (status.state == known.state

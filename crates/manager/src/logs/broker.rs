@@ -1,4 +1,4 @@
-//! Which reader gets which node's lines.
+//! Routes log lines from nodes to readers.
 
 use super::LogStream;
 use super::reader::Reader;
@@ -15,23 +15,23 @@ use tonic::{Status, Streaming};
 use wire::pb::dispatcher::to_agent::Message;
 use wire::pb::dispatcher::{LogFrame, LogFrames, LogsStart, LogsStop};
 
-/// Messages that wait for a reader's attention.
+/// The capacity of a reader's inbox, in messages.
 const BACKLOG: usize = 16;
-/// Messages of one node whose lines wait for those of others, or for the reader's client. Beyond that the node waits:
-/// its stream has flow control.
+/// The number of messages from one node that may wait for other nodes' lines or for the client. Beyond that, flow
+/// control blocks the node's stream.
 const BACKLOG_OF_NODE: usize = 4;
-/// Lines that wait for the reader's client.
+/// The number of lines buffered for the reader's client.
 const LINES: usize = 256;
 
-/// What a node sends for one subscription.
+/// A message from a node for one subscription.
 pub(super) enum FromNode {
-    /// Lines of a subscription, and what has to be given back when they are on their way.
+    /// Lines of a subscription, with a permit to release once they are forwarded.
     Lines(u64, Vec<LogMessage>, OwnedSemaphorePermit),
-    /// What was there when the subscription began is through.
+    /// All lines that existed when the subscription started have been sent.
     Mark(u64),
-    /// Why something is missing.
+    /// The reason some lines are missing.
     Notice(String),
-    /// There is nothing more, or the stream broke off: then with the reason.
+    /// The stream has ended, with the reason if it was interrupted.
     Ended(u64, Option<String>),
 }
 
@@ -51,7 +51,7 @@ struct Inner {
 struct Subscription {
     node: NodeId,
     session: SessionId,
-    /// The node has opened its stream: from then on it says itself how that ends.
+    /// Whether the node has opened its stream. From then on, the stream itself signals its end.
     began: bool,
     services: BTreeMap<TaskId, ServiceId>,
     reader: mpsc::Sender<FromNode>,
@@ -71,7 +71,7 @@ impl LogBroker {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The logs of tasks, until all have ended or nobody reads any more.
+    /// Streams the logs of the selected tasks until all logs end or the stream is dropped.
     pub(crate) fn read(self: &Arc<Self>, selector: LogSelector, options: LogOptions) -> LogStream {
         let (lines, receiver) = mpsc::channel(LINES);
         let (reader, inbox) = mpsc::channel(BACKLOG);
@@ -80,7 +80,7 @@ impl LogBroker {
         Box::pin(ReceiverStream::new(receiver))
     }
 
-    /// Asks a node for the logs of some of its tasks; none when it has no session here.
+    /// Requests the logs of some of a node's tasks. Returns `None` if the node has no session.
     pub(super) fn subscribe(
         &self,
         node: &NodeId,
@@ -119,7 +119,7 @@ impl LogBroker {
         None
     }
 
-    /// Ends a subscription.
+    /// Cancels a subscription.
     pub(super) fn unsubscribe(&self, subscription: u64) {
         let removed = self.lock().open.remove(&subscription);
         if let Some(removed) = removed {
@@ -128,13 +128,13 @@ impl LogBroker {
         }
     }
 
-    /// A subscription has ended by itself.
+    /// Removes a subscription that ended by itself.
     pub(super) fn forget(&self, subscription: u64) {
         self.lock().open.remove(&subscription);
     }
 
-    /// Whether nothing will come any more: the node's session is not the one that was asked (an agent ends its streams
-    /// with the session, and a host that is dead ends nothing), or it has not begun to send in time.
+    /// Whether a subscription will deliver nothing more: the node did not start sending in time, or its session has
+    /// changed. An agent closes its streams with the session, and a dead host closes nothing.
     pub(super) fn is_lost(&self, subscription: u64, overdue: bool) -> bool {
         let inner = self.lock();
         let open = inner.open.get(&subscription);
@@ -144,7 +144,7 @@ impl LogBroker {
         })
     }
 
-    /// Takes a node's stream in.
+    /// Receives a node's log stream.
     pub(crate) async fn publish(
         &self,
         node: &NodeId,
@@ -152,7 +152,7 @@ impl LogBroker {
     ) -> Result<(), Status> {
         let Some(first) = frames.message().await? else {
             return Err(Status::invalid_argument(
-                "the first message names the subscription",
+                "the first message must name the subscription",
             ));
         };
         let subscription = first.subscription;
@@ -160,20 +160,20 @@ impl LogBroker {
             let mut inner = self.lock();
             let open = inner.open.get_mut(&subscription);
             let Some(open) = open.filter(|s| s.node == *node) else {
-                // The reader has gone meanwhile.
+                // The reader has stopped meanwhile.
                 return Ok(());
             };
             open.began = true;
             let room = Arc::clone(&open.room);
             (open.services.clone(), open.reader.clone(), room)
         };
-        let gone = |_| Status::cancelled("nobody reads any more");
+        let gone = |_| Status::cancelled("the log reader has stopped");
         let (mut next, mut broken) = (Some(first), None);
         while let Some(batch) = next {
             let room = Arc::clone(&room).acquire_owned().await;
-            let room = room.map_err(|_| Status::cancelled("nobody reads any more"))?;
+            let room = room.map_err(|_| Status::cancelled("the log reader has stopped"))?;
             if !self.lock().open.contains_key(&subscription) {
-                // The reader has given this stream up, and may read the same lines from another one.
+                // The reader has abandoned this stream, and may get the same lines from another one.
                 return Ok(());
             }
             let marked = batch.frames.iter().any(wire::logs::is_mark);
@@ -202,7 +202,7 @@ impl LogBroker {
     }
 }
 
-/// Lines and errors of a message; what was not asked for is left out.
+/// Splits frames into lines and errors. Drops the frames of tasks that were not requested.
 fn sort(
     node: &NodeId,
     services: &BTreeMap<TaskId, ServiceId>,

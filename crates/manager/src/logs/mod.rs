@@ -1,4 +1,4 @@
-//! The log broker: the leader asks the nodes for the logs of tasks and merges what they send.
+//! The log broker. The leader requests task logs from the nodes and merges their streams.
 
 mod broker;
 mod order;
@@ -14,16 +14,17 @@ pub(crate) use service::LogsService;
 use futures_util::stream::BoxStream;
 use model::logs::LogMessage;
 
-/// Lines of many tasks: what was there at the beginning in the order of its time, then as they come. An `Err` is a notice about what could not be had; it comes last.
+/// The log lines of many tasks: existing lines in time order, then new lines as they arrive. An `Err` is a notice about
+/// logs that could not be retrieved, and comes last.
 pub type LogStream = BoxStream<'static, Result<LogMessage, String>>;
 
-/// What one leader has of the logs.
+/// The part of a log stream that one leader serves.
 type FromLeader = BoxStream<'static, Result<LogMessage, Missed>>;
 
 /// Why lines are missing.
 enum Missed {
-    /// For the reader; it comes last.
+    /// A notice for the client. It comes last.
     Notice(String),
-    /// The leader is one no more, or cannot be reached: the next one goes on.
+    /// The leader lost leadership or is unreachable. The next leader continues the stream.
     BrokeOff(String),
 }

@@ -1,24 +1,24 @@
-//! Puts the lines of several nodes in the order of their time, as long as they are of what was there when the reading
-//! began; what comes later goes on as it comes.
+//! Merges the existing log lines of several nodes in time order. Lines written after reading started are passed on as
+//! they arrive.
 
 use model::Timestamp;
 use model::logs::LogMessage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Lines of subscriptions that wait for older ones. `Room` is what a node's message takes up until its last line is on
-/// its way.
+/// Buffers lines that must wait for older ones. `Room` is a permit that a node's message holds until its last line is
+/// forwarded.
 pub(super) struct Order<Room> {
     sources: BTreeMap<u64, Source<Room>>,
-    /// Time of the next line of each subscription that has one here.
+    /// The time of the next line of each subscription that has buffered lines.
     next: BTreeSet<(Timestamp, u64)>,
-    /// Subscriptions without a line here of which older ones than all others may come.
+    /// The subscriptions without buffered lines that may still deliver the oldest line.
     awaited: BTreeSet<u64>,
 }
 
 struct Source<Room> {
-    /// The room goes with the last line of a message.
+    /// The buffered lines. The last line of each message carries its permit.
     lines: VecDeque<(LogMessage, Option<Room>)>,
-    /// What it has belongs before what others have.
+    /// Whether the subscription is still sending existing lines, which others must wait for.
     is_past: bool,
     ended: bool,
 }
@@ -34,7 +34,7 @@ impl<Room> Default for Order<Room> {
 }
 
 impl<Room> Order<Room> {
-    /// A subscription begins; `is_past` when others have to wait for what it has.
+    /// Adds a subscription. If `is_past`, other subscriptions wait for its lines.
     pub(super) fn open(&mut self, subscription: u64, is_past: bool) {
         let source = Source {
             lines: VecDeque::new(),
@@ -47,7 +47,7 @@ impl<Room> Order<Room> {
         }
     }
 
-    /// Takes in what a subscription sent, in its order.
+    /// Buffers the lines that a subscription sent, in order.
     pub(super) fn push(&mut self, subscription: u64, lines: Vec<LogMessage>, room: Room) {
         let source = self.sources.get_mut(&subscription);
         let (Some(source), Some(first)) = (source, lines.first()) else {
@@ -65,7 +65,7 @@ impl<Room> Order<Room> {
         }
     }
 
-    /// What was there of this subscription is through: nobody waits for it any more.
+    /// Stops waiting for a subscription, because its existing lines have all arrived.
     pub(super) fn release(&mut self, subscription: u64) {
         self.awaited.remove(&subscription);
         if let Some(source) = self.sources.get_mut(&subscription) {
@@ -73,7 +73,7 @@ impl<Room> Order<Room> {
         }
     }
 
-    /// The subscription has ended; its lines stay until it is their turn.
+    /// Marks a subscription as ended. Its buffered lines are still delivered in order.
     pub(super) fn close(&mut self, subscription: u64) {
         self.release(subscription);
         if let Some(source) = self.sources.get_mut(&subscription) {
@@ -84,7 +84,7 @@ impl<Room> Order<Room> {
         }
     }
 
-    /// The next line; none while older ones may come.
+    /// The next line, or `None` while older lines may still arrive.
     pub(super) fn pop(&mut self) -> Option<LogMessage> {
         if !self.awaited.is_empty() {
             return None;
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_follows_is_not_kept_waiting() {
+    fn a_following_reader_is_not_kept_waiting() {
         let mut order = Order::default();
         order.open(1, true);
         order.open(2, true);

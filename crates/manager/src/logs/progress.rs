@@ -1,14 +1,14 @@
-//! How far the logs of each task were read, so that a stream that broke off goes on where it was.
+//! Tracks how far each task's log was read, so that an interrupted stream can resume.
 
 use model::logs::{LogMessage, LogOptions};
 use model::{TaskId, Timestamp};
 use std::collections::BTreeMap;
 
-/// Time of the last line of each task that had one.
+/// The time of the last line read from each task.
 #[derive(Default)]
 pub(super) struct Progress {
     last: BTreeMap<TaskId, Timestamp>,
-    /// The same when the stream was resumed last: up to here, lines come for the second time.
+    /// The value of `last` when the stream was last resumed. Lines up to this time are duplicates.
     shown: BTreeMap<TaskId, Timestamp>,
 }
 
@@ -17,7 +17,7 @@ impl Progress {
         self.last.get(task).copied()
     }
 
-    /// Takes a line in; false when it was there before the stream was resumed.
+    /// Records a line. Returns `false` if it was already shown before the stream was resumed.
     pub(super) fn is_new(&mut self, line: &LogMessage) -> bool {
         if self
             .shown
@@ -31,8 +31,8 @@ impl Progress {
         true
     }
 
-    /// What to ask for the rest of these tasks: all of them have shown lines, or none has. The rest of a long line
-    /// that was shown in part is lost.
+    /// The options that request the remaining lines of `tasks`. Either all or none of them must have shown lines. The
+    /// rest of a long line that was partly shown is lost.
     pub(super) fn resume<'a>(
         &mut self,
         options: &LogOptions,

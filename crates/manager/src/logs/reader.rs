@@ -1,8 +1,8 @@
-//! One reader of logs: opens subscriptions on nodes, also for tasks to come, and merges what they send: what was there
-//! by its time.
+//! A log reader. It opens subscriptions on nodes, including for future tasks, and merges their lines. Existing lines
+//! are ordered by time.
 //!
-//! A node that is not there is asked again when it is back: for a while by whoever wants what there is, and for as
-//! long as it takes by whoever follows. It is then asked for what comes after the last line of each task.
+//! An unavailable node is retried when it reconnects: for a limited time without `follow`, and indefinitely with it.
+//! The new subscription starts after the last line of each task.
 
 use super::broker::{FromNode, LogBroker};
 use super::order::Order;
@@ -18,38 +18,38 @@ use store::{Changed, Event};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often subscriptions are looked at whose node may be gone, and nodes are asked again.
+/// The interval for detecting lost subscriptions and retrying unavailable nodes.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// Time for a node to open its stream.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Whoever follows waits this long for a node that says nothing before the lines of others are shown without its own: a
-/// node of an older version does not say when all that was there is through.
-const ORDER_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a node that is not down is waited for by a reader that does not follow: its daemon may be restarting.
+/// With `follow`, how long a silent node may hold back the lines of other nodes. An older node does not signal that
+/// all of its existing lines were sent.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Without `follow`, how long to wait for an unavailable node that is not down. Its daemon may be restarting.
 const RETRY_FOR: Duration = Duration::from_secs(4);
 
-/// Docker's words for what is missing.
+/// Docker's warning about missing logs.
 const INCOMPLETE: &str =
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons: ";
 
 type Tasks = BTreeMap<TaskId, ServiceId>;
 
-/// A question that a node has not answered to the end.
+/// An open subscription on a node.
 struct Asked {
     node: NodeId,
     tasks: Tasks,
-    /// It must have begun to answer by then.
+    /// The deadline for the node to start sending.
     until: Instant,
-    /// When it was asked, or sent something last.
+    /// The time of the request, or of the node's last message.
     heard: Instant,
 }
 
-/// Tasks whose node is not there.
+/// The tasks of an unavailable node.
 struct Missing {
     tasks: Tasks,
     since: Instant,
-    /// Whoever follows was told.
-    told: bool,
+    /// Whether a following client was notified.
+    notified: bool,
 }
 
 pub(super) struct Reader {
@@ -64,12 +64,12 @@ pub(super) struct Reader {
     asked: BTreeSet<TaskId>,
     progress: Progress,
     order: Order<OwnedSemaphorePermit>,
-    /// The nodes of the tasks that were there are being asked.
+    /// Whether the initial subscriptions are being opened.
     begins: bool,
     notices: Vec<String>,
 }
 
-/// Nobody reads any more.
+/// The client has stopped reading.
 struct Gone;
 
 impl Reader {
@@ -97,7 +97,7 @@ impl Reader {
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<FromNode>) {
-        // Before the state is read, so that no task is missed in between.
+        // Subscribe before reading the state, so that no task is missed in between.
         let mut events = self.broker.machine.events();
         self.ask_all();
         self.begins = false;
@@ -128,12 +128,12 @@ impl Reader {
         }
         if !self.notices.is_empty() {
             let notice = format!("{INCOMPLETE}{}", self.notices.join(", "));
-            // The client may be gone.
+            // The client may have disconnected.
             let _ = self.lines.send(Err(notice)).await;
         }
     }
 
-    /// Whoever follows waits for tasks to come, and for containers of tasks that were named.
+    /// Whether more lines may come. With `follow`, that includes future tasks and the containers of named tasks.
     fn has_more(&self) -> bool {
         let is_to_come = |id: &TaskId| {
             let view = self.broker.machine.view();
@@ -148,7 +148,7 @@ impl Reader {
         self.selector.services.contains(&task.service) || self.selector.tasks.contains(&task.id)
     }
 
-    /// Asks for all tasks that are selected now.
+    /// Requests the logs of all currently selected tasks.
     fn ask_all(&mut self) {
         let tasks: Vec<Arc<Task>> = {
             let view = self.broker.machine.view();
@@ -178,7 +178,7 @@ impl Reader {
         }
     }
 
-    /// Asks the nodes of these tasks, each task once.
+    /// Requests the logs of these tasks from their nodes, once per task.
     fn ask(&mut self, tasks: &[Arc<Task>]) {
         let removed: BTreeSet<&NodeId> = {
             let view = self.broker.machine.view();
@@ -190,7 +190,7 @@ impl Reader {
             let Some(node) = task.placed_on() else {
                 continue;
             };
-            // Everybody knows that its logs went with its node.
+            // Its logs were removed with its node, which needs no notice.
             if task.status.state == TaskState::Orphaned && removed.contains(node) {
                 continue;
             }
@@ -204,7 +204,7 @@ impl Reader {
         }
     }
 
-    /// Tasks that have shown lines are asked for what comes after these.
+    /// Subscribes on one node. Tasks that have already shown lines resume after them.
     fn ask_node(&mut self, node: &NodeId, tasks: Tasks) {
         let (begun, new): (Tasks, Tasks) = tasks
             .into_iter()
@@ -213,7 +213,7 @@ impl Reader {
             if tasks.is_empty() {
                 continue;
             }
-            // Whoever follows wants the past in order, and is not to wait for a node later on.
+            // With `follow`, existing lines are ordered, but later subscriptions must not hold back other nodes.
             let is_past = self.begins || !self.options.follow;
             let options = LogOptions {
                 mark: self.options.follow && is_past,
@@ -238,19 +238,19 @@ impl Reader {
         }
     }
 
-    /// The node is not there: its tasks wait for it.
+    /// Records that these tasks are waiting for an unavailable node.
     fn miss(&mut self, node: &NodeId, tasks: Tasks) {
         let missing = self.missing.entry(node.clone()).or_insert_with(|| Missing {
             tasks: Tasks::new(),
             since: Instant::now(),
-            told: false,
+            notified: false,
         });
         missing.tasks.extend(tasks);
     }
 
-    /// Hands on what no older line can come before.
+    /// Forwards the lines that no older line can precede.
     async fn forward(&mut self) -> Result<(), Gone> {
-        // Whoever does not follow gets everything in order, also of a node that is about to come back.
+        // Without `follow`, all lines are ordered, including those of a node that is about to reconnect.
         while self.options.follow || self.missing.is_empty() {
             let Some(line) = self.order.pop() else {
                 break;
@@ -278,9 +278,9 @@ impl Reader {
                     return;
                 };
                 if let Some(reason) = &broken {
-                    tracing::debug!(node = %asked.node, %reason, "logs of a node broke off");
+                    tracing::debug!(node = %asked.node, %reason, "a node's log stream was interrupted");
                 }
-                // A node that is followed does not end by itself.
+                // With `follow`, a node's stream never ends normally.
                 if broken.is_some() || self.options.follow {
                     self.miss(&asked.node, asked.tasks);
                 }
@@ -288,7 +288,7 @@ impl Reader {
         }
     }
 
-    /// Tasks that have come to run since.
+    /// Subscribes to tasks that have started since the last batch.
     fn news(&mut self, batch: Result<Arc<EventBatch>, broadcast::error::RecvError>) {
         match batch {
             Ok(batch) => {
@@ -303,12 +303,12 @@ impl Reader {
                     .collect();
                 self.ask(&tasks);
             }
-            // Some were missed: the state has them all.
+            // Some events were missed, so read all tasks from the state.
             Err(_) => self.ask_all(),
         }
     }
 
-    /// Notices nodes that are gone before they began to send, and asks those again that may be back.
+    /// Detects nodes that were lost before they started sending, and retries those that may be back.
     async fn check(&mut self) -> Result<(), Gone> {
         let now = Instant::now();
         let lost = self.open.iter();
@@ -322,7 +322,7 @@ impl Reader {
             }
         }
         let follows = self.options.follow;
-        let is_silent = |asked: &Asked| follows && now >= asked.heard + ORDER_PATIENCE;
+        let is_silent = |asked: &Asked| follows && now >= asked.heard + ORDER_TIMEOUT;
         for (subscription, _) in self.open.iter().filter(|(_, asked)| is_silent(asked)) {
             self.order.release(*subscription);
         }
@@ -336,7 +336,7 @@ impl Reader {
                 continue;
             }
             if self.options.follow {
-                self.tell(&node, &mut missing).await?;
+                self.report_missing(&node, &mut missing).await?;
             } else if self.is_down(&node) || now.duration_since(missing.since) >= RETRY_FOR {
                 self.note(format!("node {node} is not available"));
                 continue;
@@ -346,7 +346,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Whoever follows is not to wait for tasks that are forgotten: their logs are gone.
+    /// With `follow`, stops waiting for deleted tasks, whose logs are gone.
     fn forget_removed(&self, tasks: &mut Tasks) {
         if self.options.follow {
             let view = self.broker.machine.view();
@@ -360,17 +360,17 @@ impl Reader {
             .is_none_or(|n| n.status.state == NodeState::Down)
     }
 
-    /// Says once that a node is not there, among the lines: a notice would end the stream for Docker's clients.
-    async fn tell(&self, node: &NodeId, missing: &mut Missing) -> Result<(), Gone> {
+    /// Reports an unavailable node once, as a log line. A notice would end the stream for Docker clients.
+    async fn report_missing(&self, node: &NodeId, missing: &mut Missing) -> Result<(), Gone> {
         let Some((task, service)) = missing.tasks.first_key_value() else {
             return Ok(());
         };
-        if missing.told || !self.options.stderr {
+        if missing.notified || !self.options.stderr {
             return Ok(());
         }
-        missing.told = true;
+        missing.notified = true;
         let text = format!(
-            "[starling] node {node} is not available: what {} task(s) on it write is shown when it is back\n",
+            "[starling] node {node} is not available: the logs of {} task(s) on it will be shown when it is back\n",
             missing.tasks.len()
         );
         let line = LogMessage {
@@ -385,13 +385,13 @@ impl Reader {
     }
 }
 
-/// A task that has a container on its node, or had one: that may have written something.
+/// Whether a task has or had a container, and so may have logs.
 fn has_logs(task: &Task) -> bool {
     task.placed_on().is_some() && had_container(&task.status)
 }
 
-/// The state alone does not tell: a container whose health check has not passed yet is STARTING, and what was stopped
-/// or refused before there was a container never wrote anything.
+/// The state alone is not enough. A container whose health check has not passed yet is STARTING, and a task that was
+/// stopped or rejected before it had a container wrote nothing.
 fn had_container(status: &TaskStatus) -> bool {
     status.container.is_some() || status.state == TaskState::Running
 }
@@ -403,12 +403,12 @@ mod tests {
     use model::task::ContainerStatus;
 
     #[test]
-    fn whoever_has_a_container_has_logs() {
+    fn a_task_with_a_container_has_logs() {
         for state in TaskState::ALL {
             let mut status = TaskStatus::new(state, Timestamp(0), "");
             let runs = state == TaskState::Running;
             assert_eq!(had_container(&status), runs, "{state:?}");
-            // Unhealthy so far, killed before it was healthy, on a node that was lost: all of them wrote something.
+            // Containers that are not healthy yet, were killed before that, or were on a lost node all have logs.
             status.container = Some(ContainerStatus::default());
             assert!(had_container(&status), "{state:?}");
         }

@@ -1,4 +1,4 @@
-//! Logs that survive a change of leader: the new one is asked for what comes after the last line of each task.
+//! Log streams that survive a leader change. The new leader is asked for the lines after the last one of each task.
 
 use super::progress::Progress;
 use super::service::from_leader;
@@ -12,10 +12,10 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Lines that wait for the client.
+/// The number of lines buffered for the client.
 const LINES: usize = 256;
 
-/// Where logs come from on any manager.
+/// The source of logs on any manager.
 #[derive(Clone)]
 pub(crate) struct LogSource {
     pub(crate) leader: Arc<LeaderChannel>,
@@ -27,14 +27,14 @@ pub(crate) struct LogSource {
 enum End {
     /// There is nothing more.
     Complete,
-    /// The leader is one no more, or cannot be reached.
+    /// The leader lost leadership or is unreachable.
     BrokeOff,
-    /// Nobody reads any more.
+    /// The client has stopped reading.
     Gone,
 }
 
 impl LogSource {
-    /// The logs, from whoever leads.
+    /// Streams the logs from the current leader.
     ///
     /// # Errors
     /// When there is no leader.
@@ -56,12 +56,12 @@ impl LogSource {
     ) -> Result<FromLeader, ControlError> {
         let attempt = |route| async move {
             match route {
-                Route::Here => {
+                Route::Local => {
                     let lines = self.broker.read(selector.clone(), options.clone());
                     let lines = lines.map(|line| line.map_err(Missed::Notice));
                     Ok(Box::pin(lines) as FromLeader)
                 }
-                Route::There(channel) => from_leader(channel, selector, options)
+                Route::Remote(channel) => from_leader(channel, selector, options)
                     .await
                     .map_err(|status| forward::failed(&status)),
             }
@@ -88,7 +88,7 @@ impl LogSource {
                 Ok(stream) => stream,
                 Err(error) => {
                     let notice = format!("warning: incomplete log stream: {error}");
-                    // The client may be gone.
+                    // The client may have disconnected.
                     let _ = lines.send(Err(notice)).await;
                     return;
                 }
@@ -96,7 +96,7 @@ impl LogSource {
         }
     }
 
-    /// Hands lines on until the stream ends or its leader is lost.
+    /// Forwards lines until the stream ends or its leader is lost.
     async fn forward(
         &self,
         stream: &mut FromLeader,
@@ -107,7 +107,7 @@ impl LogSource {
         let here = leadership.borrow_and_update().i_lead;
         let deposed = async {
             if !here || leadership.wait_for(|state| !state.i_lead).await.is_err() {
-                // Another manager's stream says itself when it breaks off.
+                // A stream from another manager reports its own interruption.
                 std::future::pending::<()>().await;
             }
         };
@@ -121,7 +121,7 @@ impl LogSource {
             let sent = match next {
                 None => return End::Complete,
                 Some(Err(Missed::BrokeOff(reason))) => {
-                    tracing::debug!(%reason, "the leader broke off the logs");
+                    tracing::debug!(%reason, "the leader's log stream was interrupted");
                     return End::BrokeOff;
                 }
                 Some(Err(Missed::Notice(notice))) => lines.send(Err(notice)).await,

@@ -1,4 +1,4 @@
-//! Logs for managers that do not lead.
+//! The gRPC service through which followers read logs from the leader.
 
 use super::{FromLeader, LogBroker, Missed};
 use crate::auth::Gate;
@@ -22,12 +22,14 @@ pub(crate) struct LogsService {
 }
 
 impl LogsService {
-    /// Ends when this manager leads no more: its nodes have other sessions then.
+    /// Completes when this manager loses leadership, since the nodes then open sessions elsewhere.
     async fn deposed(self) -> Option<Result<pb::Batch, Status>> {
         let mut leadership = self.raft.leadership();
-        // An error means that Raft has ended, and this manager with it.
+        // An error means that Raft has stopped, and this manager with it.
         let _ = leadership.wait_for(|state| !state.i_lead).await;
-        Some(Err(Status::unavailable("this manager leads no more")))
+        Some(Err(Status::unavailable(
+            "this manager is no longer the leader",
+        )))
     }
 }
 
@@ -57,7 +59,7 @@ impl Logs for LogsService {
                 },
             }))
         });
-        // None is the end of the lines, before which nobody waits for the end of the leadership.
+        // `None` marks the end of the lines, so that the stream does not also wait for the loss of leadership.
         let lines = batches.chain(stream::once(std::future::ready(None)));
         let deposed = stream::once(self.clone().deposed());
         let both = stream::select(lines, deposed);

@@ -1,27 +1,27 @@
-//! The last events of the replicated state, with their log index: whoever was cut off goes on where he was, also on
-//! another manager, since the index of an event is the same on all of them.
+//! A ring buffer of recent events with their log indexes. A disconnected client can resume where it left off, on any
+//! manager, because an event has the same index on all of them.
 
 use super::EventBatch;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::broadcast;
 
-/// Events that are kept: some minutes of a busy cluster, enough for a client to find another manager, at about
-/// 1 KiB each (most objects are shared with the state).
+/// The number of retained events. This covers a few minutes of a busy cluster, enough for a client to find another
+/// manager. Each takes about 1 KiB, since most objects are shared with the state.
 pub const EVENT_RING: usize = 4096;
 
-/// Batches of events that a slow reader may be behind before it has to look into the ring.
+/// The number of batches that a reader may lag before it has to catch up from the ring.
 const EVENT_BACKLOG: usize = 1024;
 
-/// Events from the asked index on are not kept (any more).
+/// The events from the requested index on are not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "events from index {asked} on are not there any more: the oldest that this manager has begin at index {first}"
+    "events from index {asked} on are no longer available: the oldest on this manager start at index {first}"
 )]
 pub struct EventsGone {
-    /// The index that was asked for.
+    /// The requested index.
     pub asked: u64,
-    /// The first index from which on all events are there.
+    /// The first index from which all events are available.
     pub first: u64,
 }
 
@@ -32,9 +32,9 @@ pub(crate) struct Ring {
 }
 
 struct Inner {
-    /// From this index on, all events are here or are to come.
+    /// The first index from which all events are retained.
     first: u64,
-    /// The same as the last snapshot left it.
+    /// The value of `first` after the last snapshot was installed.
     skipped_to: u64,
     batches: VecDeque<Arc<EventBatch>>,
     events: usize,
@@ -59,7 +59,7 @@ impl Ring {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds what an entry changed. The newest batch is always kept, however long it is.
+    /// Adds the events of an entry. The newest batch is always retained, regardless of its size.
     pub(crate) fn push(&self, batch: &Arc<EventBatch>) {
         let mut inner = self.lock();
         inner.events += batch.events.len();
@@ -70,11 +70,11 @@ impl Ring {
                 inner.first = oldest.index + 1;
             }
         }
-        // Under the lock, so that a reader gets each batch once. Nobody may be listening.
+        // Send under the lock, so that a reader gets each batch once. There may be no subscribers.
         let _ = self.live.send(Arc::clone(batch));
     }
 
-    /// A snapshot took the place of entries up to `index`: what they changed is not known.
+    /// Records that a snapshot replaced the entries up to `index`, whose events are therefore unknown.
     pub(crate) fn skip_to(&self, index: u64) {
         let mut inner = self.lock();
         inner.batches.clear();
@@ -83,15 +83,15 @@ impl Ring {
         inner.skipped_to = index + 1;
     }
 
-    /// Everything from now on.
+    /// Subscribes to future events.
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.live.subscribe()
     }
 
-    /// Everything from the entry with this index on.
+    /// Reads events starting at this log index.
     ///
     /// # Errors
-    /// When some of it is not kept any more.
+    /// Fails if some of them are no longer retained.
     pub(crate) fn read(self: &Arc<Self>, from: u64) -> Result<EventReader, EventsGone> {
         let inner = self.lock();
         let backlog = inner.since(from)?;
@@ -117,7 +117,7 @@ impl Inner {
     }
 }
 
-/// Reads events in the order of the log, first those that have been, then those to come. Each is read once.
+/// Reads events in log order: retained ones first, then new ones. Each is returned once.
 pub struct EventReader {
     ring: Arc<Ring>,
     backlog: VecDeque<Arc<EventBatch>>,
@@ -127,7 +127,7 @@ pub struct EventReader {
 }
 
 impl EventReader {
-    /// What is there already, without waiting.
+    /// Returns the backlog without waiting.
     #[cfg(test)]
     pub(crate) fn take_ready(&mut self) -> Vec<Arc<EventBatch>> {
         let ready = std::mem::take(&mut self.backlog);
@@ -137,7 +137,7 @@ impl EventReader {
         ready.into()
     }
 
-    /// The next batch; waits for one. None when the manager ends.
+    /// Waits for the next batch. Returns `None` when the manager stops.
     ///
     /// # Errors
     /// When events were missed: the reader was too slow, or this manager was so far behind the others that it was sent
@@ -149,7 +149,7 @@ impl EventReader {
                 return Ok(Some(batch));
             }
             match self.live.recv().await {
-                // It was in the backlog, or it is older than what is asked for.
+                // The batch was in the backlog, or is older than requested.
                 Ok(batch) if batch.index < self.next => {}
                 Ok(batch) => {
                     self.check_gap()?;
@@ -164,7 +164,7 @@ impl EventReader {
         }
     }
 
-    /// A snapshot came in between: what lies before it was never seen here.
+    /// Fails if a snapshot was installed over unread entries, whose events this manager never saw.
     fn check_gap(&self) -> Result<(), EventsGone> {
         let first = self.ring.lock().skipped_to;
         if self.next < first {
@@ -183,7 +183,7 @@ mod tests {
     use model::{ServiceId, Timestamp};
     use store::{Changed, Event, Kind};
 
-    /// An entry with so many events.
+    /// An entry with the given number of events.
     fn batch(index: u64, events: usize) -> Arc<EventBatch> {
         let event = Event::Service(Changed {
             id: ServiceId::from("s"),
@@ -214,7 +214,7 @@ mod tests {
             assert_eq!(reader.next().await.unwrap().unwrap().index, expected);
         }
         assert_eq!(indexes(&ring.read(3).unwrap().take_ready()), [5, 6]);
-        // Of an entry to come.
+        // Start at a future entry.
         let mut reader = ring.read(8).unwrap();
         ring.push(&batch(7, 1));
         ring.push(&batch(9, 1));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_old_is_said_with_the_first_index_that_is_there() {
+    async fn an_expired_index_reports_the_first_retained_one() {
         let ring = Arc::new(Ring::default());
         for index in 1..=10 {
             ring.push(&batch(index, EVENT_RING / 4));
@@ -231,13 +231,13 @@ mod tests {
         let gone = ring.read(6).map(|_| ()).unwrap_err();
         assert_eq!((gone.asked, gone.first), (6, 7));
         assert_eq!(indexes(&ring.read(7).unwrap().take_ready()), [7, 8, 9, 10]);
-        // One entry that is larger than the ring is kept all the same.
+        // A single entry that is larger than the ring is still retained.
         ring.push(&batch(11, EVENT_RING * 2));
         assert_eq!(indexes(&ring.read(11).unwrap().take_ready()), [11]);
     }
 
     #[tokio::test]
-    async fn a_slow_reader_finds_in_the_ring_what_it_missed_or_is_told() {
+    async fn a_slow_reader_catches_up_from_the_ring_or_gets_an_error() {
         let ring = Arc::new(Ring::default());
         let mut patient = ring.read(1).unwrap();
         for index in 1..=(EVENT_BACKLOG as u64 + 10) {

@@ -1,4 +1,4 @@
-//! What a manager does first that goes on without the others.
+//! The first steps of a manager that continues without the other managers.
 
 use super::{End, Manager};
 use model::control::ControlError;
@@ -6,13 +6,13 @@ use model::{Change, Node, NodeId, NodeSpec, Role};
 use std::time::Duration;
 use store::Store;
 
-/// Time for a group of one to lead: it reads its log first.
+/// The time that a single-member group has to elect itself. It reads its log first.
 const LEAD_ALONE: Duration = Duration::from_secs(60);
-/// Pause before a change is proposed again that came too early.
+/// The delay before retrying a proposal that came too early.
 const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
 
 impl Manager {
-    /// Leads as the only manager, and makes workers of all nodes that were managers beside this one.
+    /// Waits to become the leader as the only manager, and demotes all other managers.
     pub(crate) async fn lead_alone(&self) -> Result<(), ControlError> {
         let led = async {
             let mut leadership = self.leadership();
@@ -34,7 +34,7 @@ impl Manager {
         };
         tokio::select! {
             done = tokio::time::timeout(LEAD_ALONE, led) => done.map_err(|_| {
-                let text = format!("this manager does not lead after {} s", LEAD_ALONE.as_secs());
+                let text = format!("this manager did not become the leader within {} s", LEAD_ALONE.as_secs());
                 ControlError::Unavailable(text)
             }),
             end = self.halted() => {
@@ -45,9 +45,9 @@ impl Manager {
     }
 }
 
-/// What makes `me` the only manager in the state.
+/// The changes that make `me` the only manager in the state.
 fn sole_manager(view: &Store, me: &NodeId) -> Vec<Change> {
-    let wish = |node: &Node, role| Change::UpdateNodeSpec {
+    let set_role = |node: &Node, role| Change::UpdateNodeSpec {
         id: node.id.clone(),
         if_version: node.meta.version,
         spec: NodeSpec {
@@ -60,12 +60,12 @@ fn sole_manager(view: &Store, me: &NodeId) -> Vec<Change> {
         if node.id == *me {
             // It may have been about to be demoted.
             if node.spec.role != Role::Manager {
-                changes.push(wish(node, Role::Manager));
+                changes.push(set_role(node, Role::Manager));
             }
         } else if (node.spec.role, node.role) != (Role::Worker, Role::Worker) {
             let id = node.id.clone();
             changes.extend([
-                wish(node, Role::Worker),
+                set_role(node, Role::Worker),
                 Change::SetNodeRole {
                     id: id.clone(),
                     role: Role::Worker,
@@ -83,13 +83,13 @@ mod tests {
     use model::node::{ManagerStatus, NodeStatus};
     use model::{Meta, Proposal, Timestamp};
 
-    fn node(id: &str, wished: Role, role: Role) -> Node {
+    fn node(id: &str, desired: Role, role: Role) -> Node {
         Node {
             id: id.into(),
             meta: Meta::default(),
             spec: NodeSpec {
                 name: format!("name of {id}"),
-                role: wished,
+                role: desired,
                 ..NodeSpec::default()
             },
             role,

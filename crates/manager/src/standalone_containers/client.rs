@@ -1,4 +1,4 @@
-//! What a node asks of the leader for its containers.
+//! The client that a node uses to request addresses for its standalone containers from the leader.
 
 use crate::Connector;
 use crate::control::forward::failed;
@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 use wire::pb::guests::guests_client::GuestsClient;
 use wire::pb::guests::{FindRequest, JoinRequest, LeaveRequest};
 
-/// A connection to the leader. After [`ControlError::Unavailable`] whoever leads then may be asked the same again.
+/// A connection to the leader. After [`ControlError::Unavailable`], a call may be retried on the current leader.
 #[derive(Clone)]
 pub struct StandaloneContainerClient(GuestsClient<Channel>);
 
@@ -32,7 +32,7 @@ impl StandaloneContainerClient {
     /// The network with this name or id.
     ///
     /// # Errors
-    /// When there is none, or it is not attachable.
+    /// Fails if the network does not exist or is not attachable.
     pub async fn find(mut self, reference: &str) -> Result<Network, ControlError> {
         let reference = reference.to_owned();
         let found = self
@@ -40,13 +40,13 @@ impl StandaloneContainerClient {
             .find(FindRequest { reference })
             .await
             .map_err(refused)?;
-        found.into_inner().try_into().map_err(unintelligible)
+        found.into_inner().try_into().map_err(undecodable)
     }
 
-    /// Gives a container of this node names and addresses, among them the `chosen` ones.
+    /// Registers a container's names and allocates its addresses, including the `chosen` ones.
     ///
     /// # Errors
-    /// As [`StandaloneContainerClient::find`], and when the addresses cannot be had.
+    /// As [`StandaloneContainerClient::find`], and when the addresses cannot be allocated.
     pub async fn join(
         mut self,
         network: &NetworkId,
@@ -64,10 +64,10 @@ impl StandaloneContainerClient {
         standalone_container
             .into_inner()
             .try_into()
-            .map_err(unintelligible)
+            .map_err(undecodable)
     }
 
-    /// Gives back what a container of this node has there, if anything.
+    /// Releases the container's addresses on this network, if it has any.
     ///
     /// # Errors
     /// When the leader does not answer.
@@ -82,12 +82,12 @@ impl StandaloneContainerClient {
 
 fn refused(status: Status) -> ControlError {
     if status.code() == Code::Unimplemented {
-        let text = "the leader's version of Starling is older and lets no container onto an overlay network: upgrade all managers";
+        let text = "the leader runs an older version of Starling that cannot attach containers to overlay networks: upgrade all managers";
         return ControlError::Unimplemented(text.into());
     }
     failed(&status).into()
 }
 
-fn unintelligible(error: wire::DecodeError) -> ControlError {
-    ControlError::FailedPrecondition(format!("the leader's answer cannot be understood: {error}"))
+fn undecodable(error: wire::DecodeError) -> ControlError {
+    ControlError::FailedPrecondition(format!("cannot decode the leader's response: {error}"))
 }

@@ -1,4 +1,4 @@
-//! Containers that are no tasks on attachable networks: their nodes ask the leader for addresses, and give them back.
+//! Standalone containers on attachable networks. Their nodes lease addresses from the leader and release them.
 
 mod client;
 mod service;

@@ -1,7 +1,7 @@
-//! The leader's side.
+//! The gRPC service through which the leader leases addresses to standalone containers.
 
 use crate::auth::Gate;
-use crate::control::Here;
+use crate::control::LocalControl;
 use crate::driver::ProposalError;
 use model::network::StandaloneContainer;
 use model::{Change, Network, NetworkId, NodeId, Refusal};
@@ -13,21 +13,22 @@ use wire::pb::guests::guests_server::Guests;
 use wire::pb::guests::{FindRequest, JoinRequest, LeaveReply, LeaveRequest};
 use wire::pb::objects;
 
-/// Digits of a container's id. Ids of tasks and nodes are shorter, so that no standalone container can stand in for one.
+/// The length of a container ID. Task and node IDs are shorter, so a container cannot impersonate either.
 const ID_DIGITS: usize = 64;
-/// Bytes of all names of one standalone container, and standalone containers of one node: they bound what a worker can add to the state, at some MiB.
+/// Limits on the total bytes of a container's names, and on the standalone containers per node. They bound what a
+/// worker can add to the state to a few MiB.
 const MAX_NAME_BYTES: usize = 4096;
 const MAX_STANDALONE_CONTAINERS_OF_NODE: usize = 2048;
 
 pub(crate) struct StandaloneContainerService {
     pub(crate) gate: Gate,
-    pub(crate) here: Here,
-    /// Requests that are under way together get addresses that follow one another.
+    pub(crate) here: LocalControl,
+    /// Ensures that concurrent requests get consecutive addresses.
     pub(crate) memory: Mutex<allocator::Memory>,
 }
 
 impl StandaloneContainerService {
-    /// Who asks, once it is sure that this manager leads and knows all.
+    /// Authenticates the caller, then waits for a read barrier to confirm leadership and an up-to-date state.
     async fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let node = self.gate.node(request)?;
         let current = self.here.raft.read_barrier().await;
@@ -47,15 +48,15 @@ impl StandaloneContainerService {
             addresses,
         } = asked;
         if container.len() != ID_DIGITS || !container.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(Status::invalid_argument("this is no id of a container"));
+            return Err(Status::invalid_argument("invalid container ID"));
         }
         if names.iter().map(|name| name.len() + 1).sum::<usize>() > MAX_NAME_BYTES {
             return Err(Status::invalid_argument(format!(
-                "the aliases of a container may have {MAX_NAME_BYTES} bytes together"
+                "the aliases of a container are limited to {MAX_NAME_BYTES} bytes in total"
             )));
         }
         let chosen: Result<Vec<IpAddr>, _> = addresses.iter().map(|a| a.parse()).collect();
-        let chosen = chosen.map_err(|_| Status::invalid_argument("this is no IP address"))?;
+        let chosen = chosen.map_err(|_| Status::invalid_argument("invalid IP address"))?;
         let view = self.here.machine.view();
         let network = attachable(&view, &network)?;
         if network
@@ -64,7 +65,7 @@ impl StandaloneContainerService {
             .is_some_and(|known| known.node != node)
         {
             return Err(Status::permission_denied(
-                "this is a container of another node",
+                "the container belongs to another node",
             ));
         }
         let standalone_containers = view
@@ -101,7 +102,7 @@ impl StandaloneContainerService {
         let proposed = self.here.driver.propose(vec![change]).await;
         proposed.map_err(|error| match error {
             ProposalError::Refused(Refusal::NotNow(why)) => Status::failed_precondition(why),
-            // Something else was faster, a task that took the address perhaps: asked again, it is decided anew.
+            // A concurrent change won, perhaps a task that took the address. A retry is decided again.
             error => Status::unavailable(error.to_string()),
         })
     }

@@ -1,8 +1,8 @@
-//! Which of this host's addresses a manager elsewhere can answer to.
+//! Finds the local address at which a remote manager can reach this host.
 
 use std::net::{IpAddr, UdpSocket};
 
-/// The source address of this host on the way to `remote`: a connected UDP socket knows it, and sends nothing.
+/// This host's source address on the route to `remote`. Connecting a UDP socket reveals it without sending anything.
 pub(super) fn towards(remote: &str) -> Option<IpAddr> {
     let local = |any: &str| {
         let socket = UdpSocket::bind(any).ok()?;
@@ -13,7 +13,7 @@ pub(super) fn towards(remote: &str) -> Option<IpAddr> {
     local("0.0.0.0:0").or_else(|| local("[::]:0"))
 }
 
-/// Whether this host has the address: the kernel binds a socket to own addresses only.
+/// Whether this host has the address. The kernel only binds sockets to local addresses.
 pub(crate) fn is_local(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_way_says_the_address() {
+    fn the_route_determines_the_address() {
         assert_eq!(towards("127.0.0.1:1"), Some([127, 0, 0, 1].into()));
         assert_eq!(towards("no address"), None);
     }

@@ -1,4 +1,4 @@
-//! How a stranger becomes a node: the root certificate, its digest, a certificate of its own.
+//! Node enrollment: fetch the root certificate, verify its digest, and request a node certificate.
 
 use super::SwarmError;
 use crate::ca::{Identity, JoinToken, new_key, signing_request};
@@ -10,11 +10,11 @@ use tonic::transport::Channel;
 use wire::pb::ca as pb;
 use wire::pb::ca::ca_client::CaClient;
 
-/// Time for a manager to answer: it may have to wait for a leader.
+/// The timeout for a manager's response, which may have to wait for a leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// A manager that proved to be one of the token's cluster.
-pub(super) struct Door {
+/// A connection to the CA of a manager that was verified to belong to the token's cluster.
+pub(super) struct CaConnection {
     pub(super) remote: String,
     root_pem: String,
     channel: Channel,
@@ -22,7 +22,7 @@ pub(super) struct Door {
 }
 
 /// Finds a manager of the token's cluster among `remotes`.
-pub(super) async fn find(remotes: &[String], token: &str) -> Result<Door, SwarmError> {
+pub(super) async fn find(remotes: &[String], token: &str) -> Result<CaConnection, SwarmError> {
     let parsed = JoinToken::parse(token).map_err(|e| SwarmError::Invalid(e.to_string()))?;
     if remotes.is_empty() {
         let text = "at least 1 RemoteAddr is required to join";
@@ -30,17 +30,21 @@ pub(super) async fn find(remotes: &[String], token: &str) -> Result<Door, SwarmE
     }
     let mut failure = None;
     for remote in remotes {
-        match knock(remote, &parsed, token).await {
-            Ok(door) => return Ok(door),
+        match connect_to_ca(remote, &parsed, token).await {
+            Ok(connection) => return Ok(connection),
             Err(error) => failure = Some(error),
         }
     }
     Err(failure.unwrap_or_else(|| SwarmError::Refused("no manager answers".into())))
 }
 
-async fn knock(remote: &str, parsed: &JoinToken, token: &str) -> Result<Door, SwarmError> {
+async fn connect_to_ca(
+    remote: &str,
+    parsed: &JoinToken,
+    token: &str,
+) -> Result<CaConnection, SwarmError> {
     let refused = |e: std::io::Error| SwarmError::refused(e);
-    // Nobody is believed yet, and nothing is told.
+    // The server is not trusted yet, so send nothing secret.
     let config = tls::unverified().map_err(SwarmError::refused)?;
     let channel = connect_with(remote, config).await.map_err(refused)?;
     let root = CaClient::new(channel)
@@ -48,10 +52,10 @@ async fn knock(remote: &str, parsed: &JoinToken, token: &str) -> Result<Door, Sw
         .await?;
     let root_pem = root.into_inner().cert_pem;
     parsed.check_root(&root_pem).map_err(SwarmError::Refused)?;
-    // From here on only who has a certificate of this root is talked to.
-    let config = tls::stranger(&root_pem).map_err(SwarmError::refused)?;
+    // From here on, the server must have a certificate signed by this root.
+    let config = tls::anonymous(&root_pem).map_err(SwarmError::refused)?;
     let channel = connect_with(remote, config).await.map_err(refused)?;
-    Ok(Door {
+    Ok(CaConnection {
         remote: remote.into(),
         root_pem,
         channel,
@@ -65,8 +69,8 @@ fn timed<T>(message: T) -> tonic::Request<T> {
     request
 }
 
-impl Door {
-    /// The role that the token gives.
+impl CaConnection {
+    /// The role that the token grants.
     pub(super) async fn role(&self) -> Result<Role, SwarmError> {
         let request = pb::IssueRequest {
             token: self.token.clone(),
@@ -116,7 +120,7 @@ impl Door {
     }
 }
 
-/// Renews a certificate at one of `managers`, with proof of the key.
+/// Renews a certificate through one of `managers`, by proving possession of the key.
 pub(super) async fn renew(
     identity: &Identity,
     managers: &[String],
@@ -132,8 +136,8 @@ pub(super) async fn renew(
 }
 
 async fn renew_at(identity: &Identity, manager: &str) -> Result<Identity, SwarmError> {
-    // Without a client certificate: the one that we have may have expired.
-    let config = tls::stranger(identity.root_pem()).map_err(SwarmError::refused)?;
+    // Connect without a client certificate, because ours may have expired.
+    let config = tls::anonymous(identity.root_pem()).map_err(SwarmError::refused)?;
     let channel = connect_with(manager, config)
         .await
         .map_err(SwarmError::refused)?;

@@ -1,22 +1,22 @@
-//! Why a swarm was not made, joined or left.
+//! Errors in creating, joining or leaving a swarm.
 
 use model::control::ControlError;
 
-/// Why this node's place in a swarm is not what was asked for. Texts are Docker's where tools match them.
+/// The reason a change to this node's swarm membership failed. Texts are Docker's where tools match them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SwarmError {
-    /// The request itself is wrong.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The node is in no state for it, or it did not work out; HTTP status 503 in Docker.
+    /// The node is in the wrong state, or the operation failed. Docker returns HTTP status 503 for this.
     #[error("{0}")]
     Refused(String),
-    /// Another manager refused, as gRPC clients print it: `rpc error: code = … desc = …`.
+    /// Another manager refused. Formatted as gRPC clients print it: `rpc error: code = … desc = …`.
     #[error("rpc error: code = {code} desc = {text}")]
     Remote {
-        /// The name of the code.
+        /// The name of the gRPC status code.
         code: String,
-        /// Why.
+        /// The error message.
         text: String,
     },
 }
@@ -27,7 +27,7 @@ impl SwarmError {
     pub(super) const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
     pub(super) const NOT_PART: &str = "This node is not part of a swarm";
 
-    /// With all causes in the text: "cannot create a file" is of no use without "no space left on device".
+    /// Includes all causes in the text, since "cannot create a file" is useless without "no space left on device".
     pub(super) fn refused(error: impl std::error::Error) -> SwarmError {
         let mut text = error.to_string();
         let mut cause = error.source();
@@ -52,7 +52,7 @@ impl From<tonic::Status> for SwarmError {
 }
 
 impl From<SwarmError> for ControlError {
-    /// `NotManager` is what the HTTP API answers with status 503 and nothing but the text.
+    /// The HTTP API turns `NotManager` into status 503 with only the text.
     fn from(error: SwarmError) -> ControlError {
         match error {
             SwarmError::Invalid(text) => ControlError::InvalidArgument(text),
@@ -74,7 +74,7 @@ mod tests {
     struct Segment(#[source] io::Error);
 
     #[test]
-    fn a_refusal_tells_its_causes() {
+    fn a_refusal_includes_its_causes() {
         let full = io::Error::from(io::ErrorKind::StorageFull);
         let text = SwarmError::refused(Segment(full)).to_string();
         assert_eq!(text, "cannot create a log segment: no storage space");

@@ -1,4 +1,4 @@
-//! What a node says of its place in a swarm without asking anybody.
+//! This node's swarm status, from local information only.
 
 use super::{Phase, Swarm};
 use crate::ca::JoinToken;
@@ -6,17 +6,17 @@ use model::cluster::LabelledToken;
 use model::{Cluster, NodeId, Role};
 use std::sync::Arc;
 
-/// Where this node stands, as Docker names it.
+/// This node's swarm state, with Docker's names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LocalState {
-    /// In no swarm.
+    /// Not in a swarm.
     #[default]
     Inactive,
-    /// On its way in.
+    /// Creating or joining a swarm.
     Pending,
     /// In a swarm.
     Active,
-    /// It was in a swarm, and something is wrong: [`Info::error`].
+    /// The node was in a swarm, but has failed. See [`Info::error`].
     Error,
 }
 
@@ -32,58 +32,62 @@ impl LocalState {
     }
 }
 
-/// A node's place, from its own memory.
+/// A node's swarm status, from local information.
 #[derive(Clone, Debug, Default)]
 pub struct Info {
-    /// Where it stands.
+    /// The node's swarm state.
     pub state: LocalState,
-    /// Why the state is [`LocalState::Error`], or why the node has not taken the role yet that the leader gave it.
+    /// The reason for [`LocalState::Error`], or why the node has not yet taken the role that the leader assigned.
     pub error: String,
-    /// This node.
+    /// The node's ID.
     pub node: Option<NodeId>,
-    /// Its role.
+    /// The node's role.
     pub role: Option<Role>,
     /// The advertised address without its port; empty outside of a swarm.
     pub addr: String,
-    /// This node is a manager that serves.
+    /// Whether this node is a manager that is serving requests.
     pub control_available: bool,
-    /// Managers that are known: node id (empty on workers) and `host:port`.
+    /// The known managers: node ID (empty on workers) and `host:port`.
     pub managers: Vec<(String, String)>,
-    /// The cluster as this manager has it; none on workers.
+    /// This manager's copy of the cluster object; `None` on workers.
     pub cluster: Option<Arc<Cluster>>,
-    /// Nodes of the cluster; 0 on workers.
+    /// The number of nodes; 0 on workers.
     pub nodes: usize,
-    /// Managers of the cluster; 0 on workers.
+    /// The number of managers; 0 on workers.
     pub manager_count: usize,
 }
 
 impl Swarm {
-    /// This node's place, from its own memory: no other node is asked.
+    /// This node's swarm status. Does not contact other nodes.
     pub fn info(&self) -> Info {
         let phase = self.inner.phase.borrow().clone();
-        let (state, error, place) = match phase {
+        let (state, error, local_node) = match phase {
             Phase::Outside => (LocalState::Inactive, String::new(), None),
             Phase::Pending => (LocalState::Pending, String::new(), None),
-            Phase::Inside(place) => (LocalState::Active, self.held_back(), Some(place)),
-            Phase::Failed { error, place, .. } => (LocalState::Error, error, place),
+            Phase::Inside(local_node) => (LocalState::Active, self.held_back(), Some(local_node)),
+            Phase::Failed {
+                error, local_node, ..
+            } => (LocalState::Error, error, local_node),
         };
         let mut info = Info {
             state,
             error,
             ..Info::default()
         };
-        let Some(place) = place else { return info };
-        info.node = Some(place.node());
-        info.role = Some(place.role());
+        let Some(local_node) = local_node else {
+            return info;
+        };
+        info.node = Some(local_node.node());
+        info.role = Some(local_node.role());
         {
-            let state = place.state();
+            let state = local_node.state();
             let host = state.advertise_addr.rsplit_once(':');
             let host = host.map(|(host, _)| host.trim_matches(['[', ']']));
             info.addr = host.unwrap_or_default().to_owned();
             let managers = state.managers.iter();
             info.managers = managers.map(|addr| (String::new(), addr.clone())).collect();
         }
-        if let Some(manager) = &place.manager {
+        if let Some(manager) = &local_node.manager {
             info.control_available = state == LocalState::Active;
             let members = manager.members().into_iter();
             info.managers = members.map(|m| (m.node_id, m.addr)).collect();
@@ -103,7 +107,7 @@ pub fn join_tokens(cluster: &Cluster) -> (String, String) {
     (token(&cluster.worker_token), token(&cluster.manager_token))
 }
 
-/// A join token with labels, as an operator hands it on.
+/// Formats a labelled join token for operators.
 pub fn labelled_token(cluster: &Cluster, token: &LabelledToken) -> String {
     JoinToken::new(&cluster.ca.cert_pem, &token.secret).to_string()
 }

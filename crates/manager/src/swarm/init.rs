@@ -1,6 +1,6 @@
 //! `swarm init`.
 
-use super::place::{Place, credentials};
+use super::local_node::{LocalNode, credentials};
 use super::state::{self, RaftState, State};
 use super::{Phase, Swarm, SwarmError};
 use crate::ca::{CertificateAuthority, Identity, Issued, new_key, signing_request};
@@ -16,26 +16,26 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// What `swarm init` asks for.
+/// The options of `swarm init`.
 #[derive(Clone, Debug)]
 pub struct Init {
-    /// Where the node server listens. Port 0 is any that is free.
+    /// The listen address of the node server. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Under which address others reach it. Port 0 is the one that is listened on.
+    /// The address advertised to other nodes. Port 0 means the listen port.
     pub advertise: SocketAddr,
-    /// Where packets of networks come to this host; none for where managers reach it.
+    /// The address for overlay traffic, or `None` for the address at which managers reach this host.
     pub data_path: Option<IpAddr>,
-    /// What the operator wishes of the cluster.
+    /// The cluster's settings.
     pub spec: ClusterSpec,
-    /// Of this node.
+    /// This node's availability.
     pub availability: Availability,
 }
 
 impl Swarm {
-    /// Makes a new cluster with this node as its first manager. When it returns, the cluster serves.
+    /// Creates a cluster with this node as its first manager. Returns once the cluster is serving.
     ///
     /// # Errors
-    /// When the node is in a swarm already, an address is wrong or in use, or the disk refuses. Nothing is left then.
+    /// Fails if the node is already in a swarm, an address is invalid or in use, or a write fails. Leaves no state.
     pub async fn init(&self, request: Init) -> Result<NodeId, SwarmError> {
         let swarm = self.clone();
         Self::uninterrupted(async move { swarm.init_now(request).await }).await
@@ -45,7 +45,7 @@ impl Swarm {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         validate::cluster(&request.spec).map_err(|e| SwarmError::Invalid(e.to_string()))?;
-        // Before anything is made, so that a port in use changes nothing.
+        // Bind before creating anything, so that a port in use changes nothing.
         let listener = server::listen(&request.listen.to_string())
             .await
             .map_err(SwarmError::refused)?;
@@ -55,9 +55,9 @@ impl Swarm {
         let mut state = State::new(listen.to_string(), advertise.clone(), vec![advertise]);
         state.data_path = request.data_path;
         match self.found(request, listener, state).await {
-            Ok(place) => {
-                let node = place.node();
-                self.enter(place);
+            Ok(local_node) => {
+                let node = local_node.node();
+                self.enter(local_node);
                 Ok(node)
             }
             Err(error) => {
@@ -67,11 +67,11 @@ impl Swarm {
         }
     }
 
-    /// Whether this node may make a swarm or join one. [`Swarm::init`] and [`Swarm::join`] look themselves; this is for
-    /// a caller that would find fault with something else first.
+    /// Checks that this node may create or join a swarm. [`Swarm::init`] and [`Swarm::join`] also check this; call it
+    /// to report this error before any other.
     ///
     /// # Errors
-    /// When it is in a swarm already, with Docker's text.
+    /// Fails with Docker's text if the node is already in a swarm.
     pub fn must_be_outside(&self) -> Result<(), SwarmError> {
         match &*self.inner.phase.borrow() {
             Phase::Outside => Ok(()),
@@ -84,7 +84,7 @@ impl Swarm {
         request: Init,
         listener: TcpListener,
         mut state: State,
-    ) -> Result<Arc<Place>, SwarmError> {
+    ) -> Result<Arc<LocalNode>, SwarmError> {
         let config = &self.inner.config;
         let paths = config.paths();
         state::wipe(&paths).map_err(SwarmError::refused)?;
@@ -100,33 +100,33 @@ impl Swarm {
             addr: state.advertise_addr.clone(),
         };
         let identity = founding.identity.clone();
-        let place = Place::take(
+        let local_node = LocalNode::take(
             config,
             credentials(identity)?,
             state.clone(),
             Some(listener),
         )
         .await?;
-        let manager = place.manager.clone();
+        let manager = local_node.manager.clone();
         let manager = manager.expect("the founder's certificate is a manager's");
         let node = founding.node(request.availability, manager_status);
         let cluster = founding.cluster(request.spec);
         let founded = manager.initialize(cluster, node).await;
         let founded = founded.map_err(SwarmError::refused);
-        // With the state file the node is in the swarm.
+        // Writing the state file commits the node to the swarm.
         let founded = founded.and_then(|()| state.store(&paths).map_err(SwarmError::refused));
         if let Err(error) = founded {
-            place.stop().await;
+            local_node.stop().await;
             if let Err(error) = state::wipe(&paths) {
-                tracing::warn!(%error, "cannot remove what is left of a swarm that was not made");
+                tracing::warn!(%error, "cannot clean up after a failed swarm init");
             }
             return Err(error);
         }
-        Ok(place)
+        Ok(local_node)
     }
 }
 
-/// The address with the port that is listened on, unless it has one of its own.
+/// Fills in the listen port if `advertise` has port 0.
 pub(super) fn with_port(mut advertise: SocketAddr, listen: SocketAddr) -> SocketAddr {
     if advertise.port() == 0 {
         advertise.set_port(listen.port());
@@ -134,7 +134,7 @@ pub(super) fn with_port(mut advertise: SocketAddr, listen: SocketAddr) -> Socket
     advertise
 }
 
-/// What is made once for a new cluster.
+/// The CA and the first identity of a new cluster.
 struct Founding {
     ca: RootCa,
     identity: Identity,

@@ -1,7 +1,7 @@
 //! `swarm join`.
 
 use super::init::with_port;
-use super::place::{Place, credentials};
+use super::local_node::{LocalNode, credentials};
 use super::state::{self, RaftState, State};
 use super::{Phase, Swarm, SwarmError, addr, enter};
 use crate::random;
@@ -11,24 +11,24 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// What `swarm join` asks for.
+/// The options of `swarm join`.
 #[derive(Clone)]
 pub struct Join {
     /// As in [`super::Init`].
     pub listen: SocketAddr,
-    /// As in [`super::Init`]. None: the address of this host on the way to the manager that answers.
+    /// As in [`super::Init`]. `None` selects this host's source address on the route to the responding manager.
     pub advertise: Option<SocketAddr>,
     /// As in [`super::Init`].
     pub data_path: Option<IpAddr>,
-    /// Managers to ask, `host:port`.
+    /// The managers to contact, as `host:port`.
     pub remote_addrs: Vec<String>,
-    /// Says which cluster and in which role.
+    /// The join token, which determines the cluster and the role.
     pub token: String,
-    /// Of this node.
+    /// This node's availability.
     pub availability: Availability,
 }
 
-/// Without the token: who has it can join.
+/// Omits the token, which is enough to join the cluster.
 impl fmt::Debug for Join {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Join")
@@ -42,11 +42,11 @@ impl fmt::Debug for Join {
 }
 
 impl Swarm {
-    /// Joins a cluster; the token says in which role. When it returns, a manager has its vote.
+    /// Joins a cluster in the role that the token grants. A new manager is a voter when this returns.
     ///
     /// # Errors
-    /// When the node is in a swarm already, the token is wrong or of another cluster, no manager can be reached, or
-    /// an address is wrong or in use. Nothing is left on this node then.
+    /// Fails if the node is already in a swarm, the token is invalid or for another cluster, no manager is reachable,
+    /// or an address is invalid or in use. Leaves no state on this node.
     pub async fn join(&self, request: Join) -> Result<(), SwarmError> {
         let swarm = self.clone();
         Self::uninterrupted(async move { swarm.join_now(request).await }).await
@@ -57,8 +57,8 @@ impl Swarm {
         self.must_be_outside()?;
         self.inner.phase.send_replace(Phase::Pending);
         match self.take_part(request).await {
-            Ok(place) => {
-                self.enter(place);
+            Ok(local_node) => {
+                self.enter(local_node);
                 Ok(())
             }
             Err(error) => {
@@ -68,13 +68,13 @@ impl Swarm {
         }
     }
 
-    async fn take_part(&self, request: Join) -> Result<Arc<Place>, SwarmError> {
+    async fn take_part(&self, request: Join) -> Result<Arc<LocalNode>, SwarmError> {
         let config = &self.inner.config;
         let paths = config.paths();
         let mut listen = request.listen;
-        let door = enter::find(&request.remote_addrs, &request.token).await?;
-        // Before the cluster knows of this node, so that a port in use changes nothing.
-        let listener = match door.role().await? {
+        let connection = enter::find(&request.remote_addrs, &request.token).await?;
+        // Bind before registering with the cluster, so that a port in use changes nothing.
+        let listener = match connection.role().await? {
             Role::Worker => None,
             Role::Manager => {
                 let listener = server::listen(&listen.to_string()).await;
@@ -86,14 +86,14 @@ impl Swarm {
         }
         let advertise = match request.advertise {
             Some(advertise) => with_port(advertise, listen),
-            None => SocketAddr::new(on_the_way(&door.remote)?, listen.port()),
+            None => SocketAddr::new(source_address(&connection.remote)?, listen.port()),
         };
-        // Managers see the address of the route to them by themselves, and behind NAT a better one.
+        // Managers already see the route's source address, or a better one behind NAT.
         let is_other =
-            |own: &IpAddr| addr::is_local(*own) && addr::towards(&door.remote) != Some(*own);
+            |own: &IpAddr| addr::is_local(*own) && addr::towards(&connection.remote) != Some(*own);
         let named = Some(advertise.ip()).filter(|own| !own.is_loopback() && is_other(own));
         let data_path = request.data_path.or(named);
-        let (identity, managers) = door.enter(request.availability).await?;
+        let (identity, managers) = connection.enter(request.availability).await?;
         state::wipe(&paths).map_err(SwarmError::refused)?;
         let mut state = State::new(listen.to_string(), advertise.to_string(), managers);
         state.data_path = data_path;
@@ -105,32 +105,33 @@ impl Swarm {
             identity
                 .store(&paths.certificates())
                 .map_err(SwarmError::refused)?;
-            // Before the group counts on this manager: what it acknowledges must be found again.
+            // Store the state before joining the group, so that acknowledged entries are found after a restart.
             state.store(&paths).map_err(SwarmError::refused)?;
-            let place = Place::take(config, credentials(identity)?, state, listener).await?;
-            if let Err(error) = place.join_group().await {
-                if let Err(error) = place.leave_group().await {
-                    tracing::warn!(%error, "the group may still count on this manager");
+            let local_node =
+                LocalNode::take(config, credentials(identity)?, state, listener).await?;
+            if let Err(error) = local_node.join_group().await {
+                if let Err(error) = local_node.leave_group().await {
+                    tracing::warn!(%error, "this manager may still be a member of the Raft group");
                 }
-                place.stop().await;
+                local_node.stop().await;
                 return Err(error);
             }
-            Ok(place)
+            Ok(local_node)
         };
         let entered = entered.await;
         if entered.is_err()
             && let Err(error) = state::wipe(&paths)
         {
-            tracing::warn!(%error, "cannot remove what is left of a swarm that was not joined");
+            tracing::warn!(%error, "cannot clean up after a failed swarm join");
         }
         entered
     }
 }
 
-fn on_the_way(remote: &str) -> Result<IpAddr, SwarmError> {
+fn source_address(remote: &str) -> Result<IpAddr, SwarmError> {
     addr::towards(remote).ok_or_else(|| {
         let text = format!(
-            "could not find the address of this host on the way to {remote} - specify one with --advertise-addr"
+            "could not find the address of this host on the route to {remote} - specify one with --advertise-addr"
         );
         SwarmError::Invalid(text)
     })

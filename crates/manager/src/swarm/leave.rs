@@ -1,6 +1,6 @@
 //! `swarm leave`. The texts are Docker's.
 
-use super::place::Place;
+use super::local_node::LocalNode;
 use super::state::{self, State};
 use super::{Phase, Swarm, SwarmError};
 use crate::manager::Manager;
@@ -8,7 +8,7 @@ use model::Role;
 use model::control::{Query, Selector};
 use std::time::Duration;
 
-/// Time for the leader to say which managers are reachable, for a warning.
+/// The timeout for querying which managers are reachable, which is only needed for a warning.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 const MANAGER: &str =
@@ -18,11 +18,11 @@ const MAY_LOSE: &str = "Doing so may lose the consensus of your cluster. ";
 const RESTORE: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message.";
 
 impl Swarm {
-    /// Leaves the swarm: a manager takes itself out of the group if it can. All that this node has of the swarm is
-    /// removed; its tasks are the agent's business, which hears of it through [`Swarm::membership`].
+    /// Leaves the swarm and removes all local swarm state. A manager removes itself from the Raft group if it can. The
+    /// agent learns of this through [`Swarm::membership`] and handles the tasks.
     ///
     /// # Errors
-    /// A manager without `force` is refused and told what it would mean. Nothing is changed then.
+    /// Fails on a manager without `force`, explaining the consequences. Nothing is changed then.
     pub async fn leave(&self, force: bool) -> Result<(), SwarmError> {
         let swarm = self.clone();
         Self::uninterrupted(async move { swarm.leave_now(force).await }).await
@@ -32,46 +32,46 @@ impl Swarm {
         let _turn = self.inner.changing.lock().await;
         let paths = self.inner.config.paths();
         let phase = self.inner.phase.borrow().clone();
-        let place = match phase {
+        let local_node = match phase {
             Phase::Outside | Phase::Pending => {
                 return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
             }
-            Phase::Inside(place) => Some(place),
-            Phase::Failed { place, .. } => place,
+            Phase::Inside(local_node) => Some(local_node),
+            Phase::Failed { local_node, .. } => local_node,
         };
         if !force {
-            self.check_leave(place.as_deref()).await?;
+            self.check_leave(local_node.as_deref()).await?;
         }
-        // A leader hands over first: the next one replaces this node's tasks while they end.
-        if let Some(Place {
+        // A leader steps down first, so that its successor replaces this node's tasks while they stop.
+        if let Some(LocalNode {
             manager: Some(manager),
             ..
-        }) = place.as_deref()
+        }) = local_node.as_deref()
         {
             manager.raft().step_down().await;
         }
-        // Then the agent stops: what it starts now nobody wants.
+        // Then stop the agent, so that it starts no more tasks.
         self.inner.membership.send_replace(None);
         self.inner.role.send_replace(None);
-        if let Some(place) = &place {
-            if let Err(error) = place.leave_group().await {
-                tracing::warn!(%error, "leaving by force: the other managers still count on this one");
+        if let Some(local_node) = &local_node {
+            if let Err(error) = local_node.leave_group().await {
+                tracing::warn!(%error, "leaving by force: this manager is still a member of the Raft group");
             }
-            place.stop().await;
+            local_node.stop().await;
         }
         state::wipe(&paths).map_err(SwarmError::refused)?;
         self.inner.phase.send_replace(Phase::Outside);
         Ok(())
     }
 
-    async fn check_leave(&self, place: Option<&Place>) -> Result<(), SwarmError> {
-        match place {
-            Some(place) if place.role() == Role::Worker => Ok(()),
-            Some(Place {
+    async fn check_leave(&self, local_node: Option<&LocalNode>) -> Result<(), SwarmError> {
+        match local_node {
+            Some(local_node) if local_node.role() == Role::Worker => Ok(()),
+            Some(LocalNode {
                 manager: Some(manager),
                 ..
             }) => Err(SwarmError::Refused(warning(manager).await)),
-            // It cannot be taken up: what is on disk says whether it is a manager's.
+            // The node is not running in the swarm, so check on disk whether it is a manager.
             _ => match State::load(&self.inner.config.paths()) {
                 Ok(Some(State { raft: None, .. })) => Ok(()),
                 _ => Err(SwarmError::Refused(format!("{MANAGER}{MAY_LOSE}{RESTORE}"))),
@@ -80,7 +80,7 @@ impl Swarm {
     }
 }
 
-/// What it means when this manager leaves.
+/// Describes the consequences of this manager leaving.
 async fn warning(manager: &Manager) -> String {
     let asked = manager.query(Query::Nodes(Selector::All));
     let Ok(Ok(found)) = tokio::time::timeout(ASK_TIMEOUT, asked).await else {
@@ -103,7 +103,7 @@ async fn warning(manager: &Manager) -> String {
     format!("{MANAGER}{consequence}{RESTORE}")
 }
 
-/// Whether the group cannot go on when one reachable manager of `all` goes without being taken out first.
+/// Whether the group loses its quorum if one reachable manager out of `all` stops without being removed first.
 fn loses_quorum(reachable: usize, all: usize) -> bool {
     reachable > 0 && reachable - 1 < all / 2 + 1
 }

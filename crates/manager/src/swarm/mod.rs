@@ -1,4 +1,4 @@
-//! This node's place in a swarm: making one, joining, leaving, and finding it again after a restart.
+//! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
 
 pub(crate) mod addr;
 mod enter;
@@ -7,7 +7,7 @@ mod info;
 mod init;
 mod join;
 mod leave;
-mod place;
+mod local_node;
 mod recover;
 mod regroup;
 mod renew;
@@ -26,8 +26,8 @@ use crate::connector::Connector;
 use crate::credentials::Credentials;
 use crate::leader;
 use crate::manager::{End, Manager};
+use local_node::LocalNode;
 use model::{ClusterId, NodeId, Role};
-use place::Place;
 use restore::{Found, RAN_WELL};
 use state::{Paths, State};
 use std::net::IpAddr;
@@ -36,25 +36,25 @@ use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 
-/// What a node needs to be in a swarm.
+/// The configuration of a swarm node.
 #[derive(Clone, Debug)]
 pub struct SwarmConfig {
-    /// Where everything of the swarm lies: `data-root/swarm`.
+    /// The directory for all swarm state: `data-root/swarm`.
     pub dir: PathBuf,
-    /// Times of the Raft group.
+    /// The Raft timeouts.
     pub raft: RaftTiming,
-    /// Bounds of the leader.
+    /// The leader's limits.
     pub limits: leader::Limits,
 }
 
-/// Times of the Raft group; the same on all managers.
+/// The Raft timeouts, which must be the same on all managers.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTiming {
     /// Time between heartbeats of the leader.
     pub heartbeat: Duration,
-    /// Least election time-out.
+    /// The minimum election timeout.
     pub election_min: Duration,
-    /// Longest election time-out.
+    /// The maximum election timeout.
     pub election_max: Duration,
 }
 
@@ -69,7 +69,7 @@ impl Default for RaftTiming {
 }
 
 impl SwarmConfig {
-    /// The defaults, for a swarm that lies in `dir`.
+    /// The default configuration, with state stored in `dir`.
     pub fn new(dir: impl Into<PathBuf>) -> SwarmConfig {
         SwarmConfig {
             dir: dir.into(),
@@ -85,22 +85,22 @@ impl SwarmConfig {
     }
 }
 
-/// What an agent needs of the swarm that its node is in.
+/// The information that an agent needs about its node's swarm.
 #[derive(Clone)]
 pub struct Membership {
-    /// This node.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// Managers to begin with, `host:port`.
+    /// The initial managers, as `host:port`.
     pub managers: Vec<String>,
-    /// The way to managers.
+    /// Opens connections to managers.
     pub connector: Connector,
 }
 
-/// This node's place in a swarm, or outside. Cheap to clone.
+/// A handle to this node's swarm membership, whether or not it is in a swarm. Cheap to clone.
 #[derive(Clone)]
 pub struct Swarm {
     inner: Arc<Inner>,
@@ -108,15 +108,15 @@ pub struct Swarm {
 
 struct Inner {
     config: SwarmConfig,
-    /// Held while the place changes: one init, join or leave at a time.
+    /// Held while the membership changes, so that only one init, join or leave runs at a time.
     changing: Mutex<()>,
     phase: watch::Sender<Phase>,
     membership: watch::Sender<Option<Membership>>,
-    /// What the leader says that this node is.
+    /// The role that the leader assigned to this node.
     role: watch::Sender<Option<Role>>,
-    /// Why the node has not taken the role that the leader says, while that is so.
+    /// The reason the node has not yet taken its assigned role, if any.
     held_back: Lock<Option<String>>,
-    /// Pause before a place that could not be taken up, or whose manager stopped, is tried next.
+    /// The delay before the next attempt to start a node that failed to start or whose manager stopped.
     pause: Lock<Duration>,
 }
 
@@ -124,77 +124,80 @@ struct Inner {
 enum Phase {
     #[default]
     Outside,
-    /// On the way in.
+    /// Creating or joining a swarm.
     Pending,
-    Inside(Arc<Place>),
-    /// There is a place on disk, but it cannot be taken up, or was lost.
+    Inside(Arc<LocalNode>),
+    /// There is swarm state on disk, but the node cannot start from it or has lost its membership.
     Failed {
         error: String,
-        /// What is left of it: its manager does not run any more.
-        place: Option<Arc<Place>>,
-        /// It is tried again, by the [`Swarm::restore_later`] of this number.
+        /// The failed node, whose manager no longer runs.
+        local_node: Option<Arc<LocalNode>>,
+        /// Identifies the [`Swarm::restore_later`] task that is retrying, if any.
         again: Option<u64>,
     },
 }
 
 impl Swarm {
-    /// The place is taken.
-    fn enter(&self, place: Arc<Place>) {
-        place.keep();
+    /// Makes a started node the active one.
+    fn enter(&self, local_node: Arc<LocalNode>) {
+        local_node.keep();
         let before = self
             .inner
             .phase
-            .send_replace(Phase::Inside(Arc::clone(&place)));
+            .send_replace(Phase::Inside(Arc::clone(&local_node)));
         if let Phase::Failed {
-            place: Some(old), ..
+            local_node: Some(old),
+            ..
         } = before
         {
             old.retire();
         }
-        let state = place.state().clone();
-        self.publish(place.credentials(), &state);
+        let state = local_node.state().clone();
+        self.publish(local_node.credentials(), &state);
         let swarm = self.clone();
         tokio::spawn(async move {
             let mut phase = swarm.inner.phase.subscribe();
-            let moved_on = |now: &Phase| !matches!(now, Phase::Inside(p) if Arc::ptr_eq(p, &place));
+            let moved_on =
+                |now: &Phase| !matches!(now, Phase::Inside(p) if Arc::ptr_eq(p, &local_node));
             tokio::select! {
-                end = place.halted() => swarm.manager_ended(&place, end).await,
+                end = local_node.halted() => swarm.manager_ended(&local_node, end).await,
                 () = async { drop(phase.wait_for(moved_on).await) } => {}
             }
         });
     }
 
-    /// A manager that was removed has its place no more; one whose disk or state failed is started again.
-    async fn manager_ended(&self, place: &Arc<Place>, end: End) {
+    /// Handles a stopped manager. A removed one loses its membership; one whose disk or state failed is restarted.
+    async fn manager_ended(&self, local_node: &Arc<LocalNode>, end: End) {
         match end {
             End::Removed(reason) => {
-                if !self.was_demoted(place).await {
-                    self.fail(reason, Some(Arc::clone(place)), None);
-                    place.stop().await;
+                if !self.was_demoted(local_node).await {
+                    self.fail(reason, Some(Arc::clone(local_node)), None);
+                    local_node.stop().await;
                 }
             }
             End::Failed(reason) => {
                 let _turn = self.inner.changing.lock().await;
-                if self.is_taken(place) {
-                    tracing::error!(
-                        reason,
-                        "the manager of this node stopped; it is started again"
-                    );
-                    place.stop_manager().await;
-                    if place.ran_for() > RAN_WELL {
+                if self.is_taken(local_node) {
+                    tracing::error!(reason, "the manager of this node stopped; restarting it");
+                    local_node.stop_manager().await;
+                    if local_node.ran_for() > RAN_WELL {
                         self.reset_pause();
                     }
-                    self.try_later(reason, Some(Arc::clone(place)), Some(Found::of(place)));
+                    self.try_later(
+                        reason,
+                        Some(Arc::clone(local_node)),
+                        Some(Found::of(local_node)),
+                    );
                 }
             }
         }
     }
 
-    fn is_taken(&self, place: &Arc<Place>) -> bool {
-        matches!(&*self.inner.phase.borrow(), Phase::Inside(p) if Arc::ptr_eq(p, place))
+    fn is_taken(&self, local_node: &Arc<LocalNode>) -> bool {
+        matches!(&*self.inner.phase.borrow(), Phase::Inside(p) if Arc::ptr_eq(p, local_node))
     }
 
-    /// Tells the agent.
+    /// Publishes the membership to the agent.
     fn publish(&self, credentials: &Arc<Credentials>, state: &State) {
         let identity = &credentials.get().identity;
         self.inner.membership.send_replace(Some(Membership {
@@ -206,16 +209,16 @@ impl Swarm {
         }));
     }
 
-    /// Something is wrong. The node is in the swarm nevertheless, and its agent finds other managers.
-    fn fail(&self, error: String, place: Option<Arc<Place>>, again: Option<u64>) {
+    /// Records a failure. The node stays in the swarm, and its agent connects to other managers.
+    fn fail(&self, error: String, local_node: Option<Arc<LocalNode>>, again: Option<u64>) {
         self.inner.phase.send_replace(Phase::Failed {
             error,
-            place,
+            local_node,
             again,
         });
     }
 
-    /// Does `work` to its end, also when whoever asked for it goes away meanwhile: a place is not taken by halves.
+    /// Runs `work` to completion even if the caller is canceled, so that a membership change is never left half done.
     async fn uninterrupted<T: Send + 'static>(
         work: impl Future<Output = Result<T, SwarmError>> + Send + 'static,
     ) -> Result<T, SwarmError> {
@@ -223,31 +226,31 @@ impl Swarm {
         done.unwrap_or_else(|error| Err(SwarmError::refused(error)))
     }
 
-    /// Where packets of networks come to this host, when that is not where managers reach it.
+    /// The address for overlay traffic, if it differs from the address at which managers reach this host.
     pub fn data_path(&self) -> Option<IpAddr> {
         let state = State::load(&self.inner.config.paths());
         let state = state.ok().flatten()?;
-        // The only manager goes on with any address when its advertised one is gone.
+        // A sole manager whose advertised address is gone continues with any address.
         let is_alone = state.managers == [state.advertise_addr.as_str()];
         let is_gone =
             |own: &IpAddr| is_alone && state.advertised() == Some(*own) && !addr::is_local(*own);
         state.data_path.filter(|own| !is_gone(own))
     }
 
-    fn place(&self) -> Option<Arc<Place>> {
+    fn local_node(&self) -> Option<Arc<LocalNode>> {
         match &*self.inner.phase.borrow() {
-            Phase::Inside(place) => Some(Arc::clone(place)),
+            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
             _ => None,
         }
     }
 
-    /// What an agent needs; none outside of a swarm. Changes when the node enters one, leaves it or was removed, not
-    /// at [`Swarm::shutdown`]. It may be sent again for the same node, when its manager has started.
+    /// Watches the membership, which is `None` outside a swarm. It changes when the node joins, leaves or is removed,
+    /// but not at [`Swarm::shutdown`]. It may be sent again for the same node once its manager has started.
     pub fn membership(&self) -> watch::Receiver<Option<Membership>> {
         self.inner.membership.subscribe()
     }
 
-    /// The node says something else of itself than before: its agent begins a new session, while its tasks run on.
+    /// Makes the agent open a new session to send a changed node description. Tasks keep running.
     pub fn introduce_again(&self) {
         let membership = &self.inner.membership;
         membership.send_if_modified(|membership| membership.is_some());
@@ -255,40 +258,41 @@ impl Swarm {
 
     /// The manager that runs on this node, if it is one.
     pub fn manager(&self) -> Option<Manager> {
-        self.place()?.manager.clone()
+        self.local_node()?.manager.clone()
     }
 
-    /// The agent knows better which managers there are (on workers): kept for the next start.
+    /// Stores the agent's list of managers for the next start. On workers it is the most recent one.
     pub fn note_managers(&self, addrs: Vec<String>) {
-        if let Some(place) = self.place()
+        if let Some(local_node) = self.local_node()
             && !addrs.is_empty()
         {
-            place.update(|state| state.managers = addrs);
+            local_node.update(|state| state.managers = addrs);
         }
     }
 
-    /// The managers have refused this node for good: it was removed from the swarm.
+    /// Records that the managers have permanently refused this node because it was removed from the swarm.
     pub fn note_removed(&self, reason: &str) {
-        if let Some(place) = self.place() {
-            self.fail(reason.into(), Some(Arc::clone(&place)), None);
+        if let Some(local_node) = self.local_node() {
+            self.fail(reason.into(), Some(Arc::clone(&local_node)), None);
             self.inner.membership.send_replace(None);
-            tokio::spawn(async move { place.stop().await });
+            tokio::spawn(async move { local_node.stop().await });
         }
     }
 
-    /// Stops, after the agent: a leader hands over, the Raft log is closed. The place is taken up again by [`Swarm::open`].
+    /// Stops the node; call this after the agent has stopped. A leader steps down, and the Raft log is closed.
+    /// [`Swarm::open`] restores the node.
     pub async fn shutdown(&self) {
         let _turn = self.inner.changing.lock().await;
-        let place = match &*self.inner.phase.borrow() {
-            Phase::Inside(place) => Some(Arc::clone(place)),
-            Phase::Failed { place, .. } => place.clone(),
+        let local_node = match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
+            Phase::Failed { local_node, .. } => local_node.clone(),
             Phase::Outside | Phase::Pending => None,
         };
-        if let Some(place) = place {
-            if let Some(manager) = &place.manager {
+        if let Some(local_node) = local_node {
+            if let Some(manager) = &local_node.manager {
                 manager.raft().step_down().await;
             }
-            place.stop().await;
+            local_node.stop().await;
         }
         self.inner.phase.send_replace(Phase::Outside);
     }
@@ -296,15 +300,16 @@ impl Swarm {
 
 #[cfg(test)]
 impl Swarm {
-    /// Renews the certificate as if it were time.
+    /// Renews the certificate as if renewal were due.
     pub(crate) async fn renew_now(&self) -> Result<(), SwarmError> {
-        let place = match &*self.inner.phase.borrow() {
-            Phase::Inside(place)
+        let local_node = match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node)
             | Phase::Failed {
-                place: Some(place), ..
-            } => Arc::clone(place),
+                local_node: Some(local_node),
+                ..
+            } => Arc::clone(local_node),
             Phase::Outside | Phase::Pending | Phase::Failed { .. } => panic!("in no swarm"),
         };
-        place.renew().await
+        local_node.renew().await
     }
 }

@@ -1,10 +1,10 @@
-//! `swarm init --force-new-cluster`: this manager goes on alone with all that it knows, because the majority is gone.
+//! `swarm init --force-new-cluster`: after the loss of the quorum, this manager continues alone with its local state.
 //!
-//! The others become workers in the state. When they come back they hear so, from their agents' sessions or from this
-//! manager, which tells each until it has answered; until then their Raft calls are refused here.
+//! The other managers become workers in the state. When they return, they learn this from their agents' sessions or
+//! from this manager, which notifies each until it responds. Until then this manager refuses their Raft calls.
 
 use super::init::with_port;
-use super::place::Place;
+use super::local_node::LocalNode;
 use super::restore::Found;
 use super::state::State;
 use super::{Phase, Swarm, SwarmError, regroup};
@@ -22,20 +22,20 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-/// How long a leader is looked for before the majority counts as lost: several elections.
+/// How long to search for a leader before the quorum counts as lost. This covers several elections.
 const LOOK_FOR_LEADER: Duration = Duration::from_secs(5);
-/// Pause before a manager is asked again whether it leads.
+/// The delay before a manager is queried again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 const WORKER: &str =
     "this node is a worker: the data of the swarm is on its managers. Run this on one of them";
 
-/// What `swarm init --force-new-cluster` asks for. What is absent stays as it was.
+/// The options of `swarm init --force-new-cluster`. Unset options keep their current value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Recover {
     /// Where the node server listens.
     pub listen: Option<SocketAddr>,
-    /// Under which address others reach it; with port 0, that port is the one listened on.
+    /// The address advertised to other nodes. Port 0 means the listen port.
     pub advertise: Option<SocketAddr>,
 }
 
@@ -44,15 +44,15 @@ pub struct Recover {
 pub struct Addresses {
     /// Where its node server listens.
     pub listen: String,
-    /// What others are told.
+    /// The address advertised to other nodes.
     pub advertise: String,
 }
 
 impl Swarm {
-    /// The addresses of this node in the swarm that it is in; none outside.
+    /// This node's swarm addresses, or `None` outside a swarm.
     ///
     /// # Errors
-    /// When the node's place on disk cannot be read.
+    /// Fails if the node's swarm state cannot be read from disk.
     pub fn addresses(&self) -> Result<Option<Addresses>, SwarmError> {
         let of = |state: &State| Addresses {
             listen: state.listen_addr.clone(),
@@ -60,22 +60,25 @@ impl Swarm {
         };
         match &*self.inner.phase.borrow() {
             Phase::Outside | Phase::Pending => Ok(None),
-            Phase::Inside(place)
+            Phase::Inside(local_node)
             | Phase::Failed {
-                place: Some(place), ..
-            } => Ok(Some(of(&place.state()))),
-            Phase::Failed { place: None, .. } => {
+                local_node: Some(local_node),
+                ..
+            } => Ok(Some(of(&local_node.state()))),
+            Phase::Failed {
+                local_node: None, ..
+            } => {
                 let state = State::load(&self.inner.config.paths()).map_err(SwarmError::refused)?;
                 Ok(state.as_ref().map(of))
             }
         }
     }
 
-    /// Makes this manager the only one of its swarm, with everything that its disk holds. This node's tasks run on.
+    /// Makes this manager the only one of its swarm, with the state on its disk. This node's tasks keep running.
     ///
     /// # Errors
-    /// When the node is no manager, when the managers still have a majority, or when an address or the disk refuses. The
-    /// node's place is taken up as it was then.
+    /// Fails if the node is not a manager, the managers still have a quorum, an address is unusable or a write fails.
+    /// The node is then restored as it was.
     pub async fn force_new_cluster(&self, request: Recover) -> Result<NodeId, SwarmError> {
         let swarm = self.clone();
         Self::uninterrupted(async move { swarm.recover(request).await }).await
@@ -87,11 +90,14 @@ impl Swarm {
             Phase::Outside | Phase::Pending => {
                 return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
             }
-            Phase::Inside(place) => Some(Arc::clone(place)),
-            Phase::Failed { place, .. } => place.clone(),
+            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
+            Phase::Failed { local_node, .. } => local_node.clone(),
         };
         let (credentials, state) = match &old {
-            Some(place) => (Arc::clone(place.credentials()), place.state().clone()),
+            Some(local_node) => (
+                Arc::clone(local_node.credentials()),
+                local_node.state().clone(),
+            ),
             None => {
                 let found = self.find()?;
                 let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
@@ -102,17 +108,19 @@ impl Swarm {
         if state.raft.is_none() || credentials.get().identity.role() != Role::Manager {
             return Err(SwarmError::Refused(WORKER.into()));
         }
-        let manager = old.as_ref().and_then(|place| place.manager.clone());
+        let manager = old
+            .as_ref()
+            .and_then(|local_node| local_node.manager.clone());
         majority_is_lost(manager, &credentials, &state).await?;
-        if let Some(place) = &old {
-            place.stop().await;
+        if let Some(local_node) = &old {
+            local_node.stop().await;
         }
-        // What is to be tried again if something goes wrong: from the moment on at which it is written, to go on alone.
+        // The state to retry with on failure. Once the new state is written, a retry continues alone.
         let mut next = state;
-        let place = match self.go_on_alone(&credentials, &mut next, request).await {
-            Ok(place) => place,
+        let local_node = match self.continue_alone(&credentials, &mut next, request).await {
+            Ok(local_node) => local_node,
             Err(error) => {
-                tracing::error!(%error, "this manager cannot go on alone");
+                tracing::error!(%error, "this manager cannot continue alone");
                 let found = Found {
                     credentials,
                     state: next,
@@ -122,20 +130,22 @@ impl Swarm {
                 return Err(error);
             }
         };
-        tracing::warn!("this manager goes on alone: the others become workers when they come back");
-        let node = place.node();
-        let deposed = place.depose_others().await;
-        // It tries again by itself if they are no workers yet.
-        self.enter(place);
+        tracing::warn!(
+            "this manager continues alone: the others become workers when they come back"
+        );
+        let node = local_node.node();
+        let deposed = local_node.depose_others().await;
+        // The node keeps retrying if the others are not workers yet.
+        self.enter(local_node);
         deposed.map(|()| node)
     }
 
-    async fn go_on_alone(
+    async fn continue_alone(
         &self,
         credentials: &Arc<Credentials>,
         next: &mut State,
         request: Recover,
-    ) -> Result<Arc<Place>, SwarmError> {
+    ) -> Result<Arc<LocalNode>, SwarmError> {
         let config = &self.inner.config;
         let listen = request.listen.map(|addr| addr.to_string());
         let listener = server::listen(listen.as_ref().unwrap_or(&next.listen_addr)).await;
@@ -157,23 +167,23 @@ impl Swarm {
         state.store(&config.paths()).map_err(SwarmError::refused)?;
         *next = state;
         let identity = credentials.get().identity.clone();
-        regroup::make_group_anew(config, &identity, next).await?;
+        regroup::form_new_group(config, &identity, next).await?;
         let credentials = Arc::clone(credentials);
-        Place::take(config, credentials, next.clone(), Some(listener)).await
+        LocalNode::take(config, credentials, next.clone(), Some(listener)).await
     }
 }
 
-/// What a manager says that was asked whether most managers are there.
-enum Word {
-    /// They are: it leads, or knows who does.
+/// A manager's response that rules out forcing a new cluster.
+enum Response {
+    /// There is a quorum: the manager is the leader or knows the leader.
     Leader(String),
-    /// This node is no manager any more.
+    /// This node is no longer a manager.
     Denied(String),
 }
 
-/// Refuses while most managers are there: they would go on without this one, and the swarm would be split. All managers
-/// that are known are asked, since this one may have lost its log, or its place in their group. The only manager of a
-/// swarm may always begin anew, for another address.
+/// Fails if the managers still have a quorum, because they would continue without this one and split the swarm. Queries
+/// all known managers, since this one may have lost its log or its membership in their group. A sole manager may always
+/// force a new cluster, to change its address.
 async fn majority_is_lost(
     manager: Option<Manager>,
     credentials: &Arc<Credentials>,
@@ -192,38 +202,38 @@ async fn majority_is_lost(
         let connector = Connector::new(Arc::clone(credentials));
         asked.spawn(ask_there(connector, addr.clone()));
     }
-    let word = timeout(LOOK_FOR_LEADER, async {
-        while let Some(word) = asked.join_next().await {
-            if let Ok(Some(word)) = word {
-                return Some(word);
+    let response = timeout(LOOK_FOR_LEADER, async {
+        while let Some(response) = asked.join_next().await {
+            if let Ok(Some(response)) = response {
+                return Some(response);
             }
         }
         None
     });
-    let text = match word.await {
+    let text = match response.await {
         Ok(None) | Err(_) => return Ok(()),
-        Ok(Some(Word::Leader(leader))) => format!(
-            "the swarm has a leader ({leader}), so most of its managers are there and nothing has to be recovered: going on \
-             alone would only split the swarm. Managers that are gone for good are removed with `docker node demote` and \
+        Ok(Some(Response::Leader(leader))) => format!(
+            "the swarm has a leader ({leader}), so most of its managers are available and nothing has to be recovered: continuing \
+             alone would only split the swarm. Remove permanently lost managers with `docker node demote` and \
              `docker node rm`"
         ),
-        Ok(Some(Word::Denied(addr))) => format!(
-            "the manager at {addr} is there, and this node is none any more in its swarm: run this on that manager if others are \
+        Ok(Some(Response::Denied(addr))) => format!(
+            "the manager at {addr} is running, and this node is no longer a manager of its swarm: run this on that manager if others are \
              gone, and bring this node back with `docker swarm leave --force` and `docker swarm join`"
         ),
     };
     Err(SwarmError::Refused(text))
 }
 
-/// A question that is answered only when most managers agree on who leads.
-async fn ask_here(manager: Manager) -> Option<Word> {
+/// Runs a query that succeeds only if a majority of managers agrees on a leader.
+async fn ask_here(manager: Manager) -> Option<Response> {
     manager.query(Query::Cluster).await.ok()?;
     let leader = manager.leadership().borrow().leader.clone();
     let leader = leader.map(|leader| format!("node {} at {}", leader.node_id, leader.addr));
-    Some(Word::Leader(leader.unwrap_or_default()))
+    Some(Response::Leader(leader.unwrap_or_default()))
 }
 
-async fn ask_there(connector: Connector, addr: String) -> Option<Word> {
+async fn ask_there(connector: Connector, addr: String) -> Option<Response> {
     loop {
         if let Ok(channel) = connector.channel(&addr).await {
             let question = tonic::Request::new((&Query::Cluster).into());
@@ -232,11 +242,11 @@ async fn ask_there(connector: Connector, addr: String) -> Option<Word> {
                     let answer: Result<Result<Answer, ControlError>, _> =
                         reply.into_inner().try_into();
                     if let Ok(Ok(_)) = answer {
-                        return Some(Word::Leader(format!("at {addr}")));
+                        return Some(Response::Leader(format!("at {addr}")));
                     }
                 }
                 Err(status) if status.code() == Code::PermissionDenied => {
-                    return Some(Word::Denied(addr));
+                    return Some(Response::Denied(addr));
                 }
                 Err(_) => {}
             }

@@ -1,6 +1,6 @@
-//! A Raft group of this manager alone, and what becomes of the managers that it was made without.
+//! Forms a Raft group with only this manager, and handles the managers that were left out.
 
-use super::place::{Place, TRY_AGAIN};
+use super::local_node::{LocalNode, TRY_AGAIN};
 use super::state::{Deposed, State};
 use super::{SwarmConfig, SwarmError};
 use crate::ca::Identity;
@@ -12,9 +12,9 @@ use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
 
-/// Finishes what `--force-new-cluster` has begun: a Raft group of this member alone, under a new id, so that what the lost
-/// members may still send is not for it. Harmless when there is nothing to finish.
-pub(super) async fn make_group_anew(
+/// Completes `--force-new-cluster` by forming a Raft group with only this member. It uses a new ID, so that messages
+/// from the lost members are not addressed to it. Does nothing if no recovery is pending.
+pub(super) async fn form_new_group(
     config: &SwarmConfig,
     identity: &Identity,
     state: &mut State,
@@ -40,7 +40,7 @@ pub(super) async fn make_group_anew(
         }
         Err(error) => {
             if !error.is_temporary() {
-                // It would fail for ever. The old place may still be of use when the others come back.
+                // Retrying would fail forever. The old membership may still work when the others return.
                 (raft.forced_id, state.alone) = (None, false);
                 state.store(&paths).map_err(SwarmError::refused)?;
             }
@@ -49,8 +49,8 @@ pub(super) async fn make_group_anew(
     }
 }
 
-impl Place {
-    /// Makes workers of the managers that this one has left behind.
+impl LocalNode {
+    /// Demotes the managers that were left out of the new group.
     pub(super) async fn depose_others(&self) -> Result<(), SwarmError> {
         if let Some(manager) = &self.manager {
             manager.lead_alone().await.map_err(SwarmError::refused)?;
@@ -59,7 +59,7 @@ impl Place {
         Ok(())
     }
 
-    /// The same until it is done, after a restart.
+    /// Retries the demotion until it succeeds, after a restart.
     pub(super) async fn settle_alone(self: Arc<Self>) {
         while self.state().alone
             && let Err(error) = self.depose_others().await
@@ -69,24 +69,24 @@ impl Place {
         }
     }
 
-    /// Tells a manager that was left behind, as soon as it is back. Nobody has to be told who has come back as a worker.
+    /// Notifies a manager that was left out as soon as it is back, unless it comes back as a worker.
     pub(super) async fn dismiss(self: Arc<Self>, manager: Manager, deposed: Deposed) {
         let node = NodeId::from(deposed.node.as_str());
         tokio::select! {
-            told = manager.raft().dismiss(deposed.member()) => if !told {
+            notified = manager.raft().dismiss(deposed.member()) => if !notified {
                 return;
             },
             () = is_settled(&manager, &node) => {}
         }
         tracing::info!(
             %node,
-            "a manager that was left behind knows that it is none any more"
+            "a manager that was left behind knows that it is no longer a manager"
         );
         self.update(|state| state.deposed.retain(|other| *other != deposed));
     }
 }
 
-/// Ends when this node has a session here, in which it hears its role, or was removed.
+/// Completes when the node was removed, or has opened a session, from which it learns its role.
 async fn is_settled(manager: &Manager, id: &NodeId) {
     let mut events = manager.all_events();
     loop {

@@ -1,6 +1,6 @@
-//! Certificates are renewed in time.
+//! Renews the node's certificate before it expires.
 
-use super::place::{Place, TRY_AGAIN};
+use super::local_node::{LocalNode, TRY_AGAIN};
 use super::{SwarmError, enter};
 use crate::ca::{CertificateAuthority, Identity, Issued};
 use crate::random;
@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
-/// Longest wait before a certificate's end is looked at again: the clock may have been set.
+/// The maximum interval between checks of the certificate's expiry, in case the clock was changed.
 const LOOK_AGAIN: Duration = Duration::from_secs(3600);
 
-impl Place {
+impl LocalNode {
     /// Renews the certificate in time, as long as the node is in the swarm.
-    pub(super) async fn renew_for_ever(self: Arc<Self>) {
+    pub(super) async fn keep_renewing(self: Arc<Self>) {
         let fraction = random::fraction();
         let due = || self.identity().renew_in(SystemTime::now(), fraction);
         let mut unwritten = false;
@@ -27,7 +27,7 @@ impl Place {
                 sleep(due().min(LOOK_AGAIN)).await;
                 continue;
             };
-            // It is in use already when only the disk refused it.
+            // If only the write failed, the new certificate is already in use.
             unwritten = done.is_err() && !due().is_zero();
             if let Err(error) = done {
                 tracing::warn!(%error, "the certificate of this node was not renewed; trying again");
@@ -46,11 +46,12 @@ impl Place {
             }
         };
         if renewed.role() != identity.role() {
-            // A manager's certificate without its place in the Raft group would not survive a restart.
-            let text = "the role of this node is being changed, which brings a certificate";
+            // A manager certificate without Raft membership state would not survive a restart.
+            let text =
+                "the role of this node is being changed, which also issues a new certificate";
             return Err(SwarmError::Refused(text.into()));
         }
-        // Before it is on the disk, which may be full for longer than the old one is valid.
+        // Use the certificate before storing it: the disk may stay full until the old one has expired.
         self.credentials()
             .replace(renewed)
             .map_err(SwarmError::refused)?;
@@ -64,13 +65,13 @@ impl Place {
         stored.map_err(SwarmError::refused)
     }
 
-    /// A manager has the CA in its state and asks nobody: managers that were all asleep for too long could not even
-    /// talk to each other.
+    /// Renews locally, with the CA in the manager's state. Otherwise managers that were all down until their
+    /// certificates expired could not even connect to each other.
     fn renew_here(&self, identity: &Identity) -> Option<Result<Identity, SwarmError>> {
         let manager = self.manager.as_ref()?;
         let known = manager.local(|view| {
             let cluster = view.cluster()?.clone();
-            // A role that changes is the others' to certify.
+            // The other managers issue the certificate for a new role.
             let role = view.node(identity.node())?.role;
             (role == Role::Manager).then_some((cluster, role))
         });

@@ -1,4 +1,4 @@
-//! What clients ask of the cluster through this node.
+//! Client requests to the cluster through this node.
 
 use super::{Phase, Swarm, SwarmError};
 use crate::logs::LogStream;
@@ -10,20 +10,20 @@ use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
 use tokio::io::DuplexStream;
 
-const WAY_OUT: &str = "If they are gone for good, `docker swarm init --force-new-cluster` goes on with one that is left.";
+const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm init --force-new-cluster` on a remaining manager.";
 
 impl Swarm {
-    /// The manager, or why there is none, in Docker's words where it has some.
+    /// This node's manager, or the reason it has none, with Docker's text where one exists.
     fn control(&self) -> Result<Manager, ControlError> {
         let text = match &*self.inner.phase.borrow() {
-            Phase::Inside(place) => match &place.manager {
+            Phase::Inside(local_node) => match &local_node.manager {
                 Some(manager) => return Ok(manager.clone()),
                 None => SwarmError::WORKER.into(),
             },
             Phase::Outside | Phase::Pending => SwarmError::NO_SWARM.into(),
             Phase::Failed { error, again, .. } => {
                 let again = if again.is_some() {
-                    "; it is tried again by itself"
+                    "; it retries automatically"
                 } else {
                     ""
                 };
@@ -33,53 +33,56 @@ impl Swarm {
         Err(ControlError::NotManager(text))
     }
 
-    /// Carries out a change under a new request id: see [`Manager::write`].
+    /// Applies a change under a new request ID. See [`Manager::write`].
     ///
     /// # Errors
-    /// [`ControlError::NotManager`] on a node that is none, with Docker's text.
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
     pub async fn write(&self, write: Write) -> Result<Written, ControlError> {
         let id = RequestId(u128::from_ne_bytes(random::bytes()));
         let written = self.control()?.write(WriteRequest { id, write }).await;
-        written.map_err(with_way_out)
+        written.map_err(with_recovery_hint)
     }
 
-    /// Answers a question: see [`Manager::query`].
+    /// Runs a query. See [`Manager::query`].
     ///
     /// # Errors
-    /// [`ControlError::NotManager`] on a node that is none, with Docker's text.
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
     pub async fn query(&self, query: Query) -> Result<Found, ControlError> {
         let found = self.control()?.query(query).await;
-        found.map_err(with_way_out)
+        found.map_err(with_recovery_hint)
     }
 
-    /// A connection to the API of `node`, for what concerns its tasks.
+    /// Opens a connection to the API of `node`, for requests about its tasks.
     ///
     /// # Errors
-    /// [`ControlError::NotManager`] on a node that is none; [`ControlError::FailedPrecondition`] when `node` is down, silent
-    /// or of an older version.
+    /// [`ControlError::NotManager`] if this node is not a manager; [`ControlError::FailedPrecondition`] if `node` is
+    /// down, silent or runs an older version.
     pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
-        self.control()?.tunnel(node).await.map_err(with_way_out)
+        self.control()?
+            .tunnel(node)
+            .await
+            .map_err(with_recovery_hint)
     }
 
     /// Logs of tasks: see [`Manager::logs`].
     ///
     /// # Errors
-    /// [`ControlError::NotManager`] on a node that is none, with Docker's text.
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
     pub async fn logs(
         &self,
         selector: LogSelector,
         options: LogOptions,
     ) -> Result<LogStream, ControlError> {
         let logs = self.control()?.logs(selector, options).await;
-        logs.map_err(with_way_out)
+        logs.map_err(with_recovery_hint)
     }
 }
 
-/// Says what can be done when the managers that are missing do not come back.
-fn with_way_out(error: ControlError) -> ControlError {
+/// Adds advice on how to recover if the missing managers do not return.
+fn with_recovery_hint(error: ControlError) -> ControlError {
     match error {
         ControlError::Unavailable(text) if text.starts_with(ControlError::NO_LEADER) => {
-            ControlError::Unavailable(format!("{text} {WAY_OUT}"))
+            ControlError::Unavailable(format!("{text} {RECOVERY_HINT}"))
         }
         error => error,
     }

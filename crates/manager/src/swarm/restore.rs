@@ -1,7 +1,6 @@
-//! A place that has to be taken up: after a restart of the daemon the one on disk, and one that could not be taken when
-//! the role changed.
+//! Starts the swarm node from saved state: after a daemon restart, or after it failed to start during a role change.
 
-use super::place::{self, Place};
+use super::local_node::{self, LocalNode};
 use super::state::{self, State};
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, enter, regroup};
 use crate::ca::Identity;
@@ -11,33 +10,33 @@ use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, watch};
 
-/// First pause before a place that could not be taken up (its port is in use, its address is not there yet, the disk is
-/// full) is tried again; it doubles.
+/// The initial delay before retrying a node that failed to start (its port is in use, its address does not exist yet,
+/// or the disk is full). It doubles with each attempt.
 const RETRY: Duration = Duration::from_secs(2);
-/// Longest pause: an operator who has made room does not wait for longer.
+/// The maximum delay, which bounds how long an operator waits after fixing the cause.
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// A manager that ran for longer than this before it stopped is started again after the shortest pause.
+/// A manager that ran for longer than this before it stopped is restarted after the initial delay.
 pub(super) const RAN_WELL: Duration = Duration::from_secs(60);
 
-/// A place to be taken up.
+/// The saved state from which a node can be started.
 pub(super) struct Found {
     pub(super) credentials: Arc<Credentials>,
     pub(super) state: State,
-    /// What the disk does not hold yet: the identity, and with it the state.
+    /// An identity that is not on disk yet. The state must be written along with it.
     pub(super) unwritten: Option<Identity>,
 }
 
 impl Found {
-    /// The place of a manager that stopped.
-    pub(super) fn of(place: &Place) -> Found {
+    /// The state of a node whose manager stopped.
+    pub(super) fn of(local_node: &LocalNode) -> Found {
         Found {
-            credentials: Arc::clone(place.credentials()),
-            state: place.state().clone(),
+            credentials: Arc::clone(local_node.credentials()),
+            state: local_node.state().clone(),
             unwritten: None,
         }
     }
 
-    /// Nobody else renews the certificate while the place is not taken.
+    /// Renews the certificate if due, since no background task does so while the node is not running.
     async fn renew(&mut self) {
         let identity = self.credentials.get().identity.clone();
         if !identity.renew_in(SystemTime::now(), 0.0).is_zero() {
@@ -45,7 +44,7 @@ impl Found {
         }
         let renewed = enter::renew(&identity, &self.state.managers).await;
         let renewed = renewed.and_then(|renewed| {
-            // A role that changes comes with its own certificate, when the place is taken.
+            // A role change gets its own certificate once the node is running.
             if renewed.role() == identity.role() {
                 let replaced = self.credentials.replace(renewed.clone());
                 replaced.map_err(SwarmError::refused)?;
@@ -73,8 +72,8 @@ impl Found {
 }
 
 impl Swarm {
-    /// Finds the swarm that this node was in before, if any. When it cannot be taken up (a manager's port is in use),
-    /// the node is in [`LocalState::Error`] and tries again; its agent can work meanwhile.
+    /// Restores this node's previous swarm membership, if any. If that fails (for example, a manager's port is in use),
+    /// the node is in [`LocalState::Error`] and retries; its agent can work meanwhile.
     pub async fn open(config: SwarmConfig) -> Swarm {
         let swarm = Swarm {
             inner: Arc::new(Inner {
@@ -92,22 +91,27 @@ impl Swarm {
             let _turn = swarm.inner.changing.lock().await;
             let mut found = None;
             if let Err(error) = swarm.restore(&mut found).await {
-                tracing::error!(%error, "cannot take up the place in the swarm");
+                tracing::error!(%error, "cannot restore the swarm membership");
                 swarm.try_later(error.to_string(), None, found);
             }
         }
         swarm
     }
 
-    /// A place that cannot be taken up now is shown as an error, and taken up when it can be. `left`: what still renews the
-    /// certificate meanwhile.
-    pub(super) fn try_later(&self, error: String, left: Option<Arc<Place>>, found: Option<Found>) {
+    /// Reports an error for a node that cannot start now, and retries in the background. `left` is the previous
+    /// instance, which keeps renewing the certificate meanwhile.
+    pub(super) fn try_later(
+        &self,
+        error: String,
+        left: Option<Arc<LocalNode>>,
+        found: Option<Found>,
+    ) {
         let attempt = random::number();
         self.fail(error, left.clone(), Some(attempt));
         tokio::spawn(self.clone().restore_later(attempt, left, found));
     }
 
-    /// The next pause is the shortest one.
+    /// Resets the retry delay to its initial value.
     pub(super) fn reset_pause(&self) {
         let pause = &self.inner.pause;
         *pause.lock().unwrap_or_else(PoisonError::into_inner) = RETRY;
@@ -120,7 +124,7 @@ impl Swarm {
         std::mem::replace(&mut pause, next)
     }
 
-    /// Takes up the place that is on disk; what was read of it is kept in `found`.
+    /// Starts the node from the state on disk, which is cached in `found`.
     pub(super) async fn restore(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
         if found.is_none() {
             *found = self.find()?;
@@ -131,10 +135,10 @@ impl Swarm {
         if let Some(found) = found {
             found.write(&self.inner.config.paths())?;
             let identity = found.credentials.get().identity.clone();
-            regroup::make_group_anew(&self.inner.config, &identity, &mut found.state).await?;
+            regroup::form_new_group(&self.inner.config, &identity, &mut found.state).await?;
             let (credentials, state) = (Arc::clone(&found.credentials), found.state.clone());
-            let place = Place::take(&self.inner.config, credentials, state, None).await?;
-            self.enter(place);
+            let local_node = LocalNode::take(&self.inner.config, credentials, state, None).await?;
+            self.enter(local_node);
         }
         Ok(())
     }
@@ -142,13 +146,13 @@ impl Swarm {
     pub(super) fn find(&self) -> Result<Option<Found>, SwarmError> {
         let paths = self.inner.config.paths();
         let Some(state) = State::load(&paths).map_err(SwarmError::refused)? else {
-            // What an attempt left that did not get through.
+            // Remove the leftovers of an unfinished init or join.
             state::wipe(&paths).map_err(SwarmError::refused)?;
             return Ok(None);
         };
         let identity = Identity::load(&paths.certificates()).map_err(SwarmError::refused)?;
         let missing = || SwarmError::Refused("the certificate of this node is missing".into());
-        let credentials = place::credentials(identity.ok_or_else(missing)?)?;
+        let credentials = local_node::credentials(identity.ok_or_else(missing)?)?;
         Ok(Some(Found {
             credentials,
             state,
@@ -156,8 +160,13 @@ impl Swarm {
         }))
     }
 
-    async fn restore_later(self, attempt: u64, left: Option<Arc<Place>>, mut found: Option<Found>) {
-        let mut said = self.inner.role.subscribe();
+    async fn restore_later(
+        self,
+        attempt: u64,
+        left: Option<Arc<LocalNode>>,
+        mut found: Option<Found>,
+    ) {
+        let mut assigned = self.inner.role.subscribe();
         let is_over = || {
             let phase = self.inner.phase.borrow();
             !matches!(&*phase, Phase::Failed { again, .. } if *again == Some(attempt))
@@ -165,8 +174,8 @@ impl Swarm {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(self.next_pause()) => {}
-                // The leader asks for it again: at once.
-                _ = said.changed() => {}
+                // Retry immediately when the leader sends the role again.
+                _ = assigned.changed() => {}
             }
             if is_over() {
                 return;

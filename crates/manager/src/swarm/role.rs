@@ -1,10 +1,10 @@
-//! This node becomes a manager, or a worker again, while its containers run on.
+//! Promotes or demotes this node while its containers keep running.
 //!
-//! What is on disk is right after a crash at any point: a manager's place in the Raft group is written before its
-//! certificate, and goes after it.
+//! The state on disk is consistent after a crash at any point: a manager's Raft state is written before its certificate
+//! and removed after it.
 
 use super::init::with_port;
-use super::place::Place;
+use super::local_node::LocalNode;
 use super::restore::Found;
 use super::state::RaftState;
 use super::{PoisonError, Swarm, SwarmError, enter};
@@ -15,37 +15,38 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Pause before a change of role is tried again: the CA may not know of it yet, or no manager answers.
+/// The delay before a role change is retried. The CA may not know of it yet, or no manager may be reachable.
 const TRY_AGAIN: Duration = Duration::from_millis(200);
-/// Tries with that pause: two seconds. The reason is not one that passes then (the disk is full, a port is in use), and
-/// each try costs the CA a certificate: the pause doubles.
+/// The number of retries at that delay, two seconds in total. After that the cause is not transient (a full disk, a
+/// port in use), and each attempt makes the CA issue a certificate, so the delay doubles.
 const QUICK_TRIES: u32 = 10;
-/// Longest pause: an operator who has mended it does not wait for longer.
+/// The maximum delay, which bounds how long an operator waits after fixing the cause.
 const TRY_AGAIN_MAX: Duration = Duration::from_secs(30);
-/// How long a manager that was taken out of the group looks for its new role before it counts as removed: Docker's time for a change of role.
+/// How long a manager that was removed from the Raft group waits for its new role before it counts as removed from the
+/// swarm. This is Docker's timeout for a role change.
 const ROLE_WAIT: Duration = Duration::from_secs(16);
 
 impl Swarm {
-    /// The leader says which role this node has. The change is made in the background, and tried until it works or
-    /// another role is said.
+    /// Records the role that the leader assigned. The change happens in the background, and is retried until it
+    /// succeeds or another role is assigned.
     pub fn note_role(&self, role: Role) {
         self.inner.role.send_replace(Some(role));
     }
 
     /// Follows [`Swarm::note_role`] as long as the swarm exists.
     pub(super) async fn follow_role(self) {
-        let mut said = self.inner.role.subscribe();
+        let mut assigned = self.inner.role.subscribe();
         let mut phase = self.inner.phase.subscribe();
         let mut failures = 0;
         loop {
-            let wished = *said.borrow_and_update();
+            let desired = *assigned.borrow_and_update();
             phase.mark_unchanged();
-            let taken = self.take_role(wished).await;
+            let taken = self.take_role(desired).await;
             failures = if taken.is_ok() { 0 } else { failures + 1 };
             self.note_held_back(taken.err());
             let go_on = tokio::select! {
-                changed = said.changed() => changed.is_ok(),
-                // A place that could not be taken up before may have been taken up for another role.
+                changed = assigned.changed() => changed.is_ok(),
+                // A node that failed to start before may have started with another role.
                 changed = phase.changed() => changed.is_ok(),
                 () = sleep(pause(failures)), if failures > 0 => true,
             };
@@ -55,7 +56,7 @@ impl Swarm {
         }
     }
 
-    /// Each reason is told once, not at every try.
+    /// Logs each reason once, not on every attempt.
     fn note_held_back(&self, error: Option<SwarmError>) {
         let why = error.map(|error| format!("this node has not changed its role yet: {error}"));
         let held_back = &self.inner.held_back;
@@ -68,31 +69,35 @@ impl Swarm {
         }
     }
 
-    /// Why the node has not taken the role that the leader says; empty when it has.
+    /// The reason the node has not taken its assigned role, or an empty string.
     pub(super) fn held_back(&self) -> String {
         let held_back = &self.inner.held_back;
         let known = held_back.lock().unwrap_or_else(PoisonError::into_inner);
         known.clone().unwrap_or_default()
     }
 
-    async fn take_role(&self, wished: Option<Role>) -> Result<(), SwarmError> {
+    async fn take_role(&self, desired: Option<Role>) -> Result<(), SwarmError> {
         let _turn = self.inner.changing.lock().await;
-        let Some(place) = self.place() else {
+        let Some(local_node) = self.local_node() else {
             return Ok(());
         };
-        match wished {
-            Some(Role::Manager) if place.manager.is_none() => self.become_manager(&place).await,
-            Some(Role::Worker) if place.manager.is_some() => self.become_worker(&place).await,
+        match desired {
+            Some(Role::Manager) if local_node.manager.is_none() => {
+                self.become_manager(&local_node).await
+            }
+            Some(Role::Worker) if local_node.manager.is_some() => {
+                self.become_worker(&local_node).await
+            }
             _ => Ok(()),
         }
     }
 
-    async fn become_manager(&self, place: &Arc<Place>) -> Result<(), SwarmError> {
-        let managers = place.state().managers.clone();
-        let identity = enter::renew(&place.identity(), &managers).await?;
+    async fn become_manager(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        let managers = local_node.state().managers.clone();
+        let identity = enter::renew(&local_node.identity(), &managers).await?;
         must_be(&identity, Role::Manager)?;
-        let mut state = place.state().clone();
-        // Before anything changes: the port may be in use.
+        let mut state = local_node.state().clone();
+        // Bind before changing anything, because the port may be in use.
         let listener = server::listen(&state.listen_addr)
             .await
             .map_err(SwarmError::refused)?;
@@ -102,7 +107,7 @@ impl Swarm {
         }
         state.listen_addr = listen.to_string();
         let paths = self.inner.config.paths();
-        // An id is never used twice, and what an earlier time as a manager left belongs to another one.
+        // Raft IDs are never reused, so any log from an earlier time as a manager belongs to another ID.
         files::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
         let spec = ClusterSpec::default();
         state.raft = Some(RaftState::new(random::number(), false, &spec));
@@ -110,15 +115,15 @@ impl Swarm {
         identity
             .store(&paths.certificates())
             .map_err(SwarmError::refused)?;
-        let credentials = Arc::clone(place.credentials());
+        let credentials = Arc::clone(local_node.credentials());
         credentials.replace(identity).map_err(SwarmError::refused)?;
-        place.stop().await;
+        local_node.stop().await;
         let (config, known) = (&self.inner.config, Arc::clone(&credentials));
-        let taken = Place::take(config, known, state.clone(), Some(listener)).await;
+        let taken = LocalNode::take(config, known, state.clone(), Some(listener)).await;
         let new = match taken {
             Ok(new) => new,
             Err(error) => {
-                tracing::error!(%error, "this node is to be a manager, and cannot yet");
+                tracing::error!(%error, "this node cannot become a manager yet");
                 let found = Found {
                     credentials,
                     state,
@@ -129,35 +134,35 @@ impl Swarm {
             }
         };
         if let Err(error) = new.join_group().await {
-            // Whoever keeps the place goes on with it.
-            tracing::warn!(%error, "the managers have not taken this one in yet");
+            // A background task keeps retrying.
+            tracing::warn!(%error, "the managers have not added this one to the Raft group yet");
         }
         tracing::info!("this node is a manager now");
         self.enter(new);
         Ok(())
     }
 
-    async fn become_worker(&self, place: &Arc<Place>) -> Result<(), SwarmError> {
-        let others = place.other_managers();
-        let identity = enter::renew(&place.identity(), &others).await?;
+    async fn become_worker(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        let others = local_node.other_managers();
+        let identity = enter::renew(&local_node.identity(), &others).await?;
         must_be(&identity, Role::Worker)?;
-        self.settle_as_worker(place, identity, others).await;
+        self.settle_as_worker(local_node, identity, others).await;
         Ok(())
     }
 
-    /// What cannot be written now (the disk is full) is written later: the node has this role from now on.
+    /// Switches to the worker role immediately. State that cannot be written now (the disk is full) is written later.
     async fn settle_as_worker(
         &self,
-        place: &Arc<Place>,
+        local_node: &Arc<LocalNode>,
         identity: Identity,
         managers: Vec<String>,
     ) {
-        place.stop().await;
-        let mut state = place.state().clone();
+        local_node.stop().await;
+        let mut state = local_node.state().clone();
         (state.raft, state.managers) = (None, managers);
-        let credentials = Arc::clone(place.credentials());
+        let credentials = Arc::clone(local_node.credentials());
         if let Err(error) = credentials.replace(identity.clone()) {
-            tracing::error!(%error, "the certificate of a worker is of no use");
+            tracing::error!(%error, "the new worker certificate is unusable");
         }
         let mut found = Some(Found {
             credentials,
@@ -167,25 +172,25 @@ impl Swarm {
         match self.restore(&mut found).await {
             Ok(()) => tracing::info!("this node is a worker now"),
             Err(error) => {
-                tracing::error!(%error, "this node is to be a worker, and cannot yet");
+                tracing::error!(%error, "this node cannot become a worker yet");
                 self.try_later(error.to_string(), None, found);
             }
         }
     }
 
-    /// A manager that was taken out of the group asks the others what it is now. Returns whether it has become a worker.
-    pub(super) async fn was_demoted(&self, place: &Arc<Place>) -> bool {
+    /// Asks the other managers for this node's role after its removal from the group. Returns whether it was demoted.
+    pub(super) async fn was_demoted(&self, local_node: &Arc<LocalNode>) -> bool {
         let deadline = Instant::now() + ROLE_WAIT;
         while Instant::now() < deadline {
             {
                 let _turn = self.inner.changing.lock().await;
-                if !self.is_taken(place) {
+                if !self.is_taken(local_node) {
                     return true;
                 }
-                let others = place.other_managers();
-                match enter::renew(&place.identity(), &others).await {
+                let others = local_node.other_managers();
+                match enter::renew(&local_node.identity(), &others).await {
                     Ok(identity) if identity.role() == Role::Worker => {
-                        self.settle_as_worker(place, identity, others).await;
+                        self.settle_as_worker(local_node, identity, others).await;
                         return true;
                     }
                     Ok(_) => {}
@@ -193,7 +198,9 @@ impl Swarm {
                     Err(SwarmError::Remote { code, .. }) if code == "FailedPrecondition" => {
                         return false;
                     }
-                    Err(error) => tracing::debug!(%error, "nobody says which role this node has"),
+                    Err(error) => {
+                        tracing::debug!(%error, "cannot get this node's role from any manager")
+                    }
                 }
             }
             sleep(TRY_AGAIN).await;

@@ -1,5 +1,5 @@
-//! What a node remembers of its swarm beside its identity and the Raft log. The file is written last when a swarm is
-//! made or joined, and removed first when it is left: what lies there without it is left over and goes.
+//! A node's swarm state other than its identity and the Raft log. The file is written last on init or join and removed
+//! first on leave, so any other files found without it are leftovers and are removed.
 
 use crate::Connector;
 use crate::credentials::Credentials;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const FILE: &str = "state.json";
-/// dockerd has it beside its own `state.json`.
+/// The file that dockerd keeps next to its own `state.json`.
 const DOCKER_FILE: &str = "docker-state.json";
 /// Raised when an older daemon would misread the file.
 const FORMAT: u32 = 1;
@@ -44,19 +44,19 @@ pub(super) struct State {
     format: u32,
     /// `host:port` of the node server; managers only.
     pub(super) listen_addr: String,
-    /// `host:port` that other nodes are told.
+    /// The `host:port` advertised to other nodes.
     pub(super) advertise_addr: String,
-    /// Where packets of networks come to this host, when that is not where managers reach it.
+    /// The address for overlay traffic, if it differs from the address at which managers reach this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) data_path: Option<IpAddr>,
     /// Managers that are known, `host:port`.
     pub(super) managers: Vec<String>,
     /// Managers only.
     pub(super) raft: Option<RaftState>,
-    /// This manager has gone on alone, and the others may still be managers in the state.
+    /// This manager has forced a new cluster, and the others may still be managers in the state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) alone: bool,
-    /// Managers that were left behind when this one went on alone, and have not heard of it yet.
+    /// The managers that were left out of the forced cluster and have not been notified yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) deposed: Vec<Deposed>,
 }
@@ -90,18 +90,18 @@ impl Deposed {
     }
 }
 
-/// A manager's place in the Raft group.
+/// A manager's membership in the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RaftState {
-    /// Never used twice.
+    /// The Raft ID, which is never reused.
     pub(super) id: u64,
-    /// The group has taken this node in. Until then the attempt goes on.
+    /// Whether the group has added this node. Until then the node keeps trying to join.
     pub(super) joined: bool,
-    /// As the cluster's spec says.
+    /// Copied from the cluster's spec.
     pub(super) snapshot_interval: u64,
-    /// As the cluster's spec says.
+    /// Copied from the cluster's spec.
     pub(super) log_entries_for_slow_followers: u64,
-    /// The id with which this manager goes on alone. Until the group is made anew it is only meant to be.
+    /// The Raft ID for a forced new cluster. It takes effect only once the new group is formed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) forced_id: Option<u64>,
 }
@@ -126,12 +126,12 @@ impl RaftState {
 }
 
 impl State {
-    /// The address that other nodes are told, without its port.
+    /// The advertised address, without its port.
     pub(super) fn advertised(&self) -> Option<IpAddr> {
         Some(self.advertise_addr.parse::<SocketAddr>().ok()?.ip())
     }
 
-    /// The way to managers, this node's own among them.
+    /// Creates a connector to the managers, including this node's own.
     pub(super) fn connector(&self, credentials: &Arc<Credentials>) -> Connector {
         let connector = Connector::new(Arc::clone(credentials));
         match self.raft {
@@ -153,9 +153,9 @@ impl State {
         }
     }
 
-    /// Reads the file; none when there is none.
+    /// Reads the file, if it exists.
     pub(super) fn load(paths: &Paths) -> io::Result<Option<State>> {
-        let Some(text) = files::read_if_there(&paths.file())? else {
+        let Some(text) = files::read_if_exists(&paths.file())? else {
             return Ok(None);
         };
         let state: State =
@@ -179,11 +179,11 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Removes all that belongs to a swarm: the file first.
+/// Removes all swarm state, starting with the state file.
 pub(super) fn wipe(paths: &Paths) -> io::Result<()> {
     if paths.dir.join(DOCKER_FILE).try_exists()? {
         return Err(io::Error::other(format!(
-            "{} holds a swarm of Docker, and is left alone: give this daemon a data-root of its own",
+            "{} holds Docker's swarm state and was not modified: give this daemon a data-root of its own",
             paths.dir.display()
         )));
     }

@@ -1,4 +1,4 @@
-//! A fake agent, and one manager from end to end with it.
+//! A fake agent, and end-to-end tests of one manager with it.
 
 use super::*;
 use crate::connector::Connector;
@@ -17,7 +17,7 @@ use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
 use wire::pb::dispatcher::{to_agent, to_manager};
 
-/// Speaks the protocol, runs nothing.
+/// An agent that implements the protocol but runs nothing.
 pub(super) struct FakeAgent {
     pub(super) channel: Channel,
     pub(super) outgoing: mpsc::Sender<pb::ToManager>,
@@ -36,12 +36,12 @@ impl Drop for FakeAgent {
 }
 
 impl FakeAgent {
-    /// Opens a session, following the word of managers that do not lead.
+    /// Opens a session, following redirects from followers.
     pub(super) async fn open(connector: &Connector, manager: &str) -> FakeAgent {
         FakeAgent::open_with(connector, manager, pb::Hello::default()).await
     }
 
-    /// The same for one that can do more than those of the first version.
+    /// The same, for an agent with more capabilities than the first version had.
     pub(super) async fn open_with(
         connector: &Connector,
         manager: &str,
@@ -50,7 +50,7 @@ impl FakeAgent {
         let mut addr = manager.to_owned();
         for _ in 0..100 {
             let Ok(channel) = connector.channel(&addr).await else {
-                // It was sent to a leader that is gone.
+                // The redirect pointed to a leader that is gone.
                 addr = manager.to_owned();
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
@@ -95,7 +95,7 @@ impl FakeAgent {
         panic!("no leader welcomes the agent");
     }
 
-    /// Takes the next message in.
+    /// Receives and handles the next message.
     pub(super) async fn next(&mut self) -> to_agent::Message {
         let message = tokio::time::timeout(DEADLINE, self.incoming.message()).await;
         let message = message
@@ -140,7 +140,7 @@ impl FakeAgent {
         assert_eq!(found, assignments.digest);
     }
 
-    /// Says that its tasks are where they should be.
+    /// Reports that all tasks have reached their desired state.
     pub(super) async fn report_all(&mut self) -> u64 {
         let state = |task: &AssignedTask| match task.desired {
             DesiredState::Ready => TaskState::Ready,
@@ -196,7 +196,7 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
     while agent.reported < sequence {
         agent.next().await;
     }
-    // What was acknowledged is there.
+    // The acknowledged report is in the state.
     let tasks = Query::Tasks(TaskSelector::Services(vec![service.clone()]));
     let found = node.swarm.query(tasks.clone()).await.unwrap().tasks;
     assert_eq!(found.len(), 2);
@@ -224,7 +224,7 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
     node.swarm.write(update(version)).await.unwrap();
     let found = node.swarm.query(tasks.clone()).await.unwrap().tasks;
     assert!(found.iter().any(|t| !t.up_to_date));
-    // The agent does what it is told until all that is wanted is of the new spec.
+    // The agent follows its assignments until all wanted tasks have the new spec.
     let patience = tokio::time::Instant::now() + DEADLINE;
     loop {
         agent.report_all().await;

@@ -55,7 +55,7 @@ fn an_identity_survives_on_disk_and_its_key_is_private() {
 }
 
 #[test]
-fn parts_that_do_not_belong_together_are_no_identity() {
+fn mismatched_parts_are_not_a_valid_identity() {
     let (ca, other) = (
         CertificateAuthority::create().unwrap(),
         CertificateAuthority::create().unwrap(),

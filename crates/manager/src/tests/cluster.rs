@@ -9,7 +9,7 @@ use model::control::ControlError;
 async fn three() -> Vec<TestNode> {
     let first = TestNode::founder().await;
     let second = TestNode::joined(&first, Role::Manager).await;
-    // By way of a manager that does not lead.
+    // Join through a follower.
     let third = TestNode::joined(&second, Role::Manager).await;
     vec![first, second, third]
 }
@@ -39,7 +39,7 @@ async fn every_manager_takes_every_call_and_a_dead_leader_loses_nothing() {
 
     let dead = nodes.remove(leader(&nodes).await);
     dead.swarm.shutdown().await;
-    // At once: the call waits for the new leader.
+    // Call immediately: the call waits for the new leader.
     nodes[0].create("after-0").await;
     nodes[1].create("after-1").await;
     for node in &nodes {
@@ -55,14 +55,14 @@ async fn every_manager_takes_every_call_and_a_dead_leader_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_under_way_when_the_leader_goes_are_made_once() {
+async fn writes_in_flight_when_the_leader_fails_are_applied_once() {
     let mut nodes = three().await;
     let dead = nodes.remove(leader(&nodes).await);
     let writer = nodes[0].swarm.clone();
     let writing = tokio::spawn(async move {
         for at in 0..40 {
             let spec = Arc::new(service(&format!("s{at:02}"), 0));
-            // A name that is taken would mean that an earlier attempt of this request was made, too.
+            // A name conflict would mean that an earlier attempt of this request was also applied.
             writer.write(Write::CreateService(spec)).await.unwrap();
         }
     });
@@ -103,7 +103,7 @@ async fn a_manager_leaves_the_group_and_the_rest_goes_on() {
         (managers == 2).then_some(())
     };
     eventually_some("two managers", count).await;
-    // It is a manager no longer, so that it can be removed.
+    // The node is no longer a manager, so it can be removed.
     let write = Write::RemoveNode { id, force: true };
     nodes[0].swarm.write(write).await.unwrap();
     for node in nodes {
@@ -122,7 +122,7 @@ async fn a_manager_that_is_down_can_be_removed_by_force() {
             id: id.clone(),
             force: true,
         };
-        // The new leader waits for the node to come back before it calls it down.
+        // The new leader waits for the node to come back before marking it down.
         nodes[0].swarm.write(write).await.ok()
     };
     eventually_some("the node is removed", remove).await;

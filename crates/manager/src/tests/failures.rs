@@ -1,4 +1,4 @@
-//! What passes is survived: a manager whose disk refused for a moment goes on by itself.
+//! Transient failures: a manager whose disk briefly failed recovers by itself.
 
 use super::promotion::SmallDisk;
 use super::*;
@@ -51,14 +51,14 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
         .await
         .unwrap_err()
         .to_string();
-    assert!(error.contains("tried again"), "{error}");
+    assert!(error.contains("retries automatically"), "{error}");
 
     let serial = || {
         let membership = node.swarm.membership().borrow().clone();
         membership.map(|m| m.connector.certificate())
     };
     let before = serial();
-    // The disk refuses it, too; the node uses it nevertheless.
+    // The certificate cannot be written either, but the node still uses it.
     assert!(node.swarm.renew_now().await.is_err());
     assert_ne!(serial(), before);
 
@@ -70,6 +70,6 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
     assert_eq!(node.names().await, ["web"]);
     node.create("after").await;
     node.swarm.shutdown().await;
-    // Before its directory is removed.
+    // Unmount before the directory is removed.
     drop(disk);
 }

@@ -19,7 +19,7 @@ async fn managers_that_read_the_newest_format_get_it_and_others_do_not_join() {
         eventually_some("the newest format", newest).await;
     }
 
-    // A manager of 0.1.0 does not say what it reads.
+    // A 0.1.0 manager does not report which formats it reads.
     let membership = second.swarm.membership().borrow().clone().unwrap();
     let channel = membership.connector.channel(&founder.addr()).await.unwrap();
     let request = JoinRequest {

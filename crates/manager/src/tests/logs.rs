@@ -1,4 +1,4 @@
-//! Logs from a node through the leader to a manager that does not lead.
+//! Logs from a node through the leader to a follower.
 
 use super::agent::{FakeAgent, wrap};
 use super::*;
@@ -19,7 +19,7 @@ fn options(follow: bool) -> LogOptions {
     }
 }
 
-/// The agent answers one question for logs: a line for each task.
+/// Answers one log request with a line for each task.
 async fn answer(agent: &mut FakeAgent) {
     loop {
         if let to_agent::Message::LogsStart(start) = agent.next().await {
@@ -43,7 +43,7 @@ async fn answer(agent: &mut FakeAgent) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_come_from_all_tasks_and_what_is_missing_is_said() {
+async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
     let leader = TestNode::founder().await;
     let follower = TestNode::joined(&leader, Role::Manager).await;
     let membership = follower.swarm.membership().borrow().clone().unwrap();
@@ -83,7 +83,7 @@ async fn lines_come_from_all_tasks_and_what_is_missing_is_said() {
         "warning: incomplete log stream. some logs could not be retrieved for the following reasons: task none not found"
     );
 
-    // The node goes: whoever reads is told, and not kept waiting.
+    // The node disconnects. The reader gets a notice instead of waiting.
     drop(agent);
     let sessions_end = || async {
         let read = follower
@@ -130,7 +130,7 @@ async fn following_takes_new_tasks_in_and_ends_with_its_reader() {
     leader.swarm.shutdown().await;
 }
 
-/// Answers a question of somebody who follows with a line at `time`, and goes on publishing; what was asked.
+/// Answers a follow request with a line at `time` and keeps the stream open. Returns the requested options.
 async fn follow(agent: &mut FakeAgent, time: i64) -> LogOptions {
     loop {
         let to_agent::Message::LogsStart(start) = agent.next().await else {
@@ -182,7 +182,7 @@ async fn one_task(node: &TestNode, agent: &mut FakeAgent) -> LogSelector {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_follows_is_told_of_a_node_that_is_away_and_goes_on_when_it_is_back() {
+async fn following_reports_an_unavailable_node_and_resumes_when_it_is_back() {
     let leader = TestNode::founder().await;
     let membership = leader.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
@@ -262,7 +262,7 @@ async fn logs_go_on_when_the_leader_changes() {
     worker.swarm.shutdown().await;
 }
 
-/// Answers a question for logs with lines of these times, once others have answered theirs.
+/// Answers a log request with lines at these times, after other nodes have answered theirs.
 async fn lines_at(agent: &mut FakeAgent, times: &[i64]) {
     loop {
         let to_agent::Message::LogsStart(start) = agent.next().await else {
@@ -273,7 +273,7 @@ async fn lines_at(agent: &mut FakeAgent, times: &[i64]) {
             let data = format!("{time}\n").into_bytes();
             wire::logs::frame(&task, LogStream::Stdout, Timestamp(*time), data)
         };
-        // Each line comes alone, so that those of the nodes would be mixed by their arrival.
+        // Send each line separately, so that arrival order would interleave the nodes' lines.
         let messages: Vec<LogFrames> = times
             .iter()
             .map(|time| LogFrames {

@@ -5,8 +5,8 @@ mod certificates;
 mod cluster;
 mod failures;
 mod formats;
+mod lifecycle;
 mod logs;
-mod place;
 mod promotion;
 mod recovery;
 mod roles;
@@ -54,7 +54,7 @@ impl TestNode {
         let (worker, manager) = join_tokens(&cluster);
         Join {
             listen: LOOPBACK,
-            // Found out on the way to the founder.
+            // Derived from the route to the first manager.
             advertise: None,
             remote_addrs: vec![self.addr()],
             token: if role == Role::Manager {
@@ -75,7 +75,7 @@ impl TestNode {
         mine.next().unwrap().1
     }
 
-    /// The daemon is restarted.
+    /// Simulates a daemon restart.
     async fn restarted(self) -> TestNode {
         self.swarm.shutdown().await;
         let TestNode { swarm, dir } = self;

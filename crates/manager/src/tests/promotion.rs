@@ -25,7 +25,7 @@ async fn ask(manager: &TestNode, node: &NodeId, role: Role) -> Result<(), Contro
     manager.swarm.write(write).await.map(drop)
 }
 
-/// Waits until the leader has given `node` its role, and tells the node, as its agent does.
+/// Waits until the leader has assigned `node` its role, and passes it to the node as its agent would.
 async fn tell(manager: &TestNode, node: &TestNode, role: Role) {
     let id = node.swarm.info().node.unwrap();
     eventually_some("the role in the state", async || {
@@ -69,7 +69,7 @@ async fn a_worker_becomes_a_manager_and_a_worker_again() {
     assert!(!node.dir.path().join("swarm/raft").exists());
     let error = node.swarm.query(Query::Cluster).await.unwrap_err();
     assert!(error.to_string().contains("Worker nodes can't"), "{error}");
-    // The one that is left has the quorum alone.
+    // The remaining manager has the quorum alone.
     founder.create("after").await;
     let node = node.restarted().await;
     assert_eq!(node.swarm.info().role, Some(Role::Worker));
@@ -82,7 +82,7 @@ async fn a_worker_becomes_a_manager_and_a_worker_again() {
 pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Files that it holds, directories among them.
+    /// The number of files that it holds, including directories.
     const FILES: &str = "nr_inodes=64";
 
     pub(super) fn mount(on: PathBuf) -> SmallDisk {
@@ -94,7 +94,7 @@ impl SmallDisk {
         SmallDisk(on)
     }
 
-    /// Takes all that is free; returns what it took it with.
+    /// Uses up all free inodes. Returns the files it created.
     pub(super) fn fill(&self) -> Vec<PathBuf> {
         let fillers = (0..).map(|n| self.0.join(format!("filler{n}")));
         let fits = |path: &PathBuf| std::fs::write(path, "").is_ok();
@@ -104,7 +104,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // What is left is the test's own directory, which stays then.
+        // If this fails, only the test's own directory is left behind.
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }
@@ -134,11 +134,12 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
     let why = "No space left on device";
     eventually_some("the reason of a worker", async || {
         let info = node.swarm.info();
-        let told = info.error.contains("not changed its role") && info.error.contains(why);
-        (told && info.state == LocalState::Active && info.role == Some(Role::Worker)).then_some(())
+        let reported = info.error.contains("not changed its role") && info.error.contains(why);
+        (reported && info.state == LocalState::Active && info.role == Some(Role::Worker))
+            .then_some(())
     })
     .await;
-    // Room for its certificate, not for a log: it is on the way.
+    // Make room for the certificate but not for a log, so that the promotion gets halfway.
     remove(fillers.pop().unwrap());
     eventually_some("the reason of a manager", async || {
         let info = node.swarm.info();
@@ -146,7 +147,7 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
     })
     .await;
     fillers.iter().for_each(remove);
-    // Nobody has to restart the daemon; its agent says the role again now and then.
+    // No daemon restart is needed, because the agent repeats the role periodically.
     node.swarm.note_role(Role::Manager);
     eventually_some("a manager", async || {
         let info = node.swarm.info();
@@ -164,7 +165,7 @@ async fn a_worker_with_a_full_disk_becomes_a_manager_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demoted_manager_finds_its_role_though_nobody_tells_it() {
+async fn a_demoted_manager_finds_its_role_without_being_notified() {
     let founder = TestNode::founder().await;
     let second = TestNode::joined(&founder, Role::Manager).await;
     let third = TestNode::joined(&founder, Role::Manager).await;
@@ -232,7 +233,7 @@ async fn a_demotion_that_costs_the_quorum_is_refused_and_changes_nothing() {
         "{text}"
     );
     assert_eq!(second.swarm.info().role, Some(Role::Manager));
-    // The one that does not answer may go.
+    // The unreachable manager may be demoted.
     ask(&founder, &third_id, Role::Worker).await.unwrap();
     eventually_some("two managers", async || {
         (founder.swarm.info().manager_count == 2).then_some(())

@@ -1,4 +1,4 @@
-//! `swarm init --force-new-cluster`: the way back from a lost majority.
+//! `swarm init --force-new-cluster`: recovery from a lost quorum.
 
 use super::*;
 use crate::swarm::{LocalState, Recover, SwarmError};
@@ -49,13 +49,13 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
         let node = node(&founder, id).await;
         assert_eq!((node.spec.role, node.role), (Role::Worker, Role::Worker));
     }
-    // A manager that is new, and a restart: what was lost does not count any more.
+    // Add a new manager and restart. The lost managers no longer count.
     let fourth = TestNode::joined(&founder, Role::Manager).await;
     let founder = founder.restarted().await;
     founder.create("two").await;
     assert_eq!(fourth.names().await, ["after", "before", "two"]);
 
-    // Both are a majority of the old group. They hear that it is no more.
+    // These two are a majority of the old group. They learn that it no longer exists.
     let back = [second.restarted().await, third.restarted().await];
     for (node, id) in back.iter().zip(&lost) {
         eventually_some("a worker", async || {
@@ -72,7 +72,7 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_goes_on_alone_while_the_majority_is_there() {
+async fn force_new_cluster_is_refused_while_there_is_a_quorum() {
     let outside = TestNode::new().await;
     assert_eq!(refusal(&outside).await, "This node is not part of a swarm");
     let founder = TestNode::founder().await;
@@ -95,7 +95,7 @@ async fn nobody_goes_on_alone_while_the_majority_is_there() {
 
 /// The same host got another address, or its data came from another one.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_manager_can_begin_anew_at_another_address() {
+async fn the_only_manager_can_force_a_new_cluster_at_another_address() {
     let founder = TestNode::founder().await;
     founder.create("web").await;
     let before = founder.addr();

@@ -1,4 +1,4 @@
-//! Who is refused, over real TLS.
+//! Authorization, over real TLS.
 
 use super::*;
 use crate::connector::{Connector, connect_with};
@@ -16,7 +16,7 @@ use wire::pb::logs::logs_client::LogsClient;
 use wire::pb::membership::membership_client::MembershipClient;
 use wire::raft::raft_client::RaftClient;
 
-/// What each of the managers' calls answers.
+/// The status code of each manager-only call.
 async fn manager_calls(channel: &Channel) -> Vec<Code> {
     let c = || channel.clone();
     let query = wire::pb::control::QueryRequest::from(&Query::Cluster);
@@ -55,12 +55,12 @@ async fn session(channel: &Channel) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_workers_and_foreigners_are_refused() {
+async fn anonymous_callers_workers_and_other_clusters_are_refused() {
     let founder = TestNode::founder().await;
     let addr = founder.addr();
     let root = founder.swarm.info().cluster.unwrap().ca.cert_pem.clone();
 
-    let stranger = connect_with(&addr, tls::stranger(&root).unwrap())
+    let stranger = connect_with(&addr, tls::anonymous(&root).unwrap())
         .await
         .unwrap();
     assert_eq!(manager_calls(&stranger).await, [Code::Unauthenticated; 4]);
@@ -79,7 +79,7 @@ async fn strangers_workers_and_foreigners_are_refused() {
     assert_eq!(manager_calls(&channel).await, [Code::PermissionDenied; 4]);
     assert_eq!(session(&channel).await, Code::Ok);
 
-    // A manager of another cluster that was told this one's root.
+    // A manager of another cluster that trusts this cluster's root.
     let other = TestNode::founder().await;
     let foreign = other.swarm.membership().borrow().clone().unwrap().connector;
     let error = foreign.channel(&addr).await.unwrap_err().to_string();
@@ -87,7 +87,7 @@ async fn strangers_workers_and_foreigners_are_refused() {
     let config = foreign_client(&other, &root);
     let refused = match connect_with(&addr, config).await {
         Err(_) => true,
-        // In TLS 1.3 a client hears only with its first read that its certificate was refused.
+        // In TLS 1.3, a client learns only on its first read that its certificate was refused.
         Ok(channel) => CaClient::new(channel).root(RootRequest {}).await.is_err(),
     };
     assert!(refused);
@@ -96,7 +96,7 @@ async fn strangers_workers_and_foreigners_are_refused() {
     }
 }
 
-/// Shows the certificate of `node`'s cluster to a server of another one.
+/// A client that presents the certificate of `node`'s cluster to a server of another cluster.
 fn foreign_client(node: &TestNode, root: &str) -> Arc<rustls::ClientConfig> {
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -175,7 +175,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
         forwarded: false,
     };
     // Without a client certificate, as a node does whose certificate has expired.
-    let channel = connect_with(&founder.addr(), tls::stranger(&root).unwrap())
+    let channel = connect_with(&founder.addr(), tls::anonymous(&root).unwrap())
         .await
         .unwrap();
     let reply = CaClient::new(channel)
@@ -202,7 +202,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
     }
 }
 
-/// The state is restored from a snapshot, which is made after each entry.
+/// The state is restored from a snapshot, which is taken after each entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
     let founder = TestNode::new().await;
@@ -217,7 +217,7 @@ async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
     founder.swarm.init(init).await.unwrap();
     let gone = TestNode::joined(&founder, Role::Manager).await;
     let id = gone.swarm.info().node.unwrap();
-    // It keeps its certificate, whatever becomes of its place.
+    // The connector keeps its certificate, whatever happens to the node's membership.
     let connector = gone.swarm.membership().borrow().clone().unwrap().connector;
     gone.swarm.leave(true).await.unwrap();
     let remove = || async {

@@ -1,4 +1,4 @@
-//! What sessions, questions and events tell, by way of any manager.
+//! Sessions, queries and events, through any manager.
 
 use super::agent::FakeAgent;
 use super::*;
@@ -118,7 +118,7 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
             .collect::<Vec<_>>()
     };
     assert_eq!(common(&of_leader), common(&of_follower));
-    // The daemon is restarted: the log says again what was.
+    // After a daemon restart, the log is replayed.
     let follower = follower.restarted().await;
     let again = || async { (last(&follower) == Some(created)).then(|| indexes(&follower)) };
     let again = eventually_some("the log is applied again", again).await;
@@ -128,9 +128,10 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
     }
 }
 
-/// It hears its followers no more, and they hear it: whoever asks them is sent to it for ever, unless it says so.
+/// The leader no longer receives from its followers, but they still receive from it. They would forward requests to it
+/// forever unless it reports the lost quorum.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_quorum_is_told_within_seconds() {
+async fn a_lost_quorum_is_reported_within_seconds() {
     let first = TestNode::founder().await;
     let mut nodes = vec![first];
     for _ in 0..2 {

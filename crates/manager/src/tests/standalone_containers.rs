@@ -1,4 +1,4 @@
-//! Addresses of containers that are no tasks.
+//! Addresses of standalone containers.
 
 use super::*;
 use crate::StandaloneContainerClient;
@@ -16,7 +16,7 @@ async fn network(leader: &TestNode, name: &str, attachable: bool) -> NetworkId {
         attachable,
         ..NetworkSpec::default()
     });
-    // A new cluster raises its format a moment after it has begun.
+    // A new cluster raises its format shortly after it starts.
     let create = async || {
         leader
             .swarm
@@ -31,7 +31,7 @@ async fn network(leader: &TestNode, name: &str, attachable: bool) -> NetworkId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_is_its_containers_until_that_leaves_or_its_node_goes() {
+async fn a_container_keeps_its_address_until_it_leaves_or_its_node_is_removed() {
     let leader = TestNode::founder().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (open, closed) = (
@@ -62,12 +62,12 @@ async fn an_address_is_its_containers_until_that_leaves_or_its_node_goes() {
         .remove(0);
     let first = join(&worker, &open, &a, &[]).await.unwrap();
     assert_eq!(join(&worker, &open, &a, &[]).await, Ok(first));
-    // It is not this node's to give back.
+    // This node cannot release another node's address.
     client(&leader).await.leave(&open, &a).await.unwrap();
     for (network, container, chosen, words) in [
         (&closed, b.as_str(), vec![], "not manually attachable"),
         (&open, &a, vec![], "another node"),
-        (&open, "task", vec![], "no id of a container"),
+        (&open, "task", vec![], "invalid container ID"),
         (&open, &b, vec![first], "already in use"),
         (&open, &b, vec![subnet.gateway], "already in use"),
         (&open, &b, vec![subnet.net.broadcast()], "no subnet"),

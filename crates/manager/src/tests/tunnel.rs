@@ -47,7 +47,7 @@ async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
         (near.unwrap(), far)
     };
     let ((mut near, mut far), (gone, mut left)) = (open().await, open().await);
-    // More than all windows on the way hold.
+    // More than all flow control windows on the path can hold.
     let sent: Vec<u8> = (0..3u32 << 20).map(|at| (at % 251) as u8).collect();
     tokio::spawn(async move {
         let mut all = Vec::new();
@@ -70,12 +70,12 @@ async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn workers_and_strangers_get_none_and_older_nodes_are_named() {
+async fn only_managers_get_tunnels_and_older_nodes_are_named() {
     let leader = TestNode::founder().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (me, addr) = (worker.membership(), leader.addr());
     let root = leader.swarm.info().cluster.unwrap().ca.cert_pem.clone();
-    let stranger = connect_with(&addr, tls::stranger(&root).unwrap()).await;
+    let stranger = connect_with(&addr, tls::anonymous(&root).unwrap()).await;
     for (channel, code) in [
         (
             me.connector.bulk_channel(&addr).await,

@@ -2,7 +2,7 @@
 
 use super::pump;
 use crate::auth::Gate;
-use crate::control::Here;
+use crate::control::LocalControl;
 use crate::control::forward::NOT_LEADING;
 use crate::dispatcher::Sessions;
 use crate::random;
@@ -22,27 +22,29 @@ use wire::pb::dispatcher::to_agent::Message;
 use wire::pb::tunnel::Chunk;
 use wire::pb::tunnel::tunnel_server::Tunnel;
 
-/// Time for a node to call back. It takes a handshake; after an election or a restart the node has to find the leader first.
+/// The timeout for a node to call back. That takes a handshake, and after an election or a restart the node must find
+/// the leader first.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often it is looked meanwhile whether the node has a new session, or is down.
+/// How often to check meanwhile whether the node has a new session or is down.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// Tunnels that are being opened at a time: well below what fits into the queue of a session, which ends when that is full.
+/// The maximum number of tunnels being opened at once. It is well below the capacity of a session's queue, whose
+/// overflow closes the session.
 const OPENING_AT_ONCE: usize = 64;
 
-/// Who waits for which node with which ticket.
+/// The callers that are waiting for a callback, by node and ticket.
 type Waiting = BTreeMap<(NodeId, u64), oneshot::Sender<DuplexStream>>;
 type Chunks = BoxStream<'static, Result<Chunk, Status>>;
 
 pub(crate) struct Exchange {
     gate: Gate,
-    here: Here,
+    here: LocalControl,
     sessions: Arc<Sessions>,
     waiting: Mutex<Waiting>,
     opening: Semaphore,
 }
 
 impl Exchange {
-    pub(crate) fn new(gate: Gate, here: Here, sessions: Arc<Sessions>) -> Exchange {
+    pub(crate) fn new(gate: Gate, here: LocalControl, sessions: Arc<Sessions>) -> Exchange {
         Exchange {
             gate,
             here,
@@ -58,12 +60,12 @@ impl Exchange {
         waiting
     }
 
-    /// Has a node call back.
+    /// Asks a node to call back, and waits for its connection.
     pub(super) async fn reach(&self, node: &NodeId) -> Result<DuplexStream, Status> {
         let _turn = self.opening.acquire().await;
         match timeout(CALL_BACK_TIMEOUT, self.ask(node)).await {
             Ok(answer) => answer,
-            Err(_) => Err(self.refusal(node, "does not answer: look whether its daemon runs")),
+            Err(_) => Err(self.refusal(node, "does not answer: check that its daemon is running")),
         }
     }
 
@@ -132,7 +134,7 @@ impl Tunnel for Exchange {
         match asker.map(|asker| asker.send(near)) {
             Some(Ok(())) => Ok(carry(far, incoming)),
             _ => Err(Status::not_found(
-                "nobody waits for this node with this ticket",
+                "no tunnel is waiting for this node with this ticket",
             )),
         }
     }
@@ -141,7 +143,7 @@ impl Tunnel for Exchange {
 async fn first(incoming: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
     let first = timeout(CALL_BACK_TIMEOUT, incoming.message()).await;
     let first = first.unwrap_or(Ok(None))?;
-    first.ok_or_else(|| Status::invalid_argument("a tunnel begins with what it is for"))
+    first.ok_or_else(|| Status::invalid_argument("a tunnel must start with a node ID or a ticket"))
 }
 
 fn carry(local: DuplexStream, incoming: Streaming<Chunk>) -> Response<Chunks> {

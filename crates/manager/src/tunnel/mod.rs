@@ -1,5 +1,6 @@
-//! Bytes between any manager and the API of any node. Workers listen nowhere: the leader asks the node in its session to
-//! call back, and joins the two calls. A tunnel outlives the session and the leadership, but not a daemon on its way.
+//! Tunnels from any manager to the API of any node. Workers do not listen, so the leader uses the node's session to ask
+//! it to call back, and joins the two calls. A tunnel outlives the session and the leadership, but not any daemon on
+//! its path.
 
 mod exchange;
 mod pump;
@@ -37,12 +38,12 @@ pub(crate) async fn open(
 ) -> Result<DuplexStream, ControlError> {
     let attempt = |route| async move {
         let opened = match route {
-            Route::Here => exchange.reach(node).await,
-            Route::There(_) => call(leader.bulk_channel().await?, Side::Open(node)).await,
+            Route::Local => exchange.reach(node).await,
+            Route::Remote(_) => call(leader.bulk_channel().await?, Side::Open(node)).await,
         };
         opened.map_err(|status| match status.code() {
             Code::Unimplemented => {
-                let text = "the leader's version of Starling is older and cannot reach tasks: upgrade all managers";
+                let text = "the leader runs an older version of Starling that cannot reach tasks: upgrade all managers";
                 Failed::Final(ControlError::Unimplemented(text.into()))
             }
             _ => failed(&status),
@@ -55,7 +56,7 @@ impl Connector {
     /// This node's end of the tunnel for which the leader at `addr` has sent `ticket`.
     ///
     /// # Errors
-    /// When the leader cannot be reached, or waits no longer.
+    /// Fails if the leader is unreachable or is no longer waiting.
     pub async fn answer_tunnel(&self, addr: &str, ticket: u64) -> io::Result<DuplexStream> {
         let channel = self.bulk_channel(addr).await?;
         call(channel, Side::Answer(ticket))
@@ -82,7 +83,7 @@ pub(crate) async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStrea
     let (near, far) = pump::ends();
     tokio::spawn(async move {
         pump::pump(far, answer.into_inner(), outgoing).await;
-        // Its pings find a leader that is gone.
+        // Keep the client until now, because its pings detect a dead leader.
         drop(client);
     });
     Ok(near)

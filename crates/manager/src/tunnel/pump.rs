@@ -1,4 +1,4 @@
-//! A stream of bytes over a call: each direction ends by itself, and waits for its reader.
+//! A byte stream over a gRPC call. Each direction closes independently and has backpressure.
 
 use bytes::BytesMut;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use tonic::Streaming;
 use wire::pb::tunnel::Chunk;
 
-/// Most bytes in a message: large enough that copying files costs few of them.
+/// The maximum size of a message, large enough that copying files needs few messages.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Messages that wait for the network: one is filled while the other is sent.
+/// The number of queued outgoing messages. One is filled while the other is sent.
 pub(super) const QUEUE: usize = 2;
-/// How often a silent tunnel looks whether its user is still there: the end of what he sends does not tell.
+/// How often an idle tunnel checks whether its local end is still open. End of input alone does not show that.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The two ends of a tunnel's part within this process.
@@ -30,7 +30,7 @@ pub(super) async fn pump(
     let (received_all, has_received_all) = oneshot::channel::<()>();
     let sending = async {
         send(reader, &outgoing).await;
-        // The end of our stream would end the other direction, too.
+        // Ending our stream would also end the other direction.
         let _ = has_received_all.await;
         drop(outgoing);
         std::future::pending().await
@@ -38,7 +38,7 @@ pub(super) async fn pump(
     let receiving = async {
         receive(&mut incoming, writer).await;
         drop(received_all);
-        // The other side ends its stream when it needs nothing of ours any more.
+        // The peer ends its stream once it needs no more data from us.
         while let Ok(Some(_)) = incoming.message().await {}
     };
     tokio::select! {

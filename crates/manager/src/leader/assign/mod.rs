@@ -1,11 +1,11 @@
-//! Sessions of agents and what they are told: all at first, then what changes.
+//! Agent sessions and their assignments: the complete set first, then incremental changes.
 
 mod resume;
 mod secrets_and_configs;
 
 use super::io::{Output, SessionId};
 use super::leaving::Leaving;
-use super::liveness::Here;
+use super::liveness::NodeHello;
 use super::{Leader, Step};
 use model::assignment::{self, AssignedTask, AssignmentChange, Assignments, HeldAssignments};
 use model::{DesiredState, NetworkId, NodeId, SecretOrConfigId, Task, TaskId, TaskState};
@@ -14,19 +14,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
 
-/// Bytes of secrets and configs in one message: a message has 64 MiB at most, and other nodes wait while it is made.
+/// The maximum bytes of secrets and configs per message. A message is limited to 64 MiB, and other nodes wait while it
+/// is built.
 const MAX_SECRET_OR_CONFIG_BYTES: usize = 8 << 20;
 
-/// A session of an agent, and what its node has been told.
+/// An agent's session, and the assignments that were sent on it.
 pub(super) struct Session {
     pub(super) id: SessionId,
-    /// Where it came from.
+    /// The address that the agent connected from.
     pub(super) addr: String,
     /// How long its node lets tasks run without a daemon.
     pub(super) absence_limit: Option<std::time::Duration>,
-    told: BTreeMap<TaskId, DesiredState>,
+    sent_states: BTreeMap<TaskId, DesiredState>,
     secrets_and_configs: SecretsAndConfigs,
-    /// Networks that its node knows.
+    /// The networks whose facts the node has received.
     pub(super) networks: BTreeSet<NetworkId>,
 }
 
@@ -36,7 +37,7 @@ impl Leader {
         step: &mut Step<'_>,
         node: NodeId,
         session: SessionId,
-        here: Here,
+        hello: NodeHello,
         held: Option<HeldAssignments>,
     ) {
         if step.view.node(&node).is_none() {
@@ -47,9 +48,9 @@ impl Leader {
             node.clone(),
             Session {
                 id: session,
-                addr: here.addr.clone(),
-                absence_limit: here.absence_limit,
-                told: BTreeMap::new(),
+                addr: hello.addr.clone(),
+                absence_limit: hello.absence_limit,
+                sent_states: BTreeMap::new(),
                 secrets_and_configs: SecretsAndConfigs::default(),
                 networks: BTreeSet::new(),
             },
@@ -59,12 +60,12 @@ impl Leader {
                 session: old.id,
             });
         }
-        self.node_is_here(step, &node, here);
+        self.node_connected(step, &node, hello);
         self.send_complete(step, &node, session, held);
     }
 
-    /// Tells a node all of its assignments. Secrets and configs that would make the message too large follow it:
-    /// the tasks that need them wait for them. If all fits into one message, what the node already holds is left out.
+    /// Sends a node all of its assignments. Secrets and configs that would make the message too large follow later, and
+    /// their tasks wait for them. If everything fits into one message, it omits the assignments in `held`.
     pub(super) fn send_complete(
         &mut self,
         step: &mut Step<'_>,
@@ -80,7 +81,7 @@ impl Leader {
             return;
         };
         let index = step.view.index();
-        let messages = state.tell_all(step.view, node, &self.leaving);
+        let messages = state.complete_set(step.view, node, &self.leaving);
         let mut held = held.filter(|_| messages.len() == 1);
         for (at, (changes, digest)) in messages.into_iter().enumerate() {
             let (complete, changes) = match held.take() {
@@ -100,7 +101,7 @@ impl Leader {
         }
     }
 
-    /// Tells every node what an entry changed for it.
+    /// Sends every node the assignment changes caused by an entry.
     pub(super) fn send_assignments(&mut self, step: &mut Step<'_>, index: u64, events: &[Event]) {
         let tasks = events.iter().filter_map(|event| match event {
             Event::Task(Changed { old, new, .. }) => {
@@ -109,7 +110,7 @@ impl Leader {
             }
             _ => None,
         });
-        self.tell(step, index, tasks.collect());
+        self.send_task_changes(step, index, tasks.collect());
         for event in events {
             if let Event::Node(Changed { id, new: None, .. }) = event {
                 self.leaving.forget(id);
@@ -123,8 +124,13 @@ impl Leader {
         }
     }
 
-    /// Tells nodes what is new of these tasks, of which some exist no more: one message for each node.
-    pub(super) fn tell(&mut self, step: &mut Step<'_>, index: u64, tasks: Vec<(Arc<Task>, bool)>) {
+    /// Sends the changes to these tasks, one message per node. The flag says whether the task still exists.
+    pub(super) fn send_task_changes(
+        &mut self,
+        step: &mut Step<'_>,
+        index: u64,
+        tasks: Vec<(Arc<Task>, bool)>,
+    ) {
         let mut news: BTreeMap<NodeId, Vec<AssignmentChange>> = BTreeMap::new();
         for (task, exists) in &tasks {
             let Some(node) = &task.node else { continue };
@@ -141,7 +147,7 @@ impl Leader {
             let session = &self.sessions[&node];
             let id = session.id;
             if changes.iter().map(weight).sum::<usize>() > MAX_SECRET_OR_CONFIG_BYTES {
-                // The complete set comes in several messages.
+                // The complete set can be split into several messages.
                 self.send_complete(step, &node, id, None);
                 continue;
             }
@@ -165,23 +171,23 @@ impl Session {
         &'a self,
         secrets_and_configs: impl Iterator<Item = &'a SecretOrConfigId>,
     ) -> u64 {
-        let tasks = self.told.iter().map(|(id, desired)| (id, *desired));
+        let tasks = self.sent_states.iter().map(|(id, desired)| (id, *desired));
         assignment::digest(tasks, secrets_and_configs)
     }
 
-    /// Everything from the beginning: the changes of each message with the digest after it.
-    fn tell_all(
+    /// Resets the session and builds the complete set. Returns each message's changes and the digest after it.
+    fn complete_set(
         &mut self,
         view: &Store,
         node: &NodeId,
         leaving: &Leaving,
     ) -> Vec<(Vec<AssignmentChange>, u64)> {
-        self.told.clear();
+        self.sent_states.clear();
         self.secrets_and_configs.clear();
         let (mut secrets_and_configs, mut tasks) = (Vec::new(), Vec::new());
         for task in view.tasks_on_node(node).filter(|t| concerns_its_node(t)) {
             let desired = leaving.desired(task);
-            self.told.insert(task.id.clone(), desired);
+            self.sent_states.insert(task.id.clone(), desired);
             if task.may_run() {
                 secrets_and_configs.extend(self.secrets_and_configs.take(view, task));
             }
@@ -211,7 +217,7 @@ impl Session {
         messages.into_iter().zip(digests).collect()
     }
 
-    /// What the node has to hear of a task that changed and should be `desired`, or that `exists` no more.
+    /// Records a task's new `desired` state, or its removal unless it `exists`. Returns the changes to send.
     fn learn(
         &mut self,
         view: &Store,
@@ -220,25 +226,25 @@ impl Session {
         exists: bool,
     ) -> Vec<AssignmentChange> {
         let mut changes = Vec::new();
-        let told = self.told.get(&task.id).copied();
+        let sent_states = self.sent_states.get(&task.id).copied();
         let concerns = exists && concerns_its_node(task);
-        if concerns && task.may_run() && told.is_none() {
+        if concerns && task.may_run() && sent_states.is_none() {
             let secrets_and_configs = self.secrets_and_configs.take(view, task).into_iter();
             changes.extend(secrets_and_configs.map(AssignmentChange::PutSecretOrConfig));
         }
         let id = || task.id.clone();
-        match (concerns, told) {
+        match (concerns, sent_states) {
             (false, None) => {}
             (false, Some(_)) => {
-                self.told.remove(&task.id);
+                self.sent_states.remove(&task.id);
                 changes.push(AssignmentChange::Remove(id()));
             }
             (true, None) => {
-                self.told.insert(id(), desired);
+                self.sent_states.insert(id(), desired);
                 changes.push(AssignmentChange::Put(assigned(view, task, desired)));
             }
-            (true, Some(told)) if told != desired => {
-                self.told.insert(id(), desired);
+            (true, Some(sent_states)) if sent_states != desired => {
+                self.sent_states.insert(id(), desired);
                 changes.push(AssignmentChange::SetDesired(id(), desired));
             }
             (true, Some(_)) => {}
@@ -251,13 +257,13 @@ impl Session {
     }
 }
 
-/// A node is told of tasks that are placed there until they are forgotten: what is left of a container goes
-/// with the task. Tasks whose node was lost for good are not its business any more.
+/// Whether a task belongs in its node's assignments. It stays there until it is deleted, which also removes its stopped
+/// container. Orphaned tasks, whose node was lost permanently, are excluded.
 fn concerns_its_node(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned && task.status.state != TaskState::Orphaned
 }
 
-/// Credentials are the service's present ones: those of the time when the task was made may have changed.
+/// Builds an assignment with the service's current credentials, which may have changed since the task was created.
 fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
     let service = view.service(&task.service);
     AssignedTask {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// The secrets and configs that a node was sent, each with the tasks that need it: it is taken back with the last.
+/// The secrets and configs that a node was sent, with the tasks that need them. Each is revoked with its last task.
 #[derive(Default)]
 pub(super) struct SecretsAndConfigs {
     users: BTreeMap<SecretOrConfigId, BTreeSet<TaskId>>,
@@ -17,13 +17,13 @@ impl SecretsAndConfigs {
         self.users.clear();
     }
 
-    /// What the node has.
+    /// The IDs of the secrets and configs that the node has.
     pub(super) fn ids(&self) -> impl Iterator<Item = &SecretOrConfigId> {
         self.users.keys()
     }
 
-    /// A task of the node that may run; what the node does not have yet. What is gone meanwhile (a rollback to a
-    /// specification that used it) cannot be sent: the agent says that it waits for it.
+    /// Registers a task that may run and returns the secrets and configs that the node still lacks. One that was
+    /// removed (and is needed again after a rollback) cannot be sent; the agent reports that it is waiting for it.
     pub(super) fn take(&mut self, view: &Store, task: &Task) -> Vec<Arc<SecretOrConfig>> {
         let mut missing = Vec::new();
         for id in secret_or_config::used_by(&task.spec.container) {
@@ -37,7 +37,7 @@ impl SecretsAndConfigs {
         missing
     }
 
-    /// The task is over or gone; what the node needs no more.
+    /// Unregisters a finished or removed task and returns the IDs that the node no longer needs.
     pub(super) fn release(&mut self, task: &Task) -> Vec<SecretOrConfigId> {
         let mut unused = Vec::new();
         for id in secret_or_config::used_by(&task.spec.container) {
@@ -54,7 +54,7 @@ impl SecretsAndConfigs {
     }
 }
 
-/// Bytes that a change takes in a message, as far as they can be many: those of secrets and configs.
+/// The approximate size of a change in bytes. Only secrets and configs can be large, so only they count.
 pub(super) fn weight(change: &AssignmentChange) -> usize {
     match change {
         AssignmentChange::PutSecretOrConfig(secret_or_config) => secret_or_config.spec.data.0.len(),

@@ -1,7 +1,7 @@
-//! Hosts that are asked whether they are there while their daemon is not.
+//! Probes of hosts whose daemon is unreachable.
 //!
-//! The supervisor of their containers takes connections as long as it lives. Where no manager has reached it, as behind a
-//! firewall, any answer of the kernel says that containers may still run.
+//! A host's supervisor accepts connections as long as it runs. If no manager has reached it, for example because of a
+//! firewall, any response from the kernel means that containers may still be running.
 
 use crate::leader::Witness;
 use model::{Node, NodeId, Timestamp};
@@ -9,33 +9,33 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How often a host is asked: four times before it counts as silent, as nodes speak while their daemon is there.
+/// The probe interval. A host is probed four times before it counts as silent, which matches the heartbeat rate.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Where workers are asked: the port of cluster traffic, which firewalls between nodes let through if any.
+/// The port probed on workers. It is the cluster port, which firewalls between nodes are most likely to allow.
 const PORT: u16 = 2377;
 
-/// Probes that must fail in a row before a host counts as silent. Time alone proves nothing: an overloaded leader sends probes
-/// and reads their answers late.
+/// Probes that must fail in a row before a host counts as silent. Time alone proves nothing: an overloaded leader sends
+/// probes and reads their answers late.
 const FAILURES: u32 = 2;
 
-/// What is known of hosts apart from their daemons.
+/// The probe state of each host.
 #[derive(Default)]
 pub(super) struct Hosts {
-    /// When each answered last. One that never does (behind a firewall) says nothing by its silence.
+    /// When each host last responded. Silence means nothing for a host that never responds, such as behind a firewall.
     answered: BTreeMap<NodeId, Timestamp>,
     asked: BTreeMap<NodeId, Asked>,
 }
 
 struct Asked {
     next: Timestamp,
-    /// It counts as silent after this time without an answer; none while nothing follows from that.
+    /// The host counts as silent after this long without a response. `None` while silence has no consequence.
     silence: Option<Duration>,
     silent_at: Option<Timestamp>,
     /// Probes that have failed since the last answer.
     failures: u32,
 }
 
-/// Where the host's kernel is asked; `addr` is what its session came from. None when that is not known.
+/// The address for probing the host's kernel, if known. `addr` is the source address of the node's session.
 pub(super) fn kernel(node: &Node, addr: &str) -> Option<SocketAddr> {
     match &node.manager {
         Some(manager) => manager.addr.parse().ok(),
@@ -43,7 +43,7 @@ pub(super) fn kernel(node: &Node, addr: &str) -> Option<SocketAddr> {
     }
 }
 
-/// Where and by whom it is said whether tasks may run on the host.
+/// The address and target of the probe that shows whether tasks may be running on the host.
 pub(super) fn witness(node: &Node) -> Option<(SocketAddr, Witness)> {
     let kernel = kernel(node, &node.status.addr)?;
     Some(match node.status.presence_port {
@@ -53,7 +53,7 @@ pub(super) fn witness(node: &Node) -> Option<(SocketAddr, Witness)> {
 }
 
 impl Hosts {
-    /// Asks from then on, so that it is known whether the host is there.
+    /// Starts probing at `next`, only to learn whether the host is alive.
     pub(super) fn ask_from(&mut self, node: &NodeId, next: Timestamp) {
         let asked = Asked {
             next,
@@ -64,8 +64,8 @@ impl Hosts {
         self.asked.insert(node.clone(), asked);
     }
 
-    /// Asks from now on, and calls the host silent when it answered before (this manager, or an earlier one) and does not
-    /// for this time.
+    /// Starts probing now. A host that has responded before, to this manager or an earlier leader, counts as silent
+    /// after `silence` without a response.
     pub(super) fn watch(&mut self, node: &Node, now: Timestamp, silence: Duration) {
         let answers = node.status.presence_port.is_some() || self.answered.contains_key(&node.id);
         let asked = Asked {
@@ -77,7 +77,7 @@ impl Hosts {
         self.asked.insert(node.id.clone(), asked);
     }
 
-    /// Its daemon speaks for it again, or nobody asks any more.
+    /// Stops probing, because the daemon is back or the result is no longer needed.
     pub(super) fn rest(&mut self, node: &NodeId) {
         self.asked.remove(node);
     }
@@ -111,8 +111,8 @@ impl Hosts {
         times.flatten().min()
     }
 
-    /// Those whose turn it is.
-    pub(super) fn whose_turn(&mut self, now: Timestamp) -> Vec<NodeId> {
+    /// Returns the hosts whose next probe is due.
+    pub(super) fn due_probes(&mut self, now: Timestamp) -> Vec<NodeId> {
         let due = self.asked.iter_mut().filter(|(_, asked)| asked.next <= now);
         let due = due.map(|(node, asked)| {
             asked.next = now + PERIOD;
@@ -121,7 +121,7 @@ impl Hosts {
         due.collect()
     }
 
-    /// Those that have been silent for too long. They are given as long again when `excused`.
+    /// Returns the hosts that have been silent for too long. If `excused`, restarts their timeout instead.
     pub(super) fn fallen_silent(&mut self, now: Timestamp, excused: bool) -> Vec<NodeId> {
         let mut silent = Vec::new();
         for (node, asked) in &mut self.asked {

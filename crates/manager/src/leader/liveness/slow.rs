@@ -1,22 +1,22 @@
-//! Tells a slow node from a dead one. To replace the tasks of a node that is only overloaded adds load, and brings the next node
-//! down.
+//! Distinguishes a slow node from a dead one. Replacing the tasks of a node that is only overloaded adds load and
+//! brings the next node down.
 //!
-//! The kernel of a busy host still accepts connections on the supervisor's port, so that is asked when a heartbeat is overdue.
-//! Where the port cannot be reached, a node that was declared down again and again gets more time. And a leader that is late
-//! itself reads what is waiting before it judges others.
+//! The kernel of a busy host still accepts connections on the presence port, so that port is probed when a heartbeat is
+//! overdue. If the port is unreachable, a node that was repeatedly declared down gets more time. A leader that is
+//! running late reads pending messages before it declares any node down.
 
 use super::{Cause, Liveness, QUIET, quiet};
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A daemon that has been silent for this long is taken to hang, whatever its host says.
+/// A daemon that has been silent for this long is considered hung, even if its host responds.
 const LONGEST_SILENCE: Duration = Duration::from_secs(30);
-/// Until the next look at a node that was spared: its host has been asked again by then, and had the time to answer.
+/// The delay before a slow node is checked again. It leaves time for another probe and its response.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// A leader that looks at a deadline this much too late has not read its sessions meanwhile either.
+/// A leader that checks a deadline this late has not been reading its sessions either.
 const LATE: Duration = Duration::from_millis(250);
-/// From the second verdict on, each gives a node so many times as long.
+/// From the second verdict on, each one multiplies the node's timeout by this factor.
 const BACKOFF: u32 = 4;
 /// Verdicts are forgotten when a node has been punctual for this long.
 const MEMORY: Duration = Duration::from_secs(300);
@@ -25,7 +25,7 @@ const MEMORY: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(super) struct Verdicts {
     nodes: BTreeMap<NodeId, (u32, Timestamp)>,
-    /// The setting under which they were. An operator who changes it gets what was asked for.
+    /// The silence timeout under which the verdicts were reached. Changing the setting clears them.
     silence: Duration,
 }
 
@@ -36,7 +36,7 @@ impl Verdicts {
         self.nodes.insert(node.clone(), (count + 1, now));
     }
 
-    /// A node is heard, as it was at `last`. Returns how long it may be silent from now on.
+    /// Records a message from a node whose previous one came at `last`. Returns the node's new silence timeout.
     pub(super) fn heard(
         &mut self,
         node: &NodeId,
@@ -60,8 +60,8 @@ impl Verdicts {
 }
 
 impl Liveness {
-    /// Has the host of a node asked once its next heartbeat is overdue, in time to know before the node counts as quiet. Only the
-    /// supervisor's port counts: a refusal may come from a router in front of a dead host.
+    /// Schedules a probe for when the next heartbeat is overdue, early enough to finish before the node counts as
+    /// quiet. Only the presence port counts, because a refusal may come from a router in front of a dead host.
     pub(super) fn ask_when_overdue(&mut self, node: &Node, silence: Duration) {
         let deadline = self.deadlines.get_mut(&node.id);
         if let (Some(deadline), Some(_)) = (deadline, node.status.presence_port) {
@@ -71,7 +71,7 @@ impl Liveness {
         }
     }
 
-    /// Nodes whose hosts answer keep their tasks and their connections.
+    /// Extends the deadlines of nodes whose hosts respond, so that they keep their tasks and connections.
     pub(super) fn spare_slow(&mut self, now: Timestamp, silence: Duration) {
         for (id, deadline) in &mut self.deadlines {
             let Some(from) = deadline.asked_from else {
@@ -90,7 +90,7 @@ impl Liveness {
         }
     }
 
-    /// Once for each wait, so that a leader that is always late still finds the dead.
+    /// Postpones deadlines if the leader is late, but only once each, so that it still detects dead nodes.
     pub(super) fn postpone_if_late(&mut self, now: Timestamp) {
         if self.due().is_none_or(|due| now.since(due) < LATE) {
             return;

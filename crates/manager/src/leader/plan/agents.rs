@@ -1,11 +1,11 @@
-//! Agents that do at once what they are told. Those of nodes that are not ready say nothing.
+//! Simulated agents that reach the desired state immediately. Nodes that are not ready report nothing.
 
 use model::{Change, DesiredState, NodeState, Task, TaskId, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
 
-/// What the agents would report now of tasks that changed.
+/// The status reports that agents would now send for the changed tasks.
 pub(super) fn reports(state: &Store, now: Timestamp, changed: &BTreeSet<TaskId>) -> Vec<Change> {
     let is_there = |task: &&Arc<Task>| {
         let node = task.placed_on().and_then(|id| state.node(id));
@@ -25,7 +25,7 @@ pub(super) fn reports(state: &Store, now: Timestamp, changed: &BTreeSet<TaskId>)
     reports.collect()
 }
 
-/// Where the task is next; none when it stays.
+/// The task's next state, if it changes.
 fn next_state(task: &Task) -> Option<TaskState> {
     let state = task.status.state;
     if task.placed_on().is_none() || state.is_terminal() {
@@ -34,7 +34,7 @@ fn next_state(task: &Task) -> Option<TaskState> {
     let next = match task.desired {
         DesiredState::Ready => TaskState::Ready,
         DesiredState::Running => TaskState::Running,
-        // A job that runs ends well.
+        // A running job completes successfully.
         DesiredState::Complete if state == TaskState::Running => TaskState::Complete,
         DesiredState::Complete => TaskState::Running,
         DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,

@@ -1,4 +1,4 @@
-//! What is different between two states, slot by slot.
+//! Compares two states slot by slot.
 
 use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
 use model::service::UpdateState;
@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// By name, so that a plan is in the order that its reader expects; ids tell services with the same name apart.
+/// Keyed by name first, so that a plan is sorted as readers expect. IDs distinguish services with the same name.
 type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
 
-/// What becomes of the slots of `before` in `after`, where everything has come to rest.
+/// Describes how the slots change from `before` to the converged state `after`.
 pub(crate) fn compare(before: &Store, after: &Store) -> Plan {
     let (was, is) = (slots(before, Task::may_run), slots(after, |_| true));
     let mut plan = Plan::default();
@@ -36,7 +36,7 @@ pub(crate) fn compare(before: &Store, after: &Store) -> Plan {
                 }
             }
             (None, Some(new)) if before.task(&new.id).is_some() => {
-                // It is over, and stays: a job that is done, or what its restart policy does not start again.
+                // The task has finished and is not replaced: it is a completed job, or its restart policy forbids it.
                 plan.unchanged += 1;
             }
             (None, Some(new)) if new.placed_on().is_none() => plan.unplaced.push(unplaced(new)),
@@ -49,7 +49,7 @@ pub(crate) fn compare(before: &Store, after: &Store) -> Plan {
     plan
 }
 
-/// Leaves out what would come about in the same way `without` the write, unless it is of its `own` service.
+/// Removes the changes that would also happen `without` the write, except those of the write's `own` service.
 pub(crate) fn leave_out(plan: &mut Plan, without: &Plan, own: Option<&str>) {
     let slots = |tasks: &[PlannedTask]| -> BTreeSet<(String, SlotKey)> {
         let slot = |t: &PlannedTask| (t.service_name.clone(), t.slot.clone());
@@ -89,12 +89,12 @@ pub(crate) fn leave_out(plan: &mut Plan, without: &Plan, own: Option<&str>) {
     });
 }
 
-/// How notes about a service's update begin.
+/// The prefix of notes about a service's update.
 fn update_of(name: &str) -> String {
     format!("the update of {name} would")
 }
 
-/// The newest task of each slot that is wanted, of those that `counts`.
+/// The newest wanted task of each slot, among those accepted by `counts`.
 fn slots(state: &Store, counts: impl Fn(&Task) -> bool) -> Slots {
     let mut slots = Slots::new();
     for service in state.services_with_tasks() {
@@ -133,7 +133,7 @@ fn unplaced(task: &Task) -> Unplaced {
     }
 }
 
-/// Updates that would not come to a good end.
+/// Notes about updates that would not succeed.
 fn notes(before: &Store, after: &Store) -> Vec<String> {
     let mut notes = Vec::new();
     for service in after.services() {
@@ -155,7 +155,7 @@ fn notes(before: &Store, after: &Store) -> Vec<String> {
             UpdateState::RollbackCompleted
                 if !rolled_back_by_itself(before, after, &service.id) => {}
             UpdateState::Updating | UpdateState::RollbackStarted => notes.push(format!(
-                "{would} not end: it waits for tasks that do not come to run{says}"
+                "{would} not finish: it waits for tasks that never start{says}"
             )),
             UpdateState::Paused | UpdateState::RollbackPaused => {
                 notes.push(format!("{would} pause{says}"));
@@ -168,7 +168,7 @@ fn notes(before: &Store, after: &Store) -> Vec<String> {
     notes
 }
 
-/// The last revision, or the last update of the spec, came from a failed update.
+/// Whether the service has a new revision that a failed update caused.
 fn rolled_back_by_itself(before: &Store, after: &Store, id: &ServiceId) -> bool {
     use model::service::RevisionCause;
     let last = |state: &Store| {

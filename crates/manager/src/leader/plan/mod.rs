@@ -1,12 +1,12 @@
-//! What a write would lead to: the real loops on a copy of the state, with agents that do at once what they are told.
-//! Pure. Of nodes that are equally good, another one may be taken in the end: that depends on which agent is faster.
+//! Dry runs: predicts the effect of a write by running the real loops on a copy of the state, with simulated agents.
+//! This is pure. Among equally good nodes the real outcome may differ, depending on which agent is faster.
 
 mod agents;
 pub(super) mod compare;
 
 use super::Limits;
 use super::loops::{self, Decided};
-use super::requests::{self, Desk, Rejected};
+use super::requests::{self, Rejected, RequestContext};
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
 use model::plan::Plan;
@@ -14,18 +14,18 @@ use model::{Change, IdSource, NodeId, Proposal, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Changed, Dirty, Event, Store};
 
-/// Decisions that a plan looks ahead at most. An update of a service takes about four for each step of its
-/// parallelism; the bound is for what never comes to rest.
+/// The maximum number of decisions in a plan. A service update takes about four per batch of its parallelism; the
+/// limit only stops plans that never converge.
 pub const MAX_ROUNDS: usize = 20_000;
 
-/// Times in a row at which something was due and nothing changed, after which nothing is expected any more: windows
-/// and monitoring times end without a change, too.
+/// The number of consecutive wake-ups without a change after which the state counts as converged. Restart windows and
+/// monitoring periods also expire without a change.
 const MAX_IDLE: usize = 32;
 
-/// What `write` would lead to, if nothing else happens. `state` is a copy.
+/// Predicts the effect of `write`, assuming that nothing else happens. `state` is a copy.
 ///
 /// # Errors
-/// As the write itself, and for kinds of write that cannot be planned.
+/// Fails if the write itself would fail, or if its kind cannot be planned.
 pub fn plan(
     mut state: Store,
     now: Timestamp,
@@ -34,19 +34,19 @@ pub fn plan(
 ) -> Result<Plan, ControlError> {
     let subject = Subject::of(&write)?;
     let before = state.clone();
-    let mut ids = Imagined::default();
-    let mut desk = Desk {
+    let mut ids = SequentialIds::default();
+    let mut context = RequestContext {
         now,
         view: &state,
         ids: &mut ids,
     };
-    let (changes, _) = requests::decide(&mut desk, write).map_err(|Rejected(e)| e)?;
+    let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
         return Ok(Plan::default());
     }
-    // What others wait for or replace anyway is not the write's doing.
+    // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();
-    World::new(&mut without, now, limits, Imagined::default()).run();
+    World::new(&mut without, now, limits, SequentialIds::default()).run();
     let without = compare::compare(&before, &without);
 
     let mut world = World::new(&mut state, now, limits, ids);
@@ -66,14 +66,14 @@ pub fn plan(
     Ok(plan)
 }
 
-/// What a write is about.
+/// The object that a write affects.
 enum Subject {
-    /// By its name.
+    /// A new service, identified by its name.
     NewService(String),
     Service(ServiceId),
     Node(NodeId),
     Cluster,
-    /// It is only checked.
+    /// The write affects no task and is only validated.
     NoTask,
 }
 
@@ -98,7 +98,7 @@ impl Subject {
             | Write::UpdateCluster { .. }
             | Write::CreateToken { .. }
             | Write::RemoveToken { .. } => Err(ControlError::InvalidArgument(
-                "a dry run is there for creating, updating and rolling back services, for updating nodes, for rebalancing, and for making networks, secrets and configs".into(),
+                "a dry run is only supported for creating, updating and rolling back services, for updating nodes, for rebalancing, and for creating networks, secrets and configs".into(),
             )),
         }
     }
@@ -112,7 +112,7 @@ impl Subject {
         version.unwrap_or(0)
     }
 
-    /// The name of the service, when it is about one.
+    /// The name of the affected service, if any.
     fn service<'a>(&'a self, before: &'a Store) -> Option<&'a str> {
         match self {
             Subject::NewService(name) => Some(name),
@@ -122,11 +122,11 @@ impl Subject {
     }
 }
 
-/// Ids of what does not exist: counted, so that a plan of the same state is the same.
+/// Sequential IDs for simulated objects, so that the same state always yields the same plan.
 #[derive(Default)]
-struct Imagined(u64);
+struct SequentialIds(u64);
 
-impl IdSource for Imagined {
+impl IdSource for SequentialIds {
     fn next_id(&mut self) -> [u8; ID_BYTES] {
         self.0 += 1;
         let mut bytes = [0; ID_BYTES];
@@ -135,16 +135,16 @@ impl IdSource for Imagined {
     }
 }
 
-/// The copy with its own time.
+/// A copy of the state with its own clock.
 struct World<'a> {
     now: Timestamp,
     limits: &'a Limits,
-    ids: Imagined,
+    ids: SequentialIds,
     due: BTreeMap<ServiceId, Timestamp>,
     dirty: Dirty,
-    minds: loops::Minds,
-    /// Tasks that changed since the agents last looked.
-    stirred: BTreeSet<TaskId>,
+    loop_state: loops::LoopState,
+    /// The tasks that changed since the agents last ran.
+    changed_tasks: BTreeSet<TaskId>,
     state: &'a mut Store,
 }
 
@@ -153,7 +153,7 @@ impl World<'_> {
         state: &'a mut Store,
         now: Timestamp,
         limits: &'a Limits,
-        ids: Imagined,
+        ids: SequentialIds,
     ) -> World<'a> {
         World {
             now,
@@ -161,22 +161,22 @@ impl World<'_> {
             ids,
             due: BTreeMap::new(),
             dirty: Dirty::everything(),
-            minds: loops::Minds::default(),
-            stirred: state.tasks().map(|task| task.id.clone()).collect(),
+            loop_state: loops::LoopState::default(),
+            changed_tasks: state.tasks().map(|task| task.id.clone()).collect(),
             state,
         }
     }
 
-    /// Runs until nothing changes any more; false when that takes too long.
+    /// Runs until the state converges. Returns `false` if that takes too many rounds.
     fn run(&mut self) -> bool {
         let mut idle = 0;
         for _ in 0..MAX_ROUNDS {
             let decided = self.decide();
-            let stirred = std::mem::take(&mut self.stirred);
-            let reports = agents::reports(self.state, self.now, &stirred);
+            let changed_tasks = std::mem::take(&mut self.changed_tasks);
+            let reports = agents::reports(self.state, self.now, &changed_tasks);
             let moved = !reports.is_empty() || decided;
             if !reports.is_empty() {
-                // An agent says only what the state allows; were it refused, the loops would see no change.
+                // Agents report only valid transitions. If one were refused, the loops would just see no change.
                 let _ = self.apply(reports);
             }
             if moved {
@@ -195,7 +195,7 @@ impl World<'_> {
         false
     }
 
-    /// One pass of the loops; whether it changed anything.
+    /// Runs the loops once. Returns whether anything changed.
     fn decide(&mut self) -> bool {
         loops::mark_due(&mut self.due, self.now, &mut self.dirty);
         if self.dirty.is_empty() {
@@ -211,7 +211,7 @@ impl World<'_> {
             self.state,
             &mut self.ids,
             self.limits,
-            &mut self.minds,
+            &mut self.loop_state,
             &dirty,
         );
         self.due.extend(wake);
@@ -238,7 +238,7 @@ impl World<'_> {
         for event in &applied.events {
             self.dirty.note(event);
             if let Event::Task(Changed { id, .. }) = event {
-                self.stirred.insert(id.clone());
+                self.changed_tasks.insert(id.clone());
             }
         }
         applied.outcomes.into_iter().collect()

@@ -1,12 +1,12 @@
 //! Volume claims: turning them on, and releasing one.
 
-use super::{Desk, Planned, Rejected, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use model::control::Written;
 use model::{Change, Claim, NodeId, NodeState, Task, TaskState};
 use std::collections::BTreeMap;
 use store::Store;
 
-/// The claims with which services keep the nodes that they are on.
+/// Creates the claims that keep existing services on their current nodes.
 pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     let mut claims: BTreeMap<String, Claim> = BTreeMap::new();
     for claim in orchestrator::claims_to_adopt(view) {
@@ -46,12 +46,12 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     Ok(claims.into_values().map(create).collect())
 }
 
-pub(super) fn release(desk: &Desk<'_>, volume: String) -> Planned {
-    let view = desk.view;
+pub(super) fn release(context: &RequestContext<'_>, volume: String) -> Planned {
+    let view = context.view;
     let Some(claim) = view.claim(&volume) else {
         return not_found("claim of volume", &volume);
     };
-    // It would be claimed again at once.
+    // A volume in use would be claimed again immediately.
     let uses = |task: &Task| {
         view.is_meant_to_run(&task.id)
             && matches!(task.status.state, TaskState::Starting | TaskState::Running)
@@ -69,7 +69,7 @@ pub(super) fn release(desk: &Desk<'_>, volume: String) -> Planned {
     Ok((vec![Change::RemoveClaim { volume }], Written::Done))
 }
 
-/// Nobody removes a node by mistake that has the only copy of a service's data.
+/// Refuses to remove a node with claimed volumes, which may hold the only copy of a service's data.
 pub(super) fn none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
     let claims = view.claims().filter(|claim| claim.node == *node);
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
@@ -77,7 +77,7 @@ pub(super) fn none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
         return Ok(());
     }
     precondition(format!(
-        "node {node} has claimed volumes ({}): give them up with 'starling volume release', or use --force, after which their tasks wait until you do",
+        "node {node} has claimed volumes ({}): release them with 'starling volume release', or use --force, after which their tasks wait until you do",
         volumes.join(", ")
     ))
 }

@@ -1,6 +1,6 @@
 //! The cluster object.
 
-use super::{Desk, Planned, claims, in_sequence, not_found};
+use super::{Planned, RequestContext, claims, in_sequence, not_found};
 use model::cluster::{CLUSTER_NAME, JoinSecret};
 use model::control::Written;
 use model::{Change, ClusterSpec, IdSource, id, validate};
@@ -11,22 +11,22 @@ pub(super) fn new_secret(ids: &mut dyn IdSource) -> JoinSecret {
 }
 
 pub(super) fn update(
-    desk: &mut Desk<'_>,
+    context: &mut RequestContext<'_>,
     version: u64,
     spec: ClusterSpec,
     rotate_worker: bool,
     rotate_manager: bool,
 ) -> Planned {
-    let Some(cluster) = desk.view.cluster() else {
+    let Some(cluster) = context.view.cluster() else {
         return not_found("cluster", CLUSTER_NAME);
     };
     validate::cluster(&spec)?;
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
-        true => claims::adopt(desk.view)?,
+        true => claims::adopt(context.view)?,
         false => Vec::new(),
     };
-    let mut secret = |wanted: bool| wanted.then(|| new_secret(desk.ids));
+    let mut secret = |wanted: bool| wanted.then(|| new_secret(context.ids));
     let change = Change::UpdateCluster {
         if_version: version,
         spec,

@@ -1,4 +1,4 @@
-//! Clients' requests: checked against the view, proposed, answered when they are committed or refused.
+//! Client requests. Each is validated against the state, proposed, and answered once it is committed or refused.
 
 mod claims;
 mod cluster;
@@ -17,22 +17,22 @@ use model::{Change, IdSource, Proposal, Refusal, Timestamp, validate};
 use std::collections::BTreeMap;
 use store::Store;
 
-/// How often a request that names no version is decided again when something else was faster. Whoever is faster gets
-/// something done, so this many in a row mean that the cluster is busier than it can be.
+/// How many times an unversioned request is decided if concurrent changes invalidate it. Each conflict means that
+/// another request succeeded, so this many in a row mean that the cluster is overloaded.
 const MAX_DECISIONS: u32 = 8;
 
-/// A request whose proposal is under way.
+/// A request whose proposal is in flight.
 struct Waiting {
     token: RequestToken,
     request: RequestId,
     written: Written,
-    /// The request itself, when it does not say what it was decided on: it is decided again.
+    /// The write, if it is unversioned and can be decided again after a conflict.
     again: Option<Write>,
-    /// How often it was decided.
+    /// How many times the request was decided.
     decisions: u32,
 }
 
-/// Requests whose proposal is under way.
+/// The requests whose proposals are in flight.
 #[derive(Default)]
 pub(super) struct Pending {
     waiting: BTreeMap<ProposalToken, Waiting>,
@@ -41,7 +41,7 @@ pub(super) struct Pending {
 impl Pending {
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
-            let text = "node lost leader status: the request may have been carried out or not";
+            let text = "node lost leader status: the request may or may not have been applied";
             out.push(Output::Reply {
                 token: waiting.token,
                 result: Err(ControlError::Unavailable(text.into())),
@@ -50,7 +50,7 @@ impl Pending {
     }
 }
 
-/// What a request that was carried out before is answered with.
+/// The result of a request that was already applied.
 fn carried_out(view: &Store, request: RequestId) -> Option<Written> {
     let applied = view.applied_request(request)?;
     Some(applied.written.clone())
@@ -66,7 +66,7 @@ fn refused(refusal: Refusal) -> ControlError {
     }
 }
 
-/// Why a request is not even proposed.
+/// The reason a request is rejected before it is proposed.
 #[derive(Debug)]
 pub(crate) struct Rejected(pub(crate) ControlError);
 
@@ -101,8 +101,8 @@ fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
     }
 }
 
-/// What requests are decided with.
-pub(crate) struct Desk<'a> {
+/// The context in which requests are decided.
+pub(crate) struct RequestContext<'a> {
     pub(crate) now: Timestamp,
     pub(crate) view: &'a Store,
     pub(crate) ids: &'a mut dyn IdSource,
@@ -131,18 +131,18 @@ impl Leader {
         write: Write,
         decisions: u32,
     ) {
-        // A retry of what was carried out already is answered as the first time was.
+        // A retry of an applied request gets the original result.
         if let Some(written) = carried_out(step.view, request) {
             reply(step, token, Ok(written));
             return;
         }
-        let mut desk = Desk {
+        let mut context = RequestContext {
             now: step.now,
             view: step.view,
             ids: step.ids,
         };
         let again = names_no_version(&write).then(|| write.clone());
-        match decide(&mut desk, write) {
+        match decide(&mut context, write) {
             Err(Rejected(error)) => reply(step, token, Err(error)),
             Ok((changes, written)) => {
                 let proposal = Proposal {
@@ -178,7 +178,7 @@ impl Leader {
                 self.decide_request(step, waiting.token, waiting.request, write, decisions);
             }
             (outcome, _) => {
-                // The same request may have been under way twice: then what it made is the first one's.
+                // If the same request was in flight twice, return the result of the first.
                 let made = || carried_out(step.view, waiting.request).unwrap_or(waiting.written);
                 let result = outcome.map(|()| made()).map_err(refused);
                 reply(step, waiting.token, result);
@@ -191,11 +191,11 @@ fn reply(step: &mut Step<'_>, token: RequestToken, result: Result<Written, Contr
     step.out.push(Output::Reply { token, result });
 }
 
-/// The client did not say what it had read, so another change is no reason to refuse it.
+/// Whether the write carries no version, so that a concurrent change is not a reason to refuse it.
 fn names_no_version(write: &Write) -> bool {
     matches!(
         write,
-        // What is chosen for it may be another one's by then.
+        // The values allocated for it may have been taken meanwhile.
         Write::CreateNetwork(_)
             | Write::CreateService(_)
             | Write::CreateToken { .. }
@@ -205,41 +205,43 @@ fn names_no_version(write: &Write) -> bool {
     )
 }
 
-/// What a request changes, or why it is refused. Nothing is changed here.
-pub(crate) fn decide(desk: &mut Desk<'_>, write: Write) -> Planned {
+/// Computes the changes for a request, or rejects it. Does not modify the state.
+pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned {
     match write {
-        Write::CreateService(spec) => services::create(desk, spec),
-        Write::UpdateService { id, version, spec } => services::update(desk, id, version, spec),
-        Write::RollbackService { id, version, to } => services::rollback(desk, id, version, to),
-        Write::RemoveService(id) => services::remove(desk, id),
-        Write::RestartTasks(tasks) => tasks::restart(desk, tasks),
-        Write::Rebalance(services) => tasks::rebalance(desk, services),
-        Write::CreateSecretOrConfig { kind, spec } => secrets_and_configs::create(desk, kind, spec),
+        Write::CreateService(spec) => services::create(context, spec),
+        Write::UpdateService { id, version, spec } => services::update(context, id, version, spec),
+        Write::RollbackService { id, version, to } => services::rollback(context, id, version, to),
+        Write::RemoveService(id) => services::remove(context, id),
+        Write::RestartTasks(tasks) => tasks::restart(context, tasks),
+        Write::Rebalance(services) => tasks::rebalance(context, services),
+        Write::CreateSecretOrConfig { kind, spec } => {
+            secrets_and_configs::create(context, kind, spec)
+        }
         Write::UpdateSecretOrConfig {
             id,
             kind,
             version,
             spec,
-        } => secrets_and_configs::update(desk, id, kind, version, &spec),
-        Write::RemoveSecretOrConfig { id, kind } => secrets_and_configs::remove(desk, id, kind),
-        Write::CreateNetwork(spec) => networks::create(desk, spec),
-        Write::RemoveNetwork(id) => networks::remove(desk, id),
-        Write::UpdateNode { id, version, spec } => nodes::update(desk, id, version, spec),
-        Write::RemoveNode { id, force } => nodes::remove(desk, id, force),
+        } => secrets_and_configs::update(context, id, kind, version, &spec),
+        Write::RemoveSecretOrConfig { id, kind } => secrets_and_configs::remove(context, id, kind),
+        Write::CreateNetwork(spec) => networks::create(context, spec),
+        Write::RemoveNetwork(id) => networks::remove(context, id),
+        Write::UpdateNode { id, version, spec } => nodes::update(context, id, version, spec),
+        Write::RemoveNode { id, force } => nodes::remove(context, id, force),
         Write::UpdateCluster {
             version,
             spec,
             rotate_worker_token,
             rotate_manager_token,
         } => cluster::update(
-            desk,
+            context,
             version,
             spec,
             rotate_worker_token,
             rotate_manager_token,
         ),
-        Write::CreateToken { name, role, labels } => tokens::create(desk, name, role, labels),
-        Write::RemoveToken { name } => tokens::remove(desk, &name),
-        Write::ReleaseClaim(volume) => claims::release(desk, volume),
+        Write::CreateToken { name, role, labels } => tokens::create(context, name, role, labels),
+        Write::RemoveToken { name } => tokens::remove(context, &name),
+        Write::ReleaseClaim(volume) => claims::release(context, volume),
     }
 }

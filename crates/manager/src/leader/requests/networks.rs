@@ -1,6 +1,6 @@
-//! Networks (`swarmkit/manager/controlapi/network.go`), and what services ask of them.
+//! Networks (`swarmkit/manager/controlapi/network.go`), and the network requirements of services.
 
-use super::{Desk, Planned, Rejected, invalid, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
 use allocator::NetworkError;
 use model::control::{ControlError, Written};
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
@@ -11,30 +11,33 @@ use model::{
 use std::sync::Arc;
 use store::Holder;
 
-/// The network of published ports, as Docker calls it.
+/// Docker's name for the network of published ports.
 const INGRESS: &str = "ingress";
 
-pub(super) fn create(desk: &mut Desk<'_>, spec: Arc<NetworkSpec>) -> Planned {
+pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<NetworkSpec>) -> Planned {
     validate::network(&spec)?;
-    if desk.view.network_by_name(&spec.name).is_some() {
+    if context.view.network_by_name(&spec.name).is_some() {
         let text = format!("network with name {} already exists", spec.name);
         return Err(Rejected(ControlError::AlreadyExists(text)));
     }
-    let ingress = desk.view.networks().find(|network| network.spec.ingress);
+    let ingress = context.view.networks().find(|network| network.spec.ingress);
     if let Some(ingress) = ingress.filter(|_| spec.ingress) {
         let text = format!("ingress network ({}) is already present", ingress.id);
         return Err(Rejected(ControlError::AlreadyExists(text)));
     }
     if spec.is_encrypted() {
-        all_can_encrypt(desk)?;
+        all_can_encrypt(context)?;
     }
-    let (change, id) = make(desk, spec)?;
+    let (change, id) = make(context, spec)?;
     Ok((vec![change], Written::Network(id)))
 }
 
-fn make(desk: &mut Desk<'_>, spec: Arc<NetworkSpec>) -> Result<(Change, NetworkId), Rejected> {
-    let id = NetworkId::generate(desk.ids);
-    let network = allocator::network(desk.view, id.clone(), spec).map_err(|error| {
+fn make(
+    context: &mut RequestContext<'_>,
+    spec: Arc<NetworkSpec>,
+) -> Result<(Change, NetworkId), Rejected> {
+    let id = NetworkId::generate(context.ids);
+    let network = allocator::network(context.view, id.clone(), spec).map_err(|error| {
         let text = error.to_string();
         Rejected(match error {
             NetworkError::Vni(_) | NetworkError::Host(..) | NetworkError::Outside(_) => {
@@ -48,8 +51,8 @@ fn make(desk: &mut Desk<'_>, spec: Arc<NetworkSpec>) -> Result<(Change, NetworkI
     Ok((Change::CreateNetwork(Box::new(network)), id))
 }
 
-pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
-    let Some(network) = desk.view.network(&id) else {
+pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
+    let Some(network) = context.view.network(&id) else {
         return not_found("network", id.as_str());
     };
     let uses = |service: &&Arc<Service>| {
@@ -58,7 +61,7 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
         joined.any(|target| target == id.as_str())
             || (network.spec.ingress && service.specs_in_use().any(|spec| publishes(spec)))
     };
-    if let Some(service) = desk.view.services().find(uses) {
+    if let Some(service) = context.view.services().find(uses) {
         return precondition(match network.spec.ingress {
             true => format!(
                 "ingress network cannot be removed because service {} depends on it",
@@ -67,18 +70,18 @@ pub(super) fn remove(desk: &Desk<'_>, id: NetworkId) -> Planned {
             false => format!("network {id} is in use by service {}", service.id),
         });
     }
-    let mut holders = desk
+    let mut holders = context
         .view
         .taken_on(&id)
         .filter_map(|(_, holder)| match holder {
             Holder::Service(service) => Some(format!("service {service}")),
-            Holder::Task(task) => desk
+            Holder::Task(task) => context
                 .view
                 .is_meant_to_run(task)
                 .then(|| format!("task {task}")),
             Holder::Node(_) => None,
             Holder::StandaloneContainer(node, container) => {
-                let node = desk.view.node(node)?;
+                let node = context.view.node(node)?;
                 let is_up = node.status.state != NodeState::Down;
                 is_up.then(|| format!("container {container:.12} on node {}", node.id))
             }
@@ -94,20 +97,20 @@ fn publishes(spec: &ServiceSpec) -> bool {
     endpoint.is_some_and(|endpoint| endpoint.publishes_everywhere())
 }
 
-/// A specification with ids for the names of networks, and what has to be made before it: the network of published ports
-/// comes with the first of them.
+/// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: the ingress network is
+/// created with the first published port.
 pub(super) fn connect(
-    desk: &mut Desk<'_>,
+    context: &mut RequestContext<'_>,
     service: Option<&ServiceId>,
     spec: Arc<ServiceSpec>,
 ) -> Result<(Vec<Change>, Arc<ServiceSpec>), Rejected> {
     let ports = publishes(&spec).then_some("published ports");
     if let Some(what) = ports.or(spec.task.newer_than_0_1()) {
-        all_know(desk, what)?;
+        all_know(context, what)?;
     }
-    ports_are_free(desk, service, &spec)?;
+    ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
-    let has_ingress = desk.view.networks().any(|network| network.spec.ingress);
+    let has_ingress = context.view.networks().any(|network| network.spec.ingress);
     if publishes(&spec) && !has_ingress {
         let ingress = NetworkSpec {
             name: INGRESS.to_owned(),
@@ -118,14 +121,14 @@ pub(super) fn connect(
             ingress: true,
             ..NetworkSpec::default()
         };
-        before.push(make(desk, Arc::new(ingress))?.0);
+        before.push(make(context, Arc::new(ingress))?.0);
     }
     let mut networks = spec.task.networks.clone();
     for network in &mut networks {
         if model::task::predefined_network(&network.target).is_some() {
             continue;
         }
-        let found = desk.view.find_network(&network.target);
+        let found = context.view.find_network(&network.target);
         let Ok(found) = found else {
             return not_found("network", &network.target);
         };
@@ -151,9 +154,9 @@ pub(super) fn connect(
     Ok((before, Arc::new(spec)))
 }
 
-/// Tasks on another host would reach nobody.
-fn all_can_encrypt(desk: &Desk<'_>) -> Result<(), Rejected> {
-    let mut described = desk
+/// Checks that all nodes can encrypt. Tasks on a node that cannot would be unable to reach any peer.
+fn all_can_encrypt(context: &RequestContext<'_>) -> Result<(), Rejected> {
+    let mut described = context
         .view
         .nodes()
         .filter_map(|node| node.description.as_ref());
@@ -166,9 +169,9 @@ fn all_can_encrypt(desk: &Desk<'_>) -> Result<(), Rejected> {
     }
 }
 
-/// A task on a host of 0.1.0, the version without networks, would fail or run without `what`.
-fn all_know(desk: &Desk<'_>, what: &str) -> Result<(), Rejected> {
-    let described = desk
+/// Checks that no node runs 0.1.0, the version without networks, where a task would fail or run without `what`.
+fn all_know(context: &RequestContext<'_>, what: &str) -> Result<(), Rejected> {
+    let described = context
         .view
         .nodes()
         .filter_map(|node| node.description.as_ref());
@@ -184,23 +187,23 @@ fn all_know(desk: &Desk<'_>, what: &str) -> Result<(), Rejected> {
     }
 }
 
-/// A port that all hosts publish belongs to one service; hosts' own ports may be those of several, which the scheduler keeps
-/// apart.
+/// Checks for port conflicts. An ingress port belongs to one service. Several services may share a host-mode port,
+/// because the scheduler puts them on different nodes.
 pub(super) fn ports_are_free(
-    desk: &Desk<'_>,
+    context: &RequestContext<'_>,
     service: Option<&ServiceId>,
     spec: &ServiceSpec,
 ) -> Result<(), Rejected> {
     let asked = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     for port in asked.filter(|port| port.published != 0) {
-        if let Some(use_of_it) = own_use(desk, port) {
+        if let Some(use_of_it) = own_use(context, port) {
             return invalid(format!(
-                "port '{}' is one of Starling's own, for {use_of_it}: publish another one",
+                "port '{}' is reserved by Starling for {use_of_it}: publish another one",
                 port.published
             ));
         }
-        for other in desk.view.services().filter(|s| Some(&s.id) != service) {
-            // What it has asked for it may not have yet.
+        for other in context.view.services().filter(|s| Some(&s.id) != service) {
+            // The other service's requested ports may not be allocated yet.
             let asked = other.spec.endpoint.iter().flat_map(|e| &e.ports);
             let mut taken = other.endpoint.ports.iter().chain(asked);
             let taken = taken.find(|taken| {
@@ -222,18 +225,21 @@ pub(super) fn ports_are_free(
     Ok(())
 }
 
-/// What hosts need a port for themselves: a service there would keep them from one another.
-fn own_use(desk: &Desk<'_>, port: &Port) -> Option<&'static str> {
-    let managers = desk.view.nodes().filter_map(|node| node.manager.as_ref());
+/// The purpose for which Starling itself uses a port, if any. Publishing it would disconnect the hosts.
+fn own_use(context: &RequestContext<'_>, port: &Port) -> Option<&'static str> {
+    let managers = context
+        .view
+        .nodes()
+        .filter_map(|node| node.manager.as_ref());
     let mut managers = managers.filter_map(|manager| manager.addr.rsplit_once(':')?.1.parse().ok());
-    let networks = desk.view.cluster().map(|c| c.spec.networks.data_port());
+    let networks = context.view.cluster().map(|c| c.spec.networks.data_port());
     match port.protocol {
         Protocol::Tcp if managers.any(|own: u16| own == port.published) => Some("managers"),
         Protocol::Udp => {
-            // Plain ones, encrypted ones, and those inside of these.
+            // The ports for plain tunnels, encrypted tunnels, and the tunnels inside those.
             let own = networks.map(|first| first..=first.saturating_add(2));
             own.is_some_and(|own| own.contains(&port.published))
-                .then_some("packets of networks")
+                .then_some("overlay traffic")
         }
         _ => None,
     }

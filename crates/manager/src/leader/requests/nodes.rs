@@ -1,18 +1,23 @@
-//! Nodes (`swarmkit/manager/controlapi/node.go`). Roles are only wished for here: the leader's role loop follows.
+//! Nodes (`swarmkit/manager/controlapi/node.go`). This only sets the desired role; the leader's role loop applies it.
 
-use super::{Desk, Planned, Rejected, claims, in_sequence, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, claims, in_sequence, not_found, precondition};
 use model::control::Written;
 use model::{Change, Node, NodeId, NodeSpec, NodeState, Role, TaskState, TaskStatus, validate};
 use store::Store;
 
-pub(super) fn update(desk: &Desk<'_>, id: NodeId, version: u64, spec: NodeSpec) -> Planned {
-    let Some(node) = desk.view.node(&id) else {
+pub(super) fn update(
+    context: &RequestContext<'_>,
+    id: NodeId,
+    version: u64,
+    spec: NodeSpec,
+) -> Planned {
+    let Some(node) = context.view.node(&id) else {
         return not_found("node", id.as_str());
     };
     validate::node(&spec)?;
     in_sequence(node.meta.version, version)?;
     if node.spec.role == Role::Manager && spec.role == Role::Worker {
-        may_be_demoted(desk.view, node)?;
+        may_be_demoted(context.view, node)?;
     }
     let change = Change::UpdateNodeSpec {
         id,
@@ -22,7 +27,7 @@ pub(super) fn update(desk: &Desk<'_>, id: NodeId, version: u64, spec: NodeSpec) 
     Ok((vec![change], Written::Done))
 }
 
-/// What the state can tell. Whether the rest is reachable at the moment, Raft says when it is done.
+/// Checks a demotion against the state. Raft checks whether the other managers are reachable when it is applied.
 fn may_be_demoted(view: &Store, node: &Node) -> Result<(), Rejected> {
     let others = || view.nodes().filter(|other| other.id != node.id);
     if !others().any(|other| other.spec.role == Role::Manager) {
@@ -33,7 +38,7 @@ fn may_be_demoted(view: &Store, node: &Node) -> Result<(), Rejected> {
     }
     let members = others().filter(|other| other.manager.is_some()).count();
     if members == 0 {
-        // Others are on their way to become managers, and none has arrived.
+        // Other nodes are being promoted, but none has joined the Raft group yet.
         return precondition("attempting to demote the last manager of the swarm");
     }
     let up = others().filter(|o| o.manager.is_some() && o.status.state != NodeState::Down);
@@ -45,8 +50,8 @@ fn may_be_demoted(view: &Store, node: &Node) -> Result<(), Rejected> {
     Ok(())
 }
 
-pub(super) fn remove(desk: &Desk<'_>, id: NodeId, force: bool) -> Planned {
-    let Some(node) = desk.view.node(&id) else {
+pub(super) fn remove(context: &RequestContext<'_>, id: NodeId, force: bool) -> Planned {
+    let Some(node) = context.view.node(&id) else {
         return not_found("node", id.as_str());
     };
     if node.manager.is_some() {
@@ -58,11 +63,11 @@ pub(super) fn remove(desk: &Desk<'_>, id: NodeId, force: bool) -> Planned {
         return precondition(format!("node {id} is not down and can't be removed"));
     }
     if !force {
-        claims::none_on(desk.view, &id)?;
+        claims::none_on(context.view, &id)?;
     }
-    let tasks = desk.view.tasks_on_node(&id).filter(|t| t.may_run());
+    let tasks = context.view.tasks_on_node(&id).filter(|t| t.may_run());
     let orphaned = tasks.map(|task| {
-        let mut status = TaskStatus::new(TaskState::Orphaned, desk.now, "node was removed");
+        let mut status = TaskStatus::new(TaskState::Orphaned, context.now, "node was removed");
         status.error.clone_from(&status.message);
         status.container.clone_from(&task.status.container);
         Change::SetTaskStatus {

@@ -1,6 +1,6 @@
 //! Secrets and configs (`swarmkit/manager/controlapi/{secret,config}.go`).
 
-use super::{Desk, Planned, Rejected, in_sequence, invalid, not_found};
+use super::{Planned, Rejected, RequestContext, in_sequence, invalid, not_found};
 use model::control::{ControlError, Written};
 use model::{
     Change, Meta, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
@@ -9,12 +9,12 @@ use model::{
 use std::sync::Arc;
 
 pub(super) fn create(
-    desk: &mut Desk<'_>,
+    context: &mut RequestContext<'_>,
     kind: SecretOrConfigKind,
     spec: Arc<SecretOrConfigSpec>,
 ) -> Planned {
     validate::secret_or_config(kind, &spec)?;
-    if desk
+    if context
         .view
         .secret_or_config_by_name(kind, &spec.name)
         .is_some()
@@ -22,7 +22,7 @@ pub(super) fn create(
         let text = format!("{} {} already exists", kind.name(), spec.name);
         return Err(Rejected(ControlError::AlreadyExists(text)));
     }
-    let id = SecretOrConfigId::generate(desk.ids);
+    let id = SecretOrConfigId::generate(context.ids);
     let secret_or_config = SecretOrConfig {
         id: id.clone(),
         kind,
@@ -34,13 +34,13 @@ pub(super) fn create(
 }
 
 pub(super) fn update(
-    desk: &Desk<'_>,
+    context: &RequestContext<'_>,
     id: SecretOrConfigId,
     kind: SecretOrConfigKind,
     version: u64,
     spec: &SecretOrConfigSpec,
 ) -> Planned {
-    let secret_or_config = known(desk, &id, kind)?;
+    let secret_or_config = known(context, &id, kind)?;
     in_sequence(secret_or_config.meta.version, version)?;
     let has_data = !spec.data.0.is_empty();
     if spec.name != secret_or_config.spec.name
@@ -62,9 +62,13 @@ pub(super) fn update(
     Ok((vec![change], Written::Done))
 }
 
-pub(super) fn remove(desk: &Desk<'_>, id: SecretOrConfigId, kind: SecretOrConfigKind) -> Planned {
-    let secret_or_config = known(desk, &id, kind)?;
-    let users: Vec<&str> = desk
+pub(super) fn remove(
+    context: &RequestContext<'_>,
+    id: SecretOrConfigId,
+    kind: SecretOrConfigKind,
+) -> Planned {
+    let secret_or_config = known(context, &id, kind)?;
+    let users: Vec<&str> = context
         .view
         .services_using(&id)
         .map(|service| service.spec.name.as_str())
@@ -86,10 +90,10 @@ pub(super) fn remove(desk: &Desk<'_>, id: SecretOrConfigId, kind: SecretOrConfig
 }
 
 fn known<'a>(
-    desk: &Desk<'a>,
+    context: &RequestContext<'a>,
     id: &SecretOrConfigId,
     kind: SecretOrConfigKind,
 ) -> Result<&'a Arc<SecretOrConfig>, Rejected> {
-    let secret_or_config = desk.view.secret_or_config(id).filter(|p| p.kind == kind);
+    let secret_or_config = context.view.secret_or_config(id).filter(|p| p.kind == kind);
     secret_or_config.map_or_else(|| not_found(kind.name(), id.as_str()), Ok)
 }

@@ -1,6 +1,8 @@
 //! Services: create, update, roll back, remove (`swarmkit/manager/controlapi/service.go`).
 
-use super::{Desk, Planned, Rejected, in_sequence, invalid, networks, not_found, precondition};
+use super::{
+    Planned, Rejected, RequestContext, in_sequence, invalid, networks, not_found, precondition,
+};
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
 use model::{
@@ -10,19 +12,19 @@ use model::{
 use std::sync::Arc;
 use store::Store;
 
-pub(super) fn create(desk: &mut Desk<'_>, spec: Arc<ServiceSpec>) -> Planned {
+pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
-    secrets_and_configs_exist(desk.view, &spec.task.container)?;
-    if desk.view.service_by_name(&spec.name).is_some() {
+    secrets_and_configs_exist(context.view, &spec.task.container)?;
+    if context.view.service_by_name(&spec.name).is_some() {
         let taken = Refusal::NameTaken {
             kind: "service",
             name: spec.name.clone(),
         };
         return Err(Rejected(ControlError::AlreadyExists(taken.to_string())));
     }
-    no_circle(desk.view, &spec)?;
-    let (mut changes, spec) = networks::connect(desk, None, spec)?;
-    let id = ServiceId::generate(desk.ids);
+    no_circle(context.view, &spec)?;
+    let (mut changes, spec) = networks::connect(context, None, spec)?;
+    let id = ServiceId::generate(context.ids);
     changes.push(Change::CreateService {
         id: id.clone(),
         spec,
@@ -31,12 +33,12 @@ pub(super) fn create(desk: &mut Desk<'_>, spec: Arc<ServiceSpec>) -> Planned {
 }
 
 pub(super) fn update(
-    desk: &mut Desk<'_>,
+    context: &mut RequestContext<'_>,
     id: ServiceId,
     version: u64,
     spec: Arc<ServiceSpec>,
 ) -> Planned {
-    let Some(service) = desk.view.service(&id) else {
+    let Some(service) = context.view.service(&id) else {
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
@@ -48,9 +50,9 @@ pub(super) fn update(
     if !service.spec.mode.is_same_kind(&spec.mode) {
         return unimplemented("service mode change is not allowed");
     }
-    secrets_and_configs_exist(desk.view, &spec.task.container)?;
-    no_circle(desk.view, &spec)?;
-    let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
+    secrets_and_configs_exist(context.view, &spec.task.container)?;
+    no_circle(context.view, &spec)?;
+    let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     changes.push(Change::UpdateService {
         id,
         if_version: version,
@@ -62,12 +64,12 @@ pub(super) fn update(
 }
 
 pub(super) fn rollback(
-    desk: &mut Desk<'_>,
+    context: &mut RequestContext<'_>,
     id: ServiceId,
     version: u64,
     to: Option<u64>,
 ) -> Planned {
-    let Some(service) = desk.view.service(&id) else {
+    let Some(service) = context.view.service(&id) else {
         return not_found("service", id.as_str());
     };
     in_sequence(service.meta.version, version)?;
@@ -85,9 +87,9 @@ pub(super) fn rollback(
             (spec, RevisionCause::Rollback(number), message)
         }
     };
-    secrets_and_configs_exist(desk.view, &spec.task.container)?;
-    no_circle(desk.view, &spec)?;
-    let (mut changes, spec) = networks::connect(desk, Some(&id), spec)?;
+    secrets_and_configs_exist(context.view, &spec.task.container)?;
+    no_circle(context.view, &spec)?;
+    let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     let status = UpdateStatus {
         state: UpdateState::RollbackStarted,
         started_at: None,
@@ -108,7 +110,7 @@ pub(super) fn rollback(
     Ok((changes, Written::Done))
 }
 
-/// What going back to a revision makes of the present specification.
+/// The spec that results from rolling back to a revision.
 fn revision(service: &Service, number: u64) -> Result<Arc<ServiceSpec>, Rejected> {
     let name = &service.spec.name;
     let numbers = || {
@@ -130,8 +132,8 @@ fn revision(service: &Service, number: u64) -> Result<Arc<ServiceSpec>, Rejected
     Ok(Arc::new(service.spec.back_to(&revision.spec)))
 }
 
-pub(super) fn remove(desk: &Desk<'_>, id: ServiceId) -> Planned {
-    if desk.view.service(&id).is_none() {
+pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
+    if context.view.service(&id).is_none() {
         return not_found("service", id.as_str());
     }
     Ok((vec![Change::RemoveService { id }], Written::Done))
@@ -140,14 +142,14 @@ pub(super) fn remove(desk: &Desk<'_>, id: ServiceId) -> Planned {
 fn no_circle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {
     match orchestrator::circular(view, spec) {
         Some(on) => invalid(format!(
-            "service {} would wait for itself by way of {}: take one of the dependencies away",
+            "service {} would wait for itself through {}: remove one of the dependencies",
             spec.name, on.service
         )),
         None => Ok(()),
     }
 }
 
-/// Each secret and config is there under its id and has the name that the service knows it by.
+/// Checks that each referenced secret and config exists with the given ID and name.
 fn secrets_and_configs_exist(view: &Store, container: &ContainerSpec) -> Result<(), Rejected> {
     let files = container.secrets.iter().map(|r| (&r.id, &r.name));
     let variables = container.secret_env.iter().map(|r| (&r.id, &r.name));

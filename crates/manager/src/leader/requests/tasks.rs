@@ -1,30 +1,30 @@
-//! Tasks that somebody wants replaced. The updater replaces them under their services' update configuration.
+//! Requests to replace tasks. The updater replaces them under their service's update configuration.
 
-use super::{Desk, Planned, Rejected, invalid, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
 use model::control::Written;
 use model::task::ReplaceReason;
 use model::{Change, Mode, ServiceId, TaskId};
 use std::collections::BTreeSet;
 
-/// Moves of one request: what an entry of the log takes many times over, and more than anybody wants at once.
+/// The maximum number of moves per request. It is far below what fits in a log entry, and above any practical need.
 const MAX_MOVES: usize = 10_000;
 
-pub(super) fn restart(desk: &Desk<'_>, tasks: Vec<TaskId>) -> Planned {
+pub(super) fn restart(context: &RequestContext<'_>, tasks: Vec<TaskId>) -> Planned {
     if tasks.is_empty() {
         return invalid("no task to restart: name at least one");
     }
     let mut changes = Vec::new();
     for id in tasks.into_iter().collect::<BTreeSet<_>>() {
-        let Some(task) = desk.view.task(&id) else {
+        let Some(task) = context.view.task(&id) else {
             return not_found("task", id.as_str());
         };
-        if desk.view.service(&task.service).is_none() {
-            return precondition(format!("task {id} is of a service that was removed"));
+        if context.view.service(&task.service).is_none() {
+            return precondition(format!("task {id} belongs to a service that was removed"));
         }
         if !task.is_wanted() || task.status.state.is_terminal() {
             let (state, desired) = (task.status.state, task.desired.name());
             return precondition(format!(
-                "task {id} cannot be restarted: it is {state} and its desired state is {desired}; only a task that is to run can be"
+                "task {id} cannot be restarted: it is {state} and its desired state is {desired}; only a task that is meant to run can be restarted"
             ));
         }
         changes.push(Change::SetReplace {
@@ -35,9 +35,9 @@ pub(super) fn restart(desk: &Desk<'_>, tasks: Vec<TaskId>) -> Planned {
     Ok((changes, Written::Done))
 }
 
-pub(super) fn rebalance(desk: &Desk<'_>, services: Vec<ServiceId>) -> Planned {
-    let services = replicated(desk, services)?;
-    let moves = scheduler::rebalance(desk.view, &services, MAX_MOVES, desk.now);
+pub(super) fn rebalance(context: &RequestContext<'_>, services: Vec<ServiceId>) -> Planned {
+    let services = replicated(context, services)?;
+    let moves = scheduler::rebalance(context.view, &services, MAX_MOVES, context.now);
     let changes = moves.into_iter().map(|(id, _, _)| Change::SetReplace {
         id,
         reason: Some(ReplaceReason::Rebalance),
@@ -45,15 +45,18 @@ pub(super) fn rebalance(desk: &Desk<'_>, services: Vec<ServiceId>) -> Planned {
     Ok((changes.collect(), Written::Done))
 }
 
-/// The services that are named, or all whose tasks can be moved.
-fn replicated(desk: &Desk<'_>, named: Vec<ServiceId>) -> Result<Vec<ServiceId>, Rejected> {
+/// The named services, or all replicated services if none is named.
+fn replicated(
+    context: &RequestContext<'_>,
+    named: Vec<ServiceId>,
+) -> Result<Vec<ServiceId>, Rejected> {
     if named.is_empty() {
-        let all = desk.view.services();
+        let all = context.view.services();
         let replicated = all.filter(|s| matches!(s.spec.mode, Mode::Replicated { .. }));
         return Ok(replicated.map(|s| s.id.clone()).collect());
     }
     for id in &named {
-        let Some(service) = desk.view.service(id) else {
+        let Some(service) = context.view.service(id) else {
             return not_found("service", id.as_str());
         };
         if !matches!(service.spec.mode, Mode::Replicated { .. }) {

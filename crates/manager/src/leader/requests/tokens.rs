@@ -1,14 +1,19 @@
 //! Join tokens with labels.
 
 use super::cluster::new_secret;
-use super::{Desk, Planned, Rejected, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use model::cluster::{CLUSTER_NAME, LabelledToken, MAX_LABELLED_TOKENS};
 use model::control::{ControlError, Written};
 use model::{Change, Labels, Role, validate};
 
-pub(super) fn create(desk: &mut Desk<'_>, name: String, role: Role, labels: Labels) -> Planned {
+pub(super) fn create(
+    context: &mut RequestContext<'_>,
+    name: String,
+    role: Role,
+    labels: Labels,
+) -> Planned {
     validate::token(&name, &labels)?;
-    let Some(cluster) = desk.view.cluster() else {
+    let Some(cluster) = context.view.cluster() else {
         return not_found("cluster", CLUSTER_NAME);
     };
     if cluster.tokens.iter().any(|t| t.name == name) {
@@ -25,7 +30,7 @@ pub(super) fn create(desk: &mut Desk<'_>, name: String, role: Role, labels: Labe
         name,
         role,
         labels,
-        secret: new_secret(desk.ids),
+        secret: new_secret(context.ids),
     });
     let change = Change::SetTokens {
         if_version: cluster.meta.version,
@@ -34,8 +39,8 @@ pub(super) fn create(desk: &mut Desk<'_>, name: String, role: Role, labels: Labe
     Ok((vec![change], Written::Done))
 }
 
-pub(super) fn remove(desk: &Desk<'_>, name: &str) -> Planned {
-    let Some(cluster) = desk.view.cluster() else {
+pub(super) fn remove(context: &RequestContext<'_>, name: &str) -> Planned {
+    let Some(cluster) = context.view.cluster() else {
         return not_found("cluster", CLUSTER_NAME);
     };
     let mut tokens = cluster.tokens.clone();

@@ -1,4 +1,4 @@
-//! Secrets and configs come before the tasks that need them, and go with the last.
+//! Secrets and configs are sent before the tasks that need them, and revoked with the last such task.
 
 use super::*;
 use model::service::RegistryAuth;
@@ -41,7 +41,7 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
         .unwrap();
     lab.settle();
     assert_eq!(lab.running(&web).len(), 4);
-    // Another secret instead: the old one goes with the last task that has it.
+    // Switch to another secret. The old one is revoked with the last task that uses it.
     lab.update(&web, with_secret(&replicated("web", 4), &two, "two"))
         .unwrap();
     lab.settle();
@@ -64,7 +64,7 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
 }
 
 #[test]
-fn an_agent_that_comes_back_is_told_all_that_it_needs() {
+fn a_reconnecting_agent_receives_all_that_it_needs() {
     let mut lab = Lab::new(&["a"]);
     let secret = lab.secret("one", 10);
     lab.create(with_secret(&replicated("web", 2), &secret, "one"));
@@ -123,7 +123,7 @@ fn credentials_are_those_that_the_service_has_now() {
         .collect();
     assert!(auths.contains(&(1, auth("first"))), "{auths:?}");
     assert!(auths.contains(&(2, auth("second"))), "{auths:?}");
-    // After a change of session the older task gets the present ones, too.
+    // In a new session, the older task gets the current credentials too.
     lab.connect(&"a".into());
     let tasks = agent(&lab, "a").tasks.values();
     let all: BTreeSet<_> = tasks

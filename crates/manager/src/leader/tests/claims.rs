@@ -1,4 +1,4 @@
-//! Tasks stay with their volumes, and wait for nodes as their services ask.
+//! Tasks stay with their volumes, and wait for nodes as their services specify.
 
 use super::*;
 use model::container::{Mount, MountKind};
@@ -39,7 +39,7 @@ fn lab_with_db() -> (Lab, ServiceId) {
     let mut lab = Lab::new(&["a", "b", "c"]);
     lab.turn_claims(true).unwrap();
     let id = lab.start(db(1));
-    assert_eq!(lab.places(&id), "a:1");
+    assert_eq!(lab.placements(&id), "a:1");
     (lab, id)
 }
 
@@ -63,14 +63,14 @@ impl Lab {
         id
     }
 
-    /// `a:2 b:1`
-    pub(super) fn places(&self, id: &ServiceId) -> String {
+    /// The number of tasks on each node, such as `a:2 b:1`.
+    pub(super) fn placements(&self, id: &ServiceId) -> String {
         let spread = self.spread(id).into_iter();
-        let places: Vec<String> = spread.map(|(node, n)| format!("{node}:{n}")).collect();
-        places.join(" ")
+        let placements: Vec<String> = spread.map(|(node, n)| format!("{node}:{n}")).collect();
+        placements.join(" ")
     }
 
-    /// What the newest task of a service says of itself.
+    /// The reason in the status of a service's newest task.
     pub(super) fn reason(&self, id: &ServiceId) -> String {
         let task = self.store.tasks_of_service(id).last().unwrap();
         let silence = orchestrator::silence_reason(&self.store, task, self.now);
@@ -130,7 +130,7 @@ fn a_claimed_task_outlasts_silence_and_an_update_meanwhile() {
     );
     lab.bring_back("a");
     lab.settle();
-    assert_eq!(lab.places(&id), "a:1");
+    assert_eq!(lab.placements(&id), "a:1");
     assert_ne!(lab.running(&id), before);
 }
 
@@ -140,13 +140,13 @@ fn a_drain_stops_a_claimed_task_and_holds_up_no_other() {
     let web = lab.start(replicated("web", 6));
     lab.make_available("a", Availability::Drain);
     assert_eq!(
-        (lab.places(&id), lab.places(&web)),
+        (lab.placements(&id), lab.placements(&web)),
         ("".into(), "b:3 c:3".into())
     );
     let waits = "waits for volume data on host host-a: the node is drained";
     assert_eq!(lab.reason(&id), waits);
     lab.make_available("a", Availability::Active);
-    assert_eq!(lab.places(&id), "a:1");
+    assert_eq!(lab.placements(&id), "a:1");
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_new_service_gets_the_claim_once_the_old_task_has_stopped() {
         lab.reason(&new)
     );
     lab.settle();
-    assert_eq!(lab.places(&new), "a:1");
+    assert_eq!(lab.placements(&new), "a:1");
 }
 
 #[test]
@@ -178,7 +178,10 @@ fn more_replicas_and_jobs_follow_and_nothing_is_rebalanced() {
         total_completions: None,
     };
     let backup = lab.start(mounting(&spec("backup", job), "data", true));
-    assert_eq!((lab.places(&id), lab.running(&id)), ("a:3".into(), before));
+    assert_eq!(
+        (lab.placements(&id), lab.running(&id)),
+        ("a:3".into(), before)
+    );
     let tasks = lab.store.tasks_of_service(&backup);
     let nodes: Vec<_> = tasks.map(|task| task.node.clone()).collect();
     assert_eq!(nodes, [Some("a".into()), Some("a".into())]);
@@ -190,13 +193,13 @@ fn slots_have_their_own_claims_and_the_last_replica_gets_one() {
     lab.turn_claims(true).unwrap();
     let id = lab.start(db(3));
     let queue = lab.start(mounting(&replicated("queue", 3), "q{{.Task.Slot}}", false));
-    assert_eq!(lab.places(&queue), "a:1 b:1 c:1");
+    assert_eq!(lab.placements(&queue), "a:1 b:1 c:1");
     let volumes: Vec<&str> = lab.store.claims().map(|c| c.volume.as_str()).collect();
     assert_eq!(volumes, ["q1", "q2", "q3"]);
     lab.update(&id, db(1)).unwrap();
     lab.settle();
     let node = &lab.store.claim("data").unwrap().node;
-    assert_eq!(lab.places(&id), format!("{node}:1"));
+    assert_eq!(lab.placements(&id), format!("{node}:1"));
 
     let both = mounting(&mounting(&replicated("both", 1), "q1", true), "q2", true);
     let both = lab.start(both);
@@ -228,7 +231,7 @@ fn only_a_release_lets_a_task_go_elsewhere() {
         lab.reason(&id)
     );
     lab.release().unwrap();
-    assert_eq!(lab.places(&id), "b:1");
+    assert_eq!(lab.placements(&id), "b:1");
     assert_eq!(lab.store.claim("data").unwrap().node.as_str(), "b");
 }
 
@@ -266,7 +269,7 @@ fn turning_claims_on_adopts_where_tasks_run_unless_that_is_in_doubt() {
         .unwrap();
     lab.settle();
     assert_eq!(
-        (lab.places(&id), state(&lab)),
+        (lab.placements(&id), state(&lab)),
         ("b:1".into(), Some(ClaimState::Marked))
     );
     lab.turn_claims(false).unwrap();
@@ -286,18 +289,18 @@ fn tasks_wait_for_a_silent_host_as_long_as_their_service_says() {
     lab.make_available("b", Availability::Active);
     let each = lab.start(waiting(spec("each", Mode::Global), HostWait::Forever));
     lab.cut_off("a");
-    assert_eq!(lab.places(&brief), "a:1");
+    assert_eq!(lab.placements(&brief), "a:1");
     assert!(
         lab.reason(&brief)
             .starts_with("waits for host host-a, which is down, for another")
     );
     lab.pass(2 * LONG);
-    let places = [&brief, &patient, &each].map(|id| lab.places(id));
-    assert_eq!(places, ["b:1", "a:1", "a:1 b:1"]);
+    let placements = [&brief, &patient, &each].map(|id| lab.placements(id));
+    assert_eq!(placements, ["b:1", "a:1", "a:1 b:1"]);
     let (id, force) = ("a".into(), false);
     lab.ask(Write::RemoveNode { id, force }).unwrap();
     lab.pass(LONG);
-    assert_eq!(lab.places(&patient), "b:1");
+    assert_eq!(lab.placements(&patient), "b:1");
 }
 
 #[test]
@@ -305,10 +308,10 @@ fn a_reader_that_came_first_moves_to_the_claim() {
     let mut lab = Lab::new(&["a", "b"]);
     lab.turn_claims(true).unwrap();
     let reader = lab.start(mounting(&replicated("backup", 1), "data", true));
-    assert_eq!(lab.places(&reader), "a:1");
+    assert_eq!(lab.placements(&reader), "a:1");
     lab.start(on(&db(1), "b"));
     lab.pass(LONG);
-    assert_eq!(lab.places(&reader), "b:1");
+    assert_eq!(lab.placements(&reader), "b:1");
 }
 
 #[test]
@@ -334,7 +337,7 @@ fn scaling_down_keeps_the_lowest_slots_if_each_has_a_volume() {
     lab.update(&id, queue(1)).unwrap();
     lab.settle();
     lab.make_available(first.as_str(), Availability::Active);
-    assert_eq!(lab.places(&id), format!("{first}:1"));
+    assert_eq!(lab.placements(&id), format!("{first}:1"));
 }
 
 #[test]
@@ -354,7 +357,11 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
     lab.update(&id, changed(&writer, |task| task.force_update = 1))
         .unwrap();
     lab.pass(LONG);
-    assert!(!lab.places(&id).contains('b'), "{}", lab.places(&id));
+    assert!(
+        !lab.placements(&id).contains('b'),
+        "{}",
+        lab.placements(&id)
+    );
     lab.bring_back("a");
     lab.pass(LONG);
     let after = lab.running(&id);

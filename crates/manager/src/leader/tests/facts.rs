@@ -1,4 +1,4 @@
-//! What hosts hear of networks.
+//! The network facts that hosts receive.
 
 use super::*;
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
@@ -7,7 +7,7 @@ use model::task::NetworkAttachment;
 use model::{Driver, NetworkId, NetworkSpec};
 use std::net::IpAddr;
 
-/// Two nodes that take tasks and one that does not, and the network `shop`.
+/// Two nodes that accept tasks, one that does not, and the network `shop`.
 fn shop() -> Lab {
     let mut lab = Lab::new(&["a", "b", "c"]);
     let version = lab.store.node(&"c".into()).unwrap().meta.version;
@@ -44,25 +44,25 @@ fn web(replicas: u64) -> ServiceSpec {
     })
 }
 
-/// Addresses that serve on the networks that a node knows.
+/// The number of serving addresses in a node's facts.
 fn serving(lab: &Lab, node: &str) -> usize {
     let facts = lab.agents[&NodeId::from(node)].facts.values();
     let serves = |fact: &&Fact| matches!(fact, Fact::Member(member) if member.serves);
     facts.filter(serves).count()
 }
 
-/// What a node was told is what it would be told anew.
+/// Checks that each node's accumulated facts equal a fresh complete set.
 fn check_all(lab: &mut Lab) {
     for id in ["a", "b", "c"].map(NodeId::from) {
-        let told = lab.agents[&id].facts.clone();
+        let received = lab.agents[&id].facts.clone();
         lab.connect(&id);
         lab.settle();
-        assert_eq!(lab.agents[&id].facts, told, "{id}");
+        assert_eq!(lab.agents[&id].facts, received, "{id}");
     }
 }
 
 #[test]
-fn keys_are_told_on_encrypted_networks_only() {
+fn keys_are_sent_on_encrypted_networks_only() {
     let mut lab = shop();
     let typo = lab.ask(overlay("vault", &["encryptd"])).unwrap_err();
     assert!(typo.to_string().contains("did you mean"), "{typo}");
@@ -132,7 +132,7 @@ fn packets_go_to_the_address_that_a_host_names() {
 }
 
 #[test]
-fn nobody_is_sent_over_ipv6_to_a_host_that_lacks_it() {
+fn a_host_without_ipv6_gets_no_ipv6_traffic() {
     let mut lab = Lab::new(&["a", "b"]);
     lab.ask(Write::CreateNetwork(Arc::new(NetworkSpec {
         name: "shop".into(),
@@ -188,9 +188,9 @@ fn a_host_knows_the_networks_of_its_tasks_and_no_others() {
     lab.ask(Write::RemoveNetwork(network)).unwrap();
 }
 
-/// As `stack rm` does it.
+/// Removes them in the same order as `stack rm`.
 #[test]
-fn a_network_can_go_right_behind_its_last_service() {
+fn a_network_can_be_removed_right_after_its_last_service() {
     let mut lab = shop();
     let id = lab.create(web(4));
     lab.settle();
@@ -244,8 +244,8 @@ fn every_host_knows_where_published_ports_lead() {
     endpoint.ports[0].protocol = Protocol::Udp;
     let refused = lab.ask(Write::CreateService(Arc::new(tunnels)));
     let text = refused.unwrap_err().to_string();
-    assert!(text.contains("one of Starling's own"), "{text}");
-    // Who gave a port back may not take it again when another service has it.
+    assert!(text.contains("reserved by Starling"), "{text}");
+    // A service that released a port cannot take it back once another service has it.
     let web = lab.create(publishing("late", 8081));
     lab.update(&web, publishing("late", 8082)).unwrap();
     lab.settle();
@@ -258,7 +258,7 @@ fn every_host_knows_where_published_ports_lead() {
     };
     let text = lab.ask(back).unwrap_err().to_string();
     assert!(text.contains("port '8081' is already in use"), "{text}");
-    // Of two that come at once, the tasks of one wait, and say why.
+    // If two services request the port concurrently, the tasks of one wait and report why.
     for name in ["one", "two"] {
         lab.send(Write::CreateService(Arc::new(publishing(name, 8083))));
     }
@@ -290,7 +290,7 @@ fn a_service_tells_its_networks_where_its_named_ports_are() {
         ports.push(nameless);
         spec
     };
-    let told = |lab: &Lab| -> Vec<(String, u16)> {
+    let received = |lab: &Lab| -> Vec<(String, u16)> {
         let shop = lab.store.networks().find(|n| n.spec.name == "shop");
         let shop = &shop.expect("there").id;
         let facts = lab.agents[&NodeId::from("a")].facts.values();
@@ -303,22 +303,22 @@ fn a_service_tells_its_networks_where_its_named_ports_are() {
     };
     let service = lab.create(listening("http"));
     lab.settle();
-    assert_eq!(told(&lab), [("http".to_owned(), 80)]);
+    assert_eq!(received(&lab), [("http".to_owned(), 80)]);
     lab.update(&service, listening("www")).unwrap();
     lab.settle();
-    assert_eq!(told(&lab), [("www".to_owned(), 80)]);
+    assert_eq!(received(&lab), [("www".to_owned(), 80)]);
     check_all(&mut lab);
 }
 
-/// Tasks that a node was told to run.
-fn told_to_run(lab: &Lab, node: &str) -> usize {
+/// The number of tasks that are assigned to a node with the desired state running.
+fn assigned_to_run(lab: &Lab, node: &str) -> usize {
     let tasks = lab.agents[&NodeId::from(node)].tasks.values();
     let running = tasks.filter(|task| task.desired == DesiredState::Running);
     running.count()
 }
 
 #[test]
-fn a_task_is_told_to_stop_when_nobody_is_sent_there_any_more() {
+fn a_task_is_stopped_once_it_gets_no_new_connections() {
     let mut lab = shop();
     let service = lab.create(web(2));
     lab.settle();
@@ -328,15 +328,15 @@ fn a_task_is_told_to_stop_when_nobody_is_sent_there_any_more() {
     lab.update(&service, web(0)).unwrap();
     lab.settle();
     assert_eq!(["a", "b"].map(|n| serving(&lab, n)), [0, 0]);
-    assert_eq!(["a", "b"].map(|n| told_to_run(&lab, n)), [1, 1]);
-    // Another leader waits, too, and a session that begins anew changes nothing.
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [1, 1]);
+    // A new leader waits too, and a new session changes nothing.
     lab.step(Input::LostLeadership);
     lab.step(Input::BecameLeader);
     for id in ["a", "b", "c"].map(NodeId::from) {
         lab.connect(&id);
     }
     lab.settle();
-    assert_eq!(["a", "b"].map(|n| told_to_run(&lab, n)), [1, 1]);
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [1, 1]);
     assert_eq!(lab.spread(&service).len(), 0);
 
     let session = lab.agents[&b].session.unwrap();
@@ -345,19 +345,19 @@ fn a_task_is_told_to_stop_when_nobody_is_sent_there_any_more() {
         session,
         index: lab.store.index(),
     });
-    assert_eq!(["a", "b"].map(|n| told_to_run(&lab, n)), [0, 0]);
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [0, 0]);
     lab.settle();
 
-    // Nobody waits for ever.
+    // The wait times out.
     lab.update(&service, web(2)).unwrap();
     lab.settle();
     assert_eq!(["a", "b"].map(|n| serving(&lab, n)), [2, 2]);
     lab.update(&service, web(0)).unwrap();
     lab.settle();
     lab.pass(Duration::from_secs(4));
-    assert_eq!(told_to_run(&lab, "a"), 1);
+    assert_eq!(assigned_to_run(&lab, "a"), 1);
     lab.pass(Duration::from_secs(1));
-    assert_eq!(told_to_run(&lab, "a"), 0);
+    assert_eq!(assigned_to_run(&lab, "a"), 0);
 }
 
 #[test]
@@ -373,10 +373,10 @@ fn the_state_may_be_ahead_of_what_hosts_have_heard() {
         desired: DesiredState::Shutdown,
     };
     let committed = lab.apply(vec![stop]);
-    // A session that begins now is not told to stop what others may still send their clients to.
+    // A new session does not get the stop of a task that other hosts may still send connections to.
     lab.connect(&a);
-    assert_eq!(told_to_run(&lab, "a"), 1);
-    // Neither is a host believed that follows earlier news of the same task.
+    assert_eq!(assigned_to_run(&lab, "a"), 1);
+    // A host's confirmation of earlier facts about the same task does not count either.
     lab.agents.get_mut(&b).expect("there").stuck = true;
     lab.agents.get_mut(&a).expect("there").silent = true;
     lab.pass(Duration::from_millis(1100));
@@ -393,10 +393,10 @@ fn the_state_may_be_ahead_of_what_hosts_have_heard() {
     let earlier = lab.agents["b"].facts_index;
     lab.step(committed);
     follows(&mut lab, earlier);
-    assert_eq!(told_to_run(&lab, "a"), 1);
+    assert_eq!(assigned_to_run(&lab, "a"), 1);
     let index = lab.agents["b"].facts_index;
     follows(&mut lab, index);
-    assert_eq!(told_to_run(&lab, "a"), 0);
+    assert_eq!(assigned_to_run(&lab, "a"), 0);
 }
 
 #[test]
@@ -413,10 +413,10 @@ fn a_daemon_that_is_restarted_is_waited_for() {
     lab.settle();
     lab.update(&service, web(0)).unwrap();
     lab.settle();
-    assert_eq!(told_to_run(&lab, "a"), 1);
+    assert_eq!(assigned_to_run(&lab, "a"), 1);
     lab.connect(&b);
     lab.settle();
-    assert_eq!(told_to_run(&lab, "a"), 0);
+    assert_eq!(assigned_to_run(&lab, "a"), 0);
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn nodes_that_come_back_within_the_delay_keep_their_tasks() {
 fn messages_that_were_due_at_slightly_different_times_are_one_loss() {
     let mut lab = Lab::new(&NODES);
     lab.pass(seconds(5));
-    // The cable is cut while two have just spoken and two have not: their deadlines are half a second apart.
+    // The link fails just after two of four nodes sent a heartbeat, so their deadlines are half a second apart.
     silence(&mut lab, &["a", "b"]);
     lab.pass(Duration::from_millis(500));
     silence(&mut lab, &["c"]);
@@ -85,7 +85,7 @@ fn messages_that_were_due_at_slightly_different_times_are_one_loss() {
 }
 
 #[test]
-fn two_of_three_nodes_are_no_mass() {
+fn two_of_three_nodes_are_not_a_mass_loss() {
     let mut lab = Lab::new(&["a", "b", "c"]);
     silence(&mut lab, &["a", "b"]);
     lab.pass(seconds(4));
@@ -144,7 +144,7 @@ fn a_task_that_left_its_node_says_why() {
     assert_eq!(left, [(TaskState::Shutdown, why)]);
 }
 
-/// Nodes that stop their tasks a minute after their daemon has gone, and whose hosts answer.
+/// Nodes that stop their tasks a minute after their daemon exits, and whose hosts respond to probes.
 fn minutes(nodes: &[&str]) -> Lab {
     let mut lab = Lab::new(nodes);
     lab.absence_limit = Some(seconds(60));
@@ -156,7 +156,7 @@ fn minutes(nodes: &[&str]) -> Lab {
     lab
 }
 
-/// What the agent says before its process or its host ends.
+/// Sends the announcement that an agent makes before its process or its host shuts down.
 fn leave(lab: &mut Lab, id: &str, away: Away) {
     let node = NodeId::from(id);
     let session = lab.agents[&node].session.expect("a session");
@@ -218,7 +218,7 @@ fn tasks_of_a_daemon_that_is_gone_move_only_once_their_host_has_stopped_them() {
 }
 
 #[test]
-fn a_daemon_that_is_back_in_time_disturbs_nobody() {
+fn a_daemon_that_is_back_in_time_keeps_its_tasks() {
     let mut lab = minutes(&["a", "b", "c"]);
     let web = lab.create(replicated("web", 6));
     lab.settle();
@@ -233,7 +233,7 @@ fn a_daemon_that_is_back_in_time_disturbs_nobody() {
 }
 
 #[test]
-fn another_leader_goes_on_with_the_time_that_is_left() {
+fn a_new_leader_keeps_the_remaining_time() {
     let mut lab = minutes(&["a", "b", "c"]);
     let web = lab.create(replicated("web", 6));
     lab.settle();
@@ -253,13 +253,13 @@ fn a_host_that_answers_the_new_leader_keeps_its_tasks() {
     let web = lab.create(replicated("web", 6));
     lab.settle();
     let before = lab.running(&web);
-    // The daemon of the leader itself was killed: nobody was left to write that down.
+    // The leader's own daemon was killed, so no manager recorded that.
     another_leader(&mut lab, &["b", "c"]);
     lab.agents.get_mut("a").expect("there").session = None;
     lab.pass(seconds(60));
     assert_eq!(lab.state("a"), NodeState::Disconnected);
     assert_eq!(lab.running(&web), before);
-    // Its host was, too.
+    // Its host is down too.
     let mut lab = minutes(&["a", "b", "c"]);
     lab.answering.remove(&NodeId::from("a"));
     another_leader(&mut lab, &["b", "c"]);
@@ -269,7 +269,7 @@ fn a_host_that_answers_the_new_leader_keeps_its_tasks() {
 }
 
 #[test]
-fn a_host_that_goes_after_its_daemon_is_lost_at_once() {
+fn a_host_that_fails_after_its_daemon_is_down_immediately() {
     let mut lab = minutes(&["a", "b", "c"]);
     let web = lab.create(replicated("web", 6));
     lab.settle();
@@ -284,7 +284,7 @@ fn a_host_that_goes_after_its_daemon_is_lost_at_once() {
         "nothing on its host answers any more, after its daemon had ended"
     );
     assert_eq!(lab.running(&web).len(), 6);
-    // Both at the same moment, with a sign of the kernel.
+    // Both go down at the same moment, and the kernel closes the connection.
     lab.answering.remove(&NodeId::from("b"));
     kill(&mut lab, "b");
     lab.pass(seconds(3));
@@ -305,7 +305,7 @@ fn tasks_leave_a_host_that_shuts_down_as_they_stop() {
     );
     assert!(message(&lab, "a").contains("tasks are stopped there"));
     assert_eq!(lab.state("a"), NodeState::Disconnected);
-    // All of its tasks have ended.
+    // All of its tasks have stopped.
     leave(&mut lab, "a", Away::Daemon);
     assert_eq!(lab.state("a"), NodeState::Down);
     assert_eq!(lab.agents[&NodeId::from("a")].session, None, "it may end");
@@ -317,7 +317,7 @@ fn tasks_leave_a_host_that_shuts_down_as_they_stop() {
 #[test]
 fn how_long_a_node_may_be_silent_is_the_operators() {
     let mut lab = Lab::new(&["a", "b", "c"]);
-    // What Docker's command line sends when nobody says anything.
+    // 5 s is the default that Docker's CLI sends.
     for (period, alive, dead) in [(5, 1, 3), (10, 28, 31), (1, 2, 4)] {
         let cluster = lab.store.cluster().expect("there").clone();
         lab.ask(Write::UpdateCluster {
@@ -342,7 +342,7 @@ fn how_long_a_node_may_be_silent_is_the_operators() {
     }
 }
 
-/// The same with supervisors that take connections on a port.
+/// The same, with supervisors that accept connections on a presence port.
 fn supervised(nodes: &[&str]) -> Lab {
     let mut lab = minutes(nodes);
     lab.presence_port = Some(7946);
@@ -366,17 +366,17 @@ fn a_host_on_which_nothing_runs_any_more_is_lost_at_once() {
     lab.settle();
     let before = lab.running(&web);
     assert_eq!(presence(&lab, "a"), Some(7946));
-    // Only the daemon.
+    // Kill only the daemon.
     kill(&mut lab, "a");
     lab.pass(seconds(30));
     assert_eq!(lab.state("a"), NodeState::Disconnected);
     assert_eq!(lab.running(&web), before);
-    // And now the rest; the kernel refuses connections.
+    // Now kill the supervisor too. The kernel refuses connections.
     lab.supervised.remove(&NodeId::from("a"));
     lab.pass(seconds(3));
     assert_eq!(lab.state("a"), NodeState::Down);
     assert_eq!(lab.running(&web).len(), 6);
-    // A leader to which the node never spoke sees it, too.
+    // A leader that the node never connected to also detects it.
     another_leader(&mut lab, &["c"]);
     lab.agents.get_mut("b").expect("there").session = None;
     lab.pass(seconds(6));
@@ -392,7 +392,7 @@ fn a_refusal_counts_only_where_somebody_answered_before() {
     let web = lab.create(replicated("web", 6));
     lab.settle();
     let before = lab.running(&web);
-    // A firewall refuses in its place.
+    // A firewall refuses connections on the host's behalf.
     lab.presence_port = Some(7946);
     lab.connect(&"a".into());
     lab.settle();

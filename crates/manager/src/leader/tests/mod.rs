@@ -1,4 +1,4 @@
-//! A leader with an ideal log and agents that do what they are told.
+//! A test harness: a leader with an ideal log and simulated agents.
 
 mod assign;
 mod claims;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
-/// Entries after which a test that does not come to rest has failed.
+/// The number of entries after which a test that has not converged fails.
 const PATIENCE: usize = 5_000;
 
 #[derive(Clone, Default)]
@@ -41,7 +41,7 @@ impl IdSource for Counted {
     fn next_id(&mut self) -> [u8; ID_BYTES] {
         self.0 += 1;
         let mut bytes = [0; ID_BYTES];
-        // Not beside those of a plan.
+        // Keep these IDs distinct from those of a plan.
         bytes[4] = 1;
         bytes[ID_BYTES - 8..].copy_from_slice(&self.0.to_be_bytes());
         bytes
@@ -56,25 +56,25 @@ struct Agent {
     secrets_and_configs: BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>,
     states: BTreeMap<TaskId, TaskState>,
     sequence: u64,
-    /// It neither speaks nor hears.
+    /// Whether the agent has stopped sending and receiving.
     silent: bool,
     facts: BTreeMap<FactKey, Fact>,
-    /// Log index of the last ones.
+    /// The log index of the latest facts.
     facts_index: u64,
-    /// Its networks do not follow what it hears of them.
+    /// Whether the agent has stopped applying facts.
     stuck: bool,
-    /// Whatever it starts fails.
+    /// Whether every task that it starts fails.
     fails: bool,
-    /// An image that it cannot get.
+    /// An image that it cannot pull.
     lacks: Option<&'static str>,
-    /// Messages that it got.
+    /// The number of messages received.
     messages: usize,
-    /// Changes in those messages.
+    /// The number of changes in those messages.
     changes: usize,
 }
 
 impl Agent {
-    /// Takes assignments in as an agent does: a task that may run never comes before what it needs.
+    /// Applies assignments like a real agent, and checks that a runnable task never precedes its dependencies.
     fn assign(&mut self, assignments: Assignments, secrets_and_configs_may_follow: bool) {
         self.messages += 1;
         self.changes += assignments.changes.len();
@@ -126,7 +126,7 @@ impl Agent {
         facts.update(&mut self.facts);
     }
 
-    /// What it reports after doing what it is told.
+    /// Acts on the assignments and returns the statuses to report.
     fn work(&mut self, now: Timestamp) -> Vec<(TaskId, TaskStatus)> {
         let mut news = Vec::new();
         for (id, task) in &self.tasks {
@@ -172,13 +172,13 @@ struct Lab {
     last_request: u64,
     last_session: u64,
     secrets_and_configs_may_follow: bool,
-    /// What nodes say when they connect.
+    /// The absence limit that nodes report when they connect.
     absence_limit: Option<Duration>,
-    /// Hosts that answer when they are asked.
+    /// The hosts whose kernel responds to probes.
     answering: BTreeSet<NodeId>,
-    /// Those whose supervisor does.
+    /// The hosts whose supervisor responds to probes.
     supervised: BTreeSet<NodeId>,
-    /// What nodes say when they connect.
+    /// The presence port that nodes report when they connect.
     presence_port: Option<u16>,
 }
 
@@ -242,7 +242,7 @@ fn replicated(name: &str, replicas: u64) -> ServiceSpec {
     spec(name, Mode::Replicated { replicas })
 }
 
-/// The same with another template.
+/// A copy of `spec` with a modified task template.
 fn changed(spec: &ServiceSpec, change: impl FnOnce(&mut TaskSpec)) -> ServiceSpec {
     let mut task = spec.task.as_ref().clone();
     change(&mut task);
@@ -276,7 +276,7 @@ fn secret_or_config_spec(name: &str, bytes: usize) -> Arc<SecretOrConfigSpec> {
 }
 
 impl Lab {
-    /// A cluster at rest, with these nodes ready.
+    /// A converged cluster with these nodes ready.
     fn new(nodes: &[&str]) -> Lab {
         Lab::with(nodes.iter().map(|id| node(id)).collect())
     }
@@ -317,13 +317,13 @@ impl Lab {
         lab
     }
 
-    /// Another manager's proposal, or what was before.
+    /// Commits changes as if another manager or an earlier leader had proposed them.
     fn write(&mut self, changes: Vec<Change>) {
         let committed = self.apply(changes);
         self.step(committed);
     }
 
-    /// The same, of which the leader has yet to hear.
+    /// The same, but returns the input instead of passing it to the leader.
     fn apply(&mut self, changes: Vec<Change>) -> Input {
         let index = self.store.index() + 1;
         let proposal = Proposal {
@@ -422,7 +422,7 @@ impl Lab {
         });
     }
 
-    /// Commits what waits as one entry; whether there was anything.
+    /// Commits the pending proposals as one entry. Returns whether there were any.
     fn commit(&mut self) -> bool {
         let queue = std::mem::take(&mut self.queue);
         if queue.is_empty() {
@@ -439,7 +439,7 @@ impl Lab {
         true
     }
 
-    /// The agents do what they are told; whether there was anything.
+    /// Lets the agents act on their assignments. Returns whether they did anything.
     fn work(&mut self) -> bool {
         let mut worked = false;
         let ids: Vec<NodeId> = self.agents.keys().cloned().collect();
@@ -466,7 +466,7 @@ impl Lab {
         worked
     }
 
-    /// Until nothing happens any more at this time.
+    /// Runs until nothing changes, without advancing the time.
     fn settle(&mut self) {
         for _ in 0..PATIENCE {
             let committed = self.commit();
@@ -477,7 +477,7 @@ impl Lab {
         panic!("the cluster does not come to rest");
     }
 
-    /// Lets time pass in steps of half a second, with heartbeats of those who are there.
+    /// Advances the time in steps of half a second, with heartbeats from the connected agents.
     fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {

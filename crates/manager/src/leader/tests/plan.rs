@@ -1,4 +1,4 @@
-//! What a plan says is what then happens, when nothing else does.
+//! A plan predicts the real outcome, provided that nothing else happens.
 
 use super::*;
 use crate::leader::plan::compare::{compare, leave_out};
@@ -10,7 +10,7 @@ use model::{Availability, Labels};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-/// A plan without what cannot be known before: nothing but the order of slots.
+/// Computes the plan for a write.
 fn made(lab: &Lab, write: Write) -> Result<Plan, ControlError> {
     crate::leader::plan(lab.store.clone(), lab.now, &Limits::default(), write)
 }
@@ -71,7 +71,7 @@ fn an_update_of_the_template_replaces_and_one_of_labels_does_not() {
 }
 
 #[test]
-fn what_finds_no_node_says_why_and_that_the_update_would_not_end() {
+fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
     let mut lab = Lab::new(&["a", "b"]);
     let web = lab.create(replicated("web", 2));
     lab.settle();
@@ -97,7 +97,7 @@ fn what_finds_no_node_says_why_and_that_the_update_would_not_end() {
     let note = plan.notes.join("; ");
     assert!(note.contains("the update of web would not end"), "{note}");
 
-    // With a deadline it would be taken back.
+    // With a deadline, the update would be rolled back.
     let mut bounded = nowhere;
     bounded.progress_deadline = Some(Duration::from_secs(60));
     bounded.update = Some(UpdateConfig {
@@ -144,12 +144,14 @@ fn a_drain_moves_what_is_there_and_jobs_run_to_their_end() {
     assert_eq!((plan.start.len(), plan.unchanged), (7, 4));
     let error = made(&lab, Write::RemoveService(web)).unwrap_err();
     assert!(
-        error.to_string().starts_with("a dry run is there for"),
+        error
+            .to_string()
+            .starts_with("a dry run is only supported for"),
         "{error}"
     );
 }
 
-/// Takes the nodes of new tasks out of a plan; how many of a service come to one node, the most first.
+/// Strips the nodes of new tasks from a plan. Returns each service's task counts per node, in descending order.
 fn shape(plan: &mut Plan) -> BTreeMap<ServiceId, Vec<usize>> {
     let mut counts: BTreeMap<ServiceId, BTreeMap<NodeId, usize>> = BTreeMap::new();
     let replaced = plan.replace.iter_mut();
@@ -231,7 +233,7 @@ fn labelled(at: usize) -> Node {
     node
 }
 
-/// Kinds of write, by number.
+/// Chooses a kind of write by number.
 fn choose(lab: &Lab, services: &[(ServiceId, Mode)], pick: (u8, usize, Change5, u64)) -> Write {
     let (kind, at, change, replicas) = pick;
     let (id, mode) = &services[at % services.len()];
@@ -283,7 +285,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, rng_seed: RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
     #[test]
-    fn what_a_plan_says_is_what_happens(
+    fn a_plan_predicts_the_outcome(
         nodes in 1..6_usize,
         services in prop::collection::vec((any_mode(), any_change()), 1..4),
         pick in (0..8_u8, any::<usize>(), any_change(), 0..8_u64),
@@ -321,9 +323,9 @@ proptest! {
                 lab.settle();
                 lab.pass(Duration::from_secs(600));
                 let mut real = compare(&before, &lab.store);
-                // Everything is at rest: what others wait for now is not the write's doing.
+                // The state has converged, so other services' pending tasks are not caused by the write.
                 leave_out(&mut real, &compare(&before, &before), own.as_deref());
-                // The leader of the plan has all it needs, so that both are of the same state.
+                // Copy the version from the plan, so that both describe the same state.
                 real.version = planned.version;
                 real.fails = planned.fails;
                 if let Some(new) = lab.store.service_by_name("new") {
@@ -337,8 +339,8 @@ proptest! {
                     planned.start.sort_by_key(key);
                     real.start.sort_by_key(key);
                 }
-                // Of nodes that are equally good, which one is taken depends on who is faster; and when a task of a job
-                // ends, which makes room for the next one, is its own affair.
+                // The choice among equally good nodes depends on timing, as does the moment at which a job's task exits
+                // and makes room for the next one.
                 let (mut planned_shape, mut real_shape) = (shape(&mut planned), shape(&mut real));
                 for (id, _) in created.iter().filter(|(_, mode)| mode.is_job()) {
                     planned_shape.remove(id);
@@ -375,7 +377,7 @@ fn a_plan_does_not_blame_the_change_for_what_others_wait_for() {
     assert_eq!(waits, ["new"]);
     assert!(plan.fails, "{plan:?}");
 
-    // An update of another service that is under way is not the change's, either.
+    // Nor is another service's running update attributed to the change.
     let version = lab.service(&web).meta.version;
     let update = Write::UpdateService {
         id: web,

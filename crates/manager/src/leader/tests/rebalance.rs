@@ -37,7 +37,7 @@ fn a_rebalance_moves_what_is_needed_under_the_update_configuration() {
     assert_eq!(lab.spread(web), even());
     assert_eq!(lab.running(web).intersection(&before).count(), 2);
     let status = &lab.service(web).update_status;
-    assert!(status.is_none(), "a move is no update: {status:?}");
+    assert!(status.is_none(), "a move is not an update: {status:?}");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn the_automatic_one_waits_for_quiet_and_moves_one_task_of_a_service_at_a_time()
 }
 
 #[test]
-fn a_new_leader_goes_on_with_the_automatic_one() {
+fn a_new_leader_continues_automatic_rebalancing() {
     let (mut lab, services) = crowded(1, true);
     let [web] = services.as_slice() else {
         unreachable!()

@@ -1,4 +1,4 @@
-//! Each refusal in words, with nothing proposed and nothing changed.
+//! The text of each refusal, and that a refused request proposes and changes nothing.
 
 use super::*;
 use model::cluster::MAX_LABELLED_TOKENS;
@@ -6,7 +6,7 @@ use model::node::ManagerStatus;
 use model::secret_or_config::{ConfigRef, SecretEnv};
 use model::service::UpdateConfig;
 
-/// What the cases need: a service `web` at its second revision, a global one, secrets, a config, managers.
+/// The fixture: a service `web` at its second revision, a global service, secrets, a config and managers.
 struct Case {
     lab: Lab,
     web: ServiceId,
@@ -58,7 +58,7 @@ impl Case {
         case(vec![manager("m", 1), node("a"), node("b")])
     }
 
-    /// The request is refused at once with this answer; nothing is proposed, nothing changes.
+    /// Asserts that the request is refused immediately with this error, and that nothing is proposed or changed.
     fn refused(&mut self, write: Write, expected: &ControlError) {
         let before = self.lab.store.clone();
         let token = self.lab.send(write.clone());
@@ -211,7 +211,7 @@ fn rollbacks() {
         to: None,
     };
     case.refused(stale, &ControlError::OutOfSequence);
-    // What the old revision used is gone.
+    // An object that the old revision used has been removed.
     let without = case.update(changed(&replicated("web", 2), |t| t.force_update = 7));
     case.lab.ask(without).unwrap();
     case.lab.settle();
@@ -238,7 +238,7 @@ fn tasks() {
     let over = over.filter(|t| !t.is_wanted()).map(|t| t.id.clone());
     let over = over.min().expect("the update replaced some");
     let text = format!(
-        "task {over} cannot be restarted: it is shutdown and its desired state is shutdown; only a task that is to run can be"
+        "task {over} cannot be restarted: it is shutdown and its desired state is shutdown; only a task that is meant to run can be restarted"
     );
     case.refused(Write::RestartTasks(vec![over]), &precondition(&text));
     case.refused(
@@ -325,7 +325,7 @@ fn nodes_and_demotions() {
     let last = precondition("attempting to demote the last manager of the swarm");
     let only = demote(&case, "m");
     case.refused(only, &last);
-    // Somebody is on his way to become one, and is none yet.
+    // A node is being promoted, but is not a manager yet.
     let promote = case.node_update("a", |spec| spec.role = Role::Manager);
     case.lab.ask(promote).unwrap();
     let only = demote(&case, "m");
@@ -363,7 +363,7 @@ fn a_demotion_that_would_cost_the_quorum() {
         one,
         &precondition("can't remove member from the raft: this would result in a loss of quorum"),
     );
-    // The one that is down may go.
+    // The manager that is down may be demoted.
     let down = case.node_update("o", |spec| spec.role = Role::Worker);
     case.lab.ask(down).unwrap();
 }
@@ -413,7 +413,7 @@ fn the_cluster_and_its_tokens() {
 }
 
 #[test]
-fn who_does_not_lead_says_so() {
+fn a_follower_refuses_requests() {
     let mut case = Case::new();
     case.lab.step(Input::LostLeadership);
     case.lab.queue.clear();

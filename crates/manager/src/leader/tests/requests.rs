@@ -1,4 +1,4 @@
-//! What requests do, also when the leader changes in the middle.
+//! The effects of requests, including across a leader change.
 
 use super::*;
 use model::service::{RevisionCause, UpdateState};
@@ -31,7 +31,7 @@ fn a_rollback_swaps_the_specs_and_can_be_taken_back() {
     lab.settle();
     lab.pass(Duration::from_secs(20));
 
-    // To a number: replicas stay what they are.
+    // A rollback to a numbered revision keeps the number of replicas.
     let mut more = two.clone();
     more.mode = Mode::Replicated { replicas: Some(3) };
     lab.update(&web, more).unwrap();
@@ -100,7 +100,7 @@ fn secrets_live_from_create_to_remove() {
 }
 
 #[test]
-fn join_tokens_are_made_beside_one_another() {
+fn join_tokens_can_be_created_concurrently() {
     let mut lab = Lab::new(&["a"]);
     let token = |name: &str| Write::CreateToken {
         name: name.into(),
@@ -121,8 +121,8 @@ fn join_tokens_are_made_beside_one_another() {
     assert_eq!(lab.store.cluster().unwrap().tokens.len(), 1);
 }
 
-/// Every kind of request: its leader is lost after it was proposed; the entry was committed or it was not. The same
-/// request to the next leader is carried out once and answered the same.
+/// For every kind of request: the leader is lost after proposing it, with the entry committed or not. A retry on the
+/// next leader is applied once and gets the same result.
 #[test]
 fn a_request_that_outlives_its_leader_is_carried_out_once() {
     for committed in [false, true] {

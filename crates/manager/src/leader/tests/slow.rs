@@ -113,7 +113,7 @@ fn a_leader_that_is_late_again_and_again_asks_a_host_before_it_judges() {
             lab.state("a") == NodeState::Down
         };
         assert_eq!([(); 4].map(|()| stand_still(&mut lab)), [false; 4]);
-        // It still finds the dead.
+        // The leader still detects dead nodes.
         lab.supervised.remove("a");
         assert!((0..10).any(|_| stand_still(&mut lab)));
     }

@@ -11,7 +11,7 @@ fn with_image(spec: &ServiceSpec, image: &str) -> ServiceSpec {
     changed(spec, |task| task.container.image = image.into())
 }
 
-/// No second task fits beside one of these: it has a port of its node, and all of its memory.
+/// A spec whose tasks cannot share a node: each takes a host port and all of the node's memory.
 fn exclusive(spec: &ServiceSpec) -> ServiceSpec {
     let port = Port {
         name: String::new(),
@@ -39,7 +39,7 @@ fn state(lab: &Lab, id: &ServiceId) -> UpdateState {
 }
 
 #[test]
-fn an_image_that_cannot_be_had_leaves_the_old_task_running() {
+fn a_failed_pull_leaves_the_old_task_running() {
     for mode in [Mode::default(), Mode::Global] {
         for (failure_action, end) in [
             (FailureAction::Pause, UpdateState::Paused),
@@ -62,7 +62,7 @@ fn an_image_that_cannot_be_had_leaves_the_old_task_running() {
             lab.update(&id, with_image(&spec, "image:2")).unwrap();
             lab.pass(MONITOR);
             assert_eq!(state(&lab, &id), UpdateState::Completed);
-            assert_eq!(lab.places(&id), "a:1");
+            assert_eq!(lab.placements(&id), "a:1");
             assert_ne!(lab.running(&id), old);
         }
     }
@@ -96,6 +96,6 @@ fn successors_are_spread_as_if_the_old_tasks_were_gone() {
         let id = lab.start(spec.clone());
         lab.update(&id, with_image(&spec, "image:2")).unwrap();
         lab.settle();
-        assert_eq!(lab.places(&id), "a:2 b:2 c:2", "{parallelism}");
+        assert_eq!(lab.placements(&id), "a:2 b:2 c:2", "{parallelism}");
     }
 }

@@ -1,4 +1,4 @@
-//! A node's place in a swarm while it is taken: its credentials, its manager if it is one, and what keeps both fresh.
+//! The running swarm node: its credentials, its manager if it has one, and the background tasks that maintain both.
 
 use super::state::{Paths, RaftState, State};
 use super::{SwarmConfig, SwarmError};
@@ -19,11 +19,11 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use wire::pb::membership::{JoinRequest, LeaveRequest};
 
-/// Pause before a renewal or a join that failed is tried again.
+/// The delay before a failed renewal or join is retried.
 pub(super) const TRY_AGAIN: Duration = Duration::from_secs(10);
-/// Time for the group to take a new manager in: it waits for other changes and gets the whole state.
+/// The timeout for joining the Raft group, which waits for other membership changes and transfers the full state.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time to say goodbye to the group.
+/// The timeout for leaving the Raft group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Credentials of this identity.
@@ -32,8 +32,8 @@ pub(super) fn credentials(identity: Identity) -> Result<Arc<Credentials>, SwarmE
     Ok(Arc::new(credentials))
 }
 
-/// A place in a swarm.
-pub(super) struct Place {
+/// This node, running as a member of a swarm.
+pub(super) struct LocalNode {
     pub(super) paths: Paths,
     credentials: Arc<Credentials>,
     connector: Connector,
@@ -43,14 +43,14 @@ pub(super) struct Place {
     stop: CancellationToken,
 }
 
-impl Place {
-    /// Takes the place up: a manager recovers its state and serves. `listener` is bound here unless it is given.
+impl LocalNode {
+    /// Starts the node. A manager recovers its state and starts serving. Binds a listener unless one is given.
     pub(super) async fn take(
         config: &SwarmConfig,
         credentials: Arc<Credentials>,
         state: State,
         listener: Option<TcpListener>,
-    ) -> Result<Arc<Place>, SwarmError> {
+    ) -> Result<Arc<LocalNode>, SwarmError> {
         let identity = credentials.get().identity.clone();
         let manager = match (identity.role(), &state.raft) {
             (Role::Worker, _) => None,
@@ -75,7 +75,7 @@ impl Place {
                 Some(Manager::start(config).await.map_err(SwarmError::refused)?)
             }
         };
-        let place = Arc::new(Place {
+        let local_node = Arc::new(LocalNode {
             paths: config.paths(),
             connector: state.connector(&credentials),
             credentials,
@@ -84,12 +84,12 @@ impl Place {
             taken: Instant::now(),
             stop: CancellationToken::new(),
         });
-        Ok(place)
+        Ok(local_node)
     }
 
-    /// Starts what keeps certificate and state file fresh.
+    /// Spawns the tasks that keep the certificate and the state file up to date.
     pub(super) fn keep(self: &Arc<Self>) {
-        self.spawn(Arc::clone(self).renew_for_ever());
+        self.spawn(Arc::clone(self).keep_renewing());
         if let Some(manager) = &self.manager {
             self.spawn(Arc::clone(self).remember(manager.clone()));
             self.spawn(Arc::clone(self).join_until_joined());
@@ -110,7 +110,7 @@ impl Place {
         });
     }
 
-    /// Ends when the manager takes part no longer, with the reason; never for a worker.
+    /// Completes with the reason when the manager stops participating. Never completes on a worker.
     pub(super) async fn halted(&self) -> End {
         match &self.manager {
             Some(manager) => manager.halted().await,
@@ -118,7 +118,7 @@ impl Place {
         }
     }
 
-    /// Stops everything; the place can be taken up again.
+    /// Stops everything. The node can be started again from its state.
     pub(super) async fn stop(&self) {
         self.retire();
         self.stop_manager().await;
@@ -131,12 +131,12 @@ impl Place {
         }
     }
 
-    /// Another one keeps the certificate and the state file from now on.
+    /// Stops the background tasks. Another instance maintains the certificate and the state file from now on.
     pub(super) fn retire(&self) {
         self.stop.cancel();
     }
 
-    /// How long ago the place was taken.
+    /// The time since the node was started.
     pub(super) fn ran_for(&self) -> Duration {
         self.taken.elapsed()
     }
@@ -158,7 +158,7 @@ impl Place {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Managers that are known, without this one.
+    /// The known managers other than this one.
     pub(super) fn other_managers(&self) -> Vec<String> {
         let state = self.state();
         let others = state.managers.iter();
@@ -168,7 +168,7 @@ impl Place {
             .collect()
     }
 
-    /// Changes the state file when there is something to change.
+    /// Modifies the state, and writes the state file if anything changed.
     pub(super) fn update(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state();
         let before = state.clone();
@@ -181,7 +181,7 @@ impl Place {
         }
     }
 
-    /// Keeps the list of managers, and what the cluster's spec says of the log: for now and for the next start.
+    /// Tracks the list of managers and the cluster's log compaction settings, and stores them for the next start.
     async fn remember(self: Arc<Self>, manager: Manager) {
         let (mut members, mut events) = (manager.watch_members(), manager.all_events());
         loop {
@@ -213,7 +213,7 @@ impl Place {
         }
     }
 
-    /// Asks the managers that are known to take this one into the group.
+    /// Asks the known managers to add this one to the Raft group.
     pub(super) async fn join_group(&self) -> Result<(), SwarmError> {
         let (request, managers) = {
             let state = self.state();
@@ -254,16 +254,16 @@ impl Place {
         Err(failure)
     }
 
-    /// A manager that was stopped while it joined goes on with it.
+    /// Retries until a manager whose join was interrupted is in the group.
     async fn join_until_joined(self: Arc<Self>) {
         while let Err(error) = self.join_group().await {
-            tracing::warn!(%error, "the managers have not taken this one in yet");
+            tracing::warn!(%error, "the managers have not added this one to the Raft group yet");
             sleep(TRY_AGAIN).await;
         }
     }
 
-    /// Leaves the group, so that it does not count on this manager any more. The managers are asked in turn, since
-    /// this one may have lost them already.
+    /// Leaves the Raft group, so that this manager no longer counts towards the quorum. The managers are tried in turn,
+    /// since this one may already have lost contact with them.
     pub(super) async fn leave_group(&self) -> Result<(), SwarmError> {
         let Some(manager) = &self.manager else {
             return Ok(());

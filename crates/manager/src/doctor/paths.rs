@@ -1,28 +1,28 @@
-//! Ways between hosts that have the same fault, told together: one closed firewall is one finding, not one for each host.
+//! Groups paths between hosts that have the same fault, so that one closed firewall is one finding, not one per host.
 
 use std::collections::BTreeSet;
 
-/// Ways by the places of their hosts: from, to.
+/// A set of paths, each a pair of host indexes: source and target.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ways {
+pub(super) struct Paths {
     tried: BTreeSet<(usize, usize)>,
     bad: BTreeSet<(usize, usize)>,
 }
 
-/// Which ways have a fault.
+/// Which paths have a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// All that were tried, of several hosts.
+    /// All probed paths, among more than two hosts.
     All,
-    /// Those to one host, from everyone who tried.
+    /// All probed paths to one host.
     To(usize),
-    /// Those from one host, to everyone it tried.
+    /// All probed paths from one host.
     From(usize),
-    /// A single one.
+    /// A single path.
     One(usize, usize),
 }
 
-impl Ways {
+impl Paths {
     pub(super) fn note(&mut self, from: usize, to: usize, good: bool) {
         self.tried.insert((from, to));
         if !good {
@@ -30,7 +30,7 @@ impl Ways {
         }
     }
 
-    /// The faults, those of many ways first.
+    /// The faults, starting with those that cover many paths.
     pub(super) fn faults(&self) -> Vec<Extent> {
         let hosts = self.tried.iter().flat_map(|(from, to)| [*from, *to]);
         let hosts: BTreeSet<usize> = hosts.collect();
@@ -50,10 +50,10 @@ impl Ways {
             };
             let tried = self.tried.iter().filter(is_part).count();
             let bad = self.bad.iter().filter(is_part).count();
-            // What others have told already is not told again.
-            let is_news = rest.iter().any(|way| is_part(&way));
+            // Skip paths that an earlier fault already covers.
+            let is_news = rest.iter().any(|path| is_part(&path));
             if tried > 1 && bad == tried && is_news {
-                rest.retain(|way| !is_part(&way));
+                rest.retain(|path| !is_part(&path));
                 faults.push(extent);
             }
         }
@@ -61,7 +61,7 @@ impl Ways {
         faults
     }
 
-    /// The hosts of the ways of a fault: from which, and to which.
+    /// The source hosts and the target hosts of a fault.
     pub(super) fn hosts(&self, extent: &Extent) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let is_part = |(from, to): &&(usize, usize)| match extent {
             Extent::All => true,

@@ -1,4 +1,4 @@
-//! Asks a host whether it is there while its daemon is not.
+//! Probes whether a host is alive while its daemon is unreachable.
 
 use crate::leader::{Input, Witness};
 use model::NodeId;
@@ -9,11 +9,11 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// An answer that takes longer is none: the next question is under way by then.
-const PATIENCE: Duration = Duration::from_millis(450);
+/// The timeout of a probe. The next probe has started by then.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(450);
 
-/// Tells `answers` whether the connection to `addr` is taken; it is closed at once. A kernel also answers by refusing it, as
-/// it does where nobody listens.
+/// Connects to `addr`, closes the connection immediately, and sends the outcome to `answers`. A kernel probe also
+/// succeeds if the connection is refused, which happens when nothing listens on the port.
 pub(crate) fn ask_host(
     node: NodeId,
     addr: SocketAddr,
@@ -21,7 +21,7 @@ pub(crate) fn ask_host(
     answers: mpsc::Sender<Input>,
 ) {
     tokio::spawn(async move {
-        let there = match timeout(PATIENCE, TcpStream::connect(addr)).await {
+        let there = match timeout(PROBE_TIMEOUT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {
                 witness == Witness::Kernel && error.kind() == ErrorKind::ConnectionRefused
@@ -32,7 +32,7 @@ pub(crate) fn ask_host(
             true => Input::HostAnswers { node, witness },
             false => Input::ProbeFailed { node, witness },
         };
-        // The manager may be ending.
+        // The manager may be shutting down.
         let _ = answers.send(outcome).await;
     });
 }
@@ -53,7 +53,7 @@ mod tests {
         let addr = listener.local_addr().unwrap();
         assert!(answers(addr, Witness::Kernel).await);
         assert!(answers(addr, Witness::Presence(addr.port())).await);
-        // Held by a socket that does not listen, so that nobody else can have taken it.
+        // Bind without listening, so that no other process can take the port.
         let silent = tokio::net::TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let addr = silent.local_addr().unwrap();

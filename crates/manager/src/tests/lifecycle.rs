@@ -252,7 +252,7 @@ async fn certificates_are_renewed_on_managers_and_workers() {
         let connector = node.swarm.membership().borrow().clone().unwrap().connector;
         node.swarm.renew_now().await.unwrap();
         assert_ne!(std::fs::read_to_string(&file).unwrap(), before);
-        // What was handed out before uses the new one.
+        // A connector obtained earlier uses the new certificate.
         connector.channel(&founder.addr()).await.unwrap();
     }
     let founder = founder.restarted().await;
@@ -265,7 +265,7 @@ async fn certificates_are_renewed_on_managers_and_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_goes_away_leaves_nothing_half_made() {
     let node = TestNode::new().await;
-    // Given up before it can have done anything that takes time.
+    // Cancel the call before it can do anything that takes time.
     let init = tokio::time::timeout(Duration::ZERO, node.swarm.init(loopback())).await;
     assert!(init.is_err());
     let active = || async { (node.swarm.info().state == LocalState::Active).then_some(()) };
