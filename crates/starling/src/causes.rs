@@ -1,7 +1,7 @@
 //! An error on one line, with its causes.
 
-/// Each cause is told once: some errors have theirs in their own text as well.
-pub(crate) fn told(error: &anyhow::Error) -> String {
+/// Formats an error with each cause once. Some errors already include their cause in their own text.
+pub(crate) fn with_causes(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -33,11 +33,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_printed_once() {
         let error = Err::<(), _>(Twice(io::Error::other("the disk is full")));
         let error = error.context("cannot start").unwrap_err();
         assert_eq!(
-            told(&error),
+            with_causes(&error),
             "cannot start: cannot read it: the disk is full"
         );
     }

@@ -1,9 +1,10 @@
-//! The daemon: what is opened in which order, and how it ends.
+//! The daemon's startup order and shutdown.
 //!
-//! What is on disk is the truth in files of its own (containers, volumes, images, the swarm's log), or can be lost: the
-//! agent's journal is rebuilt from the complete assignments that the leader sends when the session begins.
+//! State on disk is either authoritative and in its own files (containers, volumes, images, the Raft log), or
+//! expendable: the agent's journal is rebuilt from the complete assignments that the leader sends when a session
+//! starts.
 
-use crate::causes::told;
+use crate::causes::with_causes;
 use crate::config::{self, Command, Config};
 use crate::dockerd;
 use crate::ending::{self, Signals};
@@ -16,7 +17,7 @@ use crate::glue::volumes::EngineVolumes;
 use crate::kept_sockets::ApiSockets;
 use crate::lock::{DataLock, PidFile};
 use crate::log::{self, Log};
-use crate::notify::{self, Standing};
+use crate::notify::{self, DaemonState};
 use crate::reload::{self, Reloader};
 use crate::socket;
 use crate::table::Table;
@@ -39,15 +40,15 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// Threads that run the daemon's tasks. Its work is waiting for disk and network, and a host's cores are for its
-/// containers; blocking work has threads of its own.
+/// The number of async worker threads. The daemon mostly waits for disk and network, and the host's cores are for its
+/// containers. Blocking work has its own threads.
 const WORKER_THREADS: usize = 2;
-/// Nobody but root writes what the daemon makes, unless it says so.
+/// By default, only root can write the files that the daemon creates.
 const UMASK: u32 = 0o022;
 /// Exit code of a daemon that could not start.
 const FAILURE: i32 = 1;
 
-/// Runs `starling daemon`. `args` begins with the word `daemon`.
+/// Runs `starling daemon`. `args` starts with `daemon`.
 pub(crate) fn main(args: &[OsString]) -> i32 {
     match config::read(args) {
         Ok(Command::Exit(code)) => code,
@@ -64,7 +65,7 @@ fn report(result: anyhow::Result<()>) -> i32 {
     match result {
         Ok(()) => 0,
         Err(error) => {
-            eprintln!("starling daemon: {}", told(&error));
+            eprintln!("starling daemon: {}", with_causes(&error));
             FAILURE
         }
     }
@@ -72,11 +73,9 @@ fn report(result: anyhow::Result<()>) -> i32 {
 
 fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
     if !nix::unistd::geteuid().is_root() {
-        bail!(
-            "the daemon needs to be started as root: it makes namespaces, mounts and control groups"
-        );
+        bail!("the daemon needs to be started as root: it creates namespaces, mounts and cgroups");
     }
-    // What containers are to read must not depend on who starts the daemon.
+    // The modes of files that containers read must not depend on the inherited umask.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(UMASK));
     let log = log::start(&config.log_level);
     for warning in &config.warnings {
@@ -88,18 +87,18 @@ fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
         .build()
         .context("cannot start the runtime")?;
     let result = runtime.block_on(run(config, log, args.to_vec()));
-    // Streams to clients may never end; they are cut.
+    // Streams to clients may never end, so do not wait for them.
     runtime.shutdown_background();
     result
 }
 
-/// Makes a directory that only its owner can read.
+/// Creates a directory that only its owner can list.
 fn private_dir(path: &Path) -> anyhow::Result<()> {
     let made = std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o711)
         .create(path);
-    made.with_context(|| format!("cannot make the directory {}", path.display()))
+    made.with_context(|| format!("cannot create the directory {}", path.display()))
 }
 
 async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()> {
@@ -113,7 +112,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     private_dir(&config.data_root)?;
     private_dir(&config.exec_root)?;
     let _lock = DataLock::take(&config.data_root)?;
-    // Before anything is opened, so that a socket in use stops the daemon while nothing has changed.
+    // Do this before opening anything, so that a socket in use stops the daemon before it has changed any state.
     let mut own_sockets = ApiSockets::claim(&config)?;
     let mut listeners = Vec::new();
     if config.systemd_sockets {
@@ -145,12 +144,17 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         engine.clone(),
         config.build_cache,
     );
-    // Containers must be served even where the disk is too full for its directories.
-    let builder = builder.await.inspect_err(|error| tracing::error!(%error, "nothing can be built until the daemon is started again")).ok();
+    // The daemon must serve containers even if the disk is too full for the builder's directories.
+    let builder = builder
+        .await
+        .inspect_err(
+            |error| tracing::error!(%error, "builds are unavailable until the daemon is restarted"),
+        )
+        .ok();
     let collector = images.clone();
     tokio::task::spawn_blocking(move || {
         if let Err(error) = collector.gc() {
-            tracing::warn!(%error, "layers that nobody needs could not be removed");
+            tracing::warn!(%error, "unused layers could not be removed");
         }
     });
     let hub = EventHub::default();
@@ -215,10 +219,10 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let from_systemd = config.systemd_sockets.then(|| "fd://".into());
     let sockets: Vec<_> = config.sockets.iter().cloned().chain(from_systemd).collect();
     tracing::info!(?sockets, "the daemon is ready");
-    notify::tell(Standing::Ready);
+    notify::report(DaemonState::Ready);
 
     ends.wait().await;
-    notify::tell(Standing::Stopping);
+    notify::report(DaemonState::Stopping);
     if ending::host_shuts_down(&config.exec_root).await {
         tracing::info!("the host shuts down: containers are stopped");
         host_ends.store(true, Ordering::Release);
@@ -227,9 +231,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     }
     stop.cancel();
     for server in servers {
-        server.await.context("the API server ended badly")?;
+        server.await.context("the API server failed")?;
     }
-    members.await.context("the agent ended badly")?;
+    members.await.context("the agent failed")?;
     swarm.shutdown().await;
     if let Some(builder) = builder {
         builder.close().await;
@@ -242,7 +246,8 @@ fn engine_config(config: &Config) -> anyhow::Result<EngineConfig> {
     Ok(EngineConfig {
         data_root: config.data_root.clone(),
         exec_root: config.exec_root.clone(),
-        supervisor_binary: std::env::current_exe().context("cannot find this program's file")?,
+        supervisor_binary: std::env::current_exe()
+            .context("cannot find the daemon's executable")?,
         cgroup_parent: config.cgroup_parent.clone(),
         prefer_offline_images: EngineConfig::prefers_offline_images(),
         defaults: config.defaults.clone(),
@@ -251,7 +256,7 @@ fn engine_config(config: &Config) -> anyhow::Result<EngineConfig> {
     })
 }
 
-/// The engine's id: made once, kept for ever.
+/// The engine's ID, which is generated once and kept permanently.
 fn engine_id(data_root: &Path) -> anyhow::Result<String> {
     let path = data_root.join("engine-id");
     match std::fs::read_to_string(&path) {
@@ -274,12 +279,12 @@ fn engine_id(data_root: &Path) -> anyhow::Result<String> {
     Ok(id)
 }
 
-/// As many open files as the hard limit allows: each log that is followed and each connection needs one.
+/// Raises the open file limit to the hard limit. Each followed log and each connection needs a descriptor.
 fn raise_open_files() {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         && let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
     {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
 }

@@ -1,5 +1,6 @@
-//! Recognises dockerd's directories, which a `daemon.json` taken over from Docker often names. They have parts of the same names
-//! as ours (`volumes`, `swarm`, `netns`), and what the daemon does not know there it would take for its own leftovers.
+//! Detects dockerd's directories, which a `daemon.json` copied from Docker often names. They have subdirectories with
+//! the same names as ours (`volumes`, `swarm`, `netns`), whose contents this daemon would mistake for its own
+//! leftovers.
 
 use anyhow::{Context, bail};
 use std::io::ErrorKind;
@@ -14,14 +15,15 @@ const DATA_FILES: [&str; 4] = [
 ];
 /// Directories of dockerd's data root.
 const DATA_DIRECTORIES: [&str; 2] = ["image", "overlay2"];
-/// Every version of Starling makes this directory in its data root.
+/// Every version of Starling creates this directory in its data root.
 const OWN_DATA: &str = "images/records";
 /// A directory of dockerd's exec root.
 const EXEC_DIRECTORY: &str = "libnetwork";
-/// Every version of Starling makes this file in its exec root.
+/// Every version of Starling creates this file in its exec root.
 const OWN_EXEC: &str = "supervisor.log";
 
-/// Refuses directories of dockerd; writes nothing. One in which an earlier version has run holds our data too, and opens.
+/// Refuses dockerd's directories without writing anything. A directory that an earlier version of Starling has used
+/// also holds our data, and is accepted.
 pub(crate) fn refuse_its_directories(data_root: &Path, exec_root: &Path) -> anyhow::Result<()> {
     if let Some(found) = sign_of_data_root(data_root)?
         && is_directory(&data_root.join(OWN_DATA))?.is_none()
@@ -45,7 +47,7 @@ pub(crate) fn refuse_its_directories(data_root: &Path, exec_root: &Path) -> anyh
     Ok(())
 }
 
-/// For a data root that holds both Docker's data and ours.
+/// The warning for a data root that holds both Docker's data and ours.
 pub(crate) fn warning(data_root: &Path) -> Option<String> {
     let found = sign_of_data_root(data_root).ok()??;
     Some(format!(
@@ -68,13 +70,13 @@ fn sign_of_data_root(data_root: &Path) -> anyhow::Result<Option<&'static str>> {
     Ok(None)
 }
 
-/// None when nothing is there.
+/// Returns `None` if the path does not exist.
 fn is_directory(path: &Path) -> anyhow::Result<Option<bool>> {
     match std::fs::metadata(path) {
         Ok(found) => Ok(Some(found.is_dir())),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             Ok(None)
         }
-        Err(error) => Err(error).with_context(|| format!("cannot look at {}", path.display())),
+        Err(error) => Err(error).with_context(|| format!("cannot access {}", path.display())),
     }
 }

@@ -1,5 +1,6 @@
-//! The API's unix sockets outlive the daemon. A container that has one bound in (Traefik, Portainer) holds the file's inode, and
-//! would never reach a new socket at the same path. So the supervisor keeps them, and the next daemon goes on with them.
+//! Keeps the API's Unix sockets alive across daemon restarts. A container that bind-mounts one (Traefik, Portainer)
+//! holds the file's inode, and would never reach a new socket at the same path. So the supervisor keeps the sockets,
+//! and the next daemon takes them over.
 
 use crate::config::Config;
 use crate::socket;
@@ -10,21 +11,22 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tokio::net::UnixListener;
 
-/// File in the exec root with the names of the sockets that the supervisor keeps, one on each line. It tells them from another
-/// program's without a connection to the supervisor, which would count as the daemon's return although its start may still fail.
+/// A file in the exec root that lists the supervisor's sockets, one per line. It distinguishes them from another
+/// process's sockets without connecting to the supervisor, which would count as the daemon's return even though its
+/// start may still fail.
 const LIST: &str = "api-sockets";
 
 /// The sockets of `-H unix://`.
 pub(crate) struct ApiSockets<'a> {
     config: &'a Config,
-    /// For each of the configured paths; none where the supervisor has the socket.
+    /// One listener per configured path; `None` if the supervisor has the socket.
     claimed: Vec<Option<UnixListener>>,
-    /// Those that are served, with their names at the supervisor.
+    /// The served sockets, with the names under which the supervisor keeps them.
     served: Vec<(&'a PathBuf, String)>,
 }
 
 impl<'a> ApiSockets<'a> {
-    /// Listens where the supervisor does not. Fails where another process does.
+    /// Listens on the paths that the supervisor does not hold. Fails if another process listens on one.
     pub(crate) fn claim(config: &'a Config) -> anyhow::Result<ApiSockets<'a>> {
         let list = std::fs::read_to_string(config.exec_root.join(LIST)).unwrap_or_default();
         let claim = |path: &PathBuf| match name(config, path) {
@@ -38,7 +40,7 @@ impl<'a> ApiSockets<'a> {
         })
     }
 
-    /// Takes over those that the supervisor has, and has it keep all.
+    /// Takes over the supervisor's sockets, and has the supervisor keep all sockets.
     pub(crate) async fn open(&mut self, engine: &Engine) -> anyhow::Result<Vec<UnixListener>> {
         let (config, group) = (self.config, self.config.group.as_deref());
         let mut kept = engine.kept_listeners().await?;
@@ -47,7 +49,7 @@ impl<'a> ApiSockets<'a> {
             let listener = match (claimed, name(config, path).and_then(|it| kept.remove(&it))) {
                 (Some(listener), _) => listener,
                 (None, Some(socket)) => socket::resume(socket, path, group)?,
-                // That supervisor has ended.
+                // The supervisor that had the socket has exited.
                 (None, None) => socket::listen(path, group)?,
             };
             if let Some(name) = name(config, path) {
@@ -56,7 +58,7 @@ impl<'a> ApiSockets<'a> {
             }
             listeners.push(listener);
         }
-        // The list first: a socket that is kept but not listed would keep the next daemon from starting.
+        // Write the list first: a socket that is kept but not listed would keep the next daemon from starting.
         let keep = async {
             let list: String = copies.keys().flat_map(|name| [name, "\n"]).collect();
             let (path, new) = (
@@ -67,7 +69,7 @@ impl<'a> ApiSockets<'a> {
             anyhow::Ok(engine.keep_listeners(copies).await?)
         };
         if let Err(error) = keep.await {
-            tracing::warn!(%error, "containers that have the API's socket lose it when this daemon ends");
+            tracing::warn!(%error, "containers that mount the API socket will lose it when this daemon stops");
         }
         Ok(listeners)
     }
@@ -75,7 +77,7 @@ impl<'a> ApiSockets<'a> {
     /// Removes the sockets that no container needs.
     pub(crate) async fn close(self, engine: &Engine) {
         for (path, own) in &self.served {
-            // Somebody may have replaced or removed it.
+            // Another process may have replaced or removed the file.
             if name(self.config, path).as_ref() == Some(own) && !is_bound_in(engine, path) {
                 let _ = std::fs::remove_file(path);
                 engine.forget_listener(own).await;
@@ -84,8 +86,8 @@ impl<'a> ApiSockets<'a> {
     }
 }
 
-/// Names the file that is at `path` now. With the data root, whose lock this daemon holds: no other daemon serves a socket of
-/// this name.
+/// A name for the file currently at `path`. It includes the data root, whose lock this daemon holds, so no other daemon
+/// serves a socket with this name.
 fn name(config: &Config, path: &Path) -> Option<String> {
     let (root, file) = (identity(&config.data_root)?, identity(path)?);
     Some(format!("{}:{} {}:{}", root.0, root.1, file.0, file.1))
@@ -95,8 +97,8 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     std::fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
 }
 
-/// Whether a running container has a bind mount of this socket. Sources that are not named like a socket are not looked at:
-/// they may be on a share that does not answer.
+/// Whether a running container has a bind mount of this socket. Skips sources that are not named like a socket, because
+/// they may be on an unresponsive network share.
 fn is_bound_in(engine: &Engine, socket: &Path) -> bool {
     let is_socket = |source: &Path| {
         let may_be = source.file_name() == socket.file_name()

@@ -6,13 +6,13 @@ use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Holds the data directory while it lives. The kernel lets go of it when the process ends, however it ends.
+/// An exclusive lock on the data directory. The kernel releases it when the process exits for any reason.
 pub(crate) struct DataLock {
     _file: File,
 }
 
 impl DataLock {
-    /// Takes the directory.
+    /// Locks the directory.
     pub(crate) fn take(data_root: &Path) -> anyhow::Result<DataLock> {
         let path = data_root.join("lock");
         let open = OpenOptions::new()
@@ -35,15 +35,15 @@ impl DataLock {
     }
 }
 
-/// The pid file, removed when this is dropped. One that a killed daemon left is overwritten: its lock is what counts, and
-/// the kernel lets go of that.
+/// The PID file, which is removed on drop. A file left by a killed daemon is overwritten: only its lock counts, and the
+/// kernel releases that.
 pub(crate) struct PidFile {
     path: PathBuf,
     _file: File,
 }
 
 impl PidFile {
-    /// Refuses while another daemon has the file.
+    /// Writes the file. Fails if another daemon holds it.
     pub(crate) fn write(path: &Path) -> anyhow::Result<PidFile> {
         let cannot = || format!("cannot write the pid file {}", path.display());
         loop {
@@ -60,7 +60,7 @@ impl PidFile {
                 Err(TryLockError::WouldBlock) => return Err(taken(path)),
                 Err(TryLockError::Error(error)) => return Err(error).with_context(cannot),
             }
-            // A daemon that ended just now has taken the file away that we locked.
+            // A daemon that just exited may have unlinked the file that we locked.
             let same = |there: std::fs::Metadata| {
                 let ours = file.metadata()?;
                 Ok::<_, std::io::Error>((ours.dev(), ours.ino()) == (there.dev(), there.ino()))
@@ -92,14 +92,14 @@ fn taken(path: &Path) -> anyhow::Error {
     )
 }
 
-/// dockerd and Starling 0.1.0 write the file, but do not lock it. The process may also be any other that got the number of a
-/// daemon that was killed.
+/// dockerd and Starling 0.1.0 write the file but do not lock it. The PID may also have been reused by an unrelated
+/// process after the daemon was killed.
 fn names_a_daemon_without_lock(path: &Path) -> bool {
     let pid = std::fs::read_to_string(path).unwrap_or_default();
     let Ok(pid) = pid.trim().parse::<u32>() else {
         return false;
     };
-    // After a restart in a container, the number may be our own.
+    // After a restart in a container, the PID may be our own.
     pid != std::process::id()
         && std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| is_daemon(&line))
 }
@@ -116,7 +116,7 @@ fn is_daemon(command_line: &[u8]) -> bool {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // It may be gone already; a stale one is no obstacle.
+        // The file may already be gone, and a stale one is harmless.
         let _ = std::fs::remove_file(&self.path);
     }
 }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_pid_file_has_one_daemon() {
         let path = std::env::temp_dir().join(format!("starling-pid-{}", std::process::id()));
-        // Of a daemon that was killed.
+        // A file left by a killed daemon.
         std::fs::write(&path, "4000000000").unwrap();
         let first = PidFile::write(&path).unwrap();
         let me = std::process::id().to_string();
@@ -161,7 +161,7 @@ mod tests {
             .spawn()
             .unwrap();
         let pid = daemon.id().to_string();
-        // The kernel shows the arguments of a new program a moment after it runs.
+        // The kernel shows a new process's arguments shortly after it starts.
         let shown = || std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let end = Instant::now() + Duration::from_secs(10);
         while shown().is_empty() && Instant::now() < end {

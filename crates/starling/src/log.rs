@@ -3,21 +3,21 @@
 use tracing_subscriber::reload::{Error, Handle};
 use tracing_subscriber::{EnvFilter, fmt};
 
-/// Changes what is logged.
+/// A handle for changing the log level.
 pub(crate) struct Log(Box<SetFilter>);
 
 type SetFilter = dyn Fn(EnvFilter) -> Result<(), Error> + Send + Sync;
 
 impl Log {
-    /// From now on what is at least as important as `level` is logged.
+    /// Sets the minimum level that is logged.
     pub(crate) fn set_level(&self, level: &str) {
         if let Err(error) = (self.0)(filter(level)) {
-            tracing::warn!(%error, "the log level stays as it is");
+            tracing::warn!(%error, "cannot change the log level");
         }
     }
 }
 
-/// Sends what is at least as important as `level` to standard error. `RUST_LOG` goes before it.
+/// Starts logging to standard error at `level` and above. `RUST_LOG` takes precedence.
 pub(crate) fn start(level: &str) -> Log {
     let builder = fmt()
         .with_env_filter(filter(level))
@@ -31,8 +31,8 @@ pub(crate) fn start(level: &str) -> Log {
 
 fn filter(level: &str) -> EnvFilter {
     let level = if level == "fatal" { "error" } else { level };
-    // Libraries are quiet: their troubles reach us as errors, which we log with what they mean. openraft would
-    // say four lines in each heartbeat of a peer that is away.
+    // Keep libraries quiet: their failures reach us as errors, which we log with context. openraft would log four lines
+    // per heartbeat for an unreachable peer.
     let ours = [
         "agent",
         "api",

@@ -1,36 +1,36 @@
-//! Tells the service manager how the daemon stands, as sd_notify(3) describes it. Nothing happens where nobody listens.
+//! Reports the daemon's state to the service manager, as described in sd_notify(3). Does nothing if there is none.
 
 use std::ffi::OsStr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Variable with the address of who listens.
+/// The environment variable with the service manager's socket address.
 const SOCKET: &str = "NOTIFY_SOCKET";
 
-/// How the daemon stands.
+/// The daemon's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// It answers requests.
+pub(crate) enum DaemonState {
+    /// The daemon is serving requests.
     Ready,
-    /// It reads its settings again; [`Standing::Ready`] follows.
+    /// The daemon is reloading its configuration. [`DaemonState::Ready`] follows.
     Reloading,
-    /// It is about to end.
+    /// The daemon is shutting down.
     Stopping,
 }
 
-/// Tells the service manager.
-pub(crate) fn tell(standing: Standing) {
+/// Notifies the service manager.
+pub(crate) fn report(state: DaemonState) {
     let Some(socket) = std::env::var_os(SOCKET).filter(|socket| !socket.is_empty()) else {
         return;
     };
-    let text = match standing {
-        Standing::Ready => "READY=1",
-        Standing::Reloading => "RELOADING=1",
-        Standing::Stopping => "STOPPING=1",
+    let text = match state {
+        DaemonState::Ready => "READY=1",
+        DaemonState::Reloading => "RELOADING=1",
+        DaemonState::Stopping => "STOPPING=1",
     };
     if let Err(error) = send(&socket, text) {
-        tracing::warn!(%error, "the service manager does not hear how the daemon stands");
+        tracing::warn!(%error, "cannot notify the service manager");
     }
 }
 

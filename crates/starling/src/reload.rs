@@ -1,10 +1,10 @@
-//! Signals that do not end the daemon: SIGHUP makes it read its settings again, as dockerd does.
+//! Signals that do not stop the daemon. SIGHUP reloads the configuration, as in dockerd.
 
-use crate::causes::told;
+use crate::causes::with_causes;
 use crate::config::{self, Config};
 use crate::glue::host::{Host, unix_nanos};
 use crate::log::Log;
-use crate::notify::{self, Standing};
+use crate::notify::{self, DaemonState};
 use anyhow::Context;
 use api::events::{EventHub, event};
 use api_types::StringMap;
@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Signals whose default is to end a process. Made first of all, so that none of them does.
+/// Signals that terminate a process by default. Their handlers are installed first, to prevent that.
 pub(crate) struct Signals {
     hangup: Signal,
     user: [Signal; 2],
@@ -33,9 +33,9 @@ impl Signals {
     }
 }
 
-/// What settings are for.
+/// Applies a reloaded configuration to the daemon's components.
 pub(crate) struct Reloader {
-    /// Flags, which stay, and where the file is.
+    /// The daemon's flags, which do not change and which locate the configuration file.
     pub(crate) args: Vec<OsString>,
     pub(crate) log: Log,
     pub(crate) host: Arc<Host>,
@@ -45,21 +45,21 @@ pub(crate) struct Reloader {
 }
 
 impl Reloader {
-    /// Follows the signals as long as the daemon runs.
+    /// Handles the signals as long as the daemon runs.
     pub(crate) async fn run(self, mut signals: Signals) {
         let [one, two] = &mut signals.user;
         loop {
             let name = tokio::select! {
                 Some(()) = signals.hangup.recv() => {
-                    notify::tell(Standing::Reloading);
+                    notify::report(DaemonState::Reloading);
                     match self.reload() {
                         Ok(()) => {}
                         Err(error) => tracing::error!(
-                            error = told(&error),
-                            "the settings cannot be read again; those in force stay"
+                            error = with_causes(&error),
+                            "cannot reload the configuration; keeping the current one"
                         ),
                     }
-                    notify::tell(Standing::Ready);
+                    notify::report(DaemonState::Ready);
                     continue;
                 }
                 Some(()) = one.recv() => "SIGUSR1",
@@ -75,7 +75,7 @@ impl Reloader {
     fn reload(&self) -> anyhow::Result<()> {
         let next = config::read_again(&self.args)?;
         let new = config::reload(&self.host.config(), next);
-        // First, since it may be refused.
+        // Do this first, since it may fail.
         let images = self.engine.images();
         images.set_insecure_registries(&new.config.insecure_registries)?;
         images
@@ -94,12 +94,12 @@ impl Reloader {
         }
         tracing::info!(
             changed = new.changed.join(", "),
-            "the settings were read again"
+            "the configuration was reloaded"
         );
         let attributes = attributes(&new.config);
         self.host.set_config(new.config);
         if new.changed.contains(&"labels") {
-            // The managers hear of them when the agent introduces itself.
+            // The managers receive the labels when the agent opens a new session.
             self.swarm.introduce_again();
         }
         let id = self.host.id();
@@ -109,7 +109,7 @@ impl Reloader {
     }
 }
 
-/// As dockerd names them in its event.
+/// The attributes of the reload event, with dockerd's names.
 fn attributes(config: &Config) -> StringMap {
     let list = |all: &mut dyn Iterator<Item = String>| {
         let all: Vec<String> = all.collect();

@@ -11,19 +11,19 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use tokio::net::UnixListener;
 
-/// Owner and group only: whoever can write to the socket can do everything on this host.
+/// Owner and group only, because write access to the socket gives full control of this host.
 const MODE: u32 = 0o660;
-/// Groups that may use a socket when none is named: the first that there is. Docker's own socket is Docker's group's.
+/// The default groups for a socket; the first that exists is used. Docker's own socket prefers Docker's group.
 const GROUPS: [&str; 2] = ["starling", "docker"];
 const DOCKER_SOCKET: &str = "docker.sock";
 
-/// Listens at `path`, for `group` or one that is there. A socket that a killed daemon left is removed; one that answers is not.
+/// Listens at `path`, for `group` or a default group. Removes a stale socket, but not one that accepts connections.
 pub(crate) fn listen(path: &Path, group: Option<&str>) -> anyhow::Result<UnixListener> {
     let group = group_of(path, group)?;
     if let Ok(metadata) = std::fs::symlink_metadata(path) {
         if !metadata.file_type().is_socket() {
             bail!(
-                "cannot listen on {}: there is something that is no socket",
+                "cannot listen on {}: the path exists and is not a socket",
                 path.display()
             );
         }
@@ -40,9 +40,9 @@ pub(crate) fn listen(path: &Path, group: Option<&str>) -> anyhow::Result<UnixLis
     }
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent)
-            .with_context(|| format!("cannot make {}", parent.display()))?;
+            .with_context(|| format!("cannot create {}", parent.display()))?;
     }
-    // Nobody may connect between bind and chmod: the mask is the process's, so set it around the call.
+    // No client may connect between bind and chmod. The umask is process-wide, so set it only around the call.
     let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
     let listener = UnixListener::bind(path);
     nix::sys::stat::umask(mask);
@@ -51,7 +51,7 @@ pub(crate) fn listen(path: &Path, group: Option<&str>) -> anyhow::Result<UnixLis
     Ok(listener)
 }
 
-/// Goes on with the socket that an earlier daemon made at `path`, for `group` or one that is there.
+/// Reuses the socket that an earlier daemon created at `path`, for `group` or a default group.
 pub(crate) fn resume(
     socket: OwnedFd,
     path: &Path,
@@ -73,16 +73,16 @@ fn set_access(path: &Path, group: Option<Gid>) -> anyhow::Result<()> {
         .with_context(|| format!("cannot set the mode of {}", path.display()))
 }
 
-/// The sockets that systemd has made for this service. They stay systemd's: their files are not ours to remove.
+/// The sockets that systemd created for this service. systemd owns their files, so the daemon must not remove them.
 pub(crate) fn of_systemd() -> anyhow::Result<Vec<UnixListener>> {
     let mut passed = ListenFd::from_env();
     let mut listeners = Vec::new();
     for index in 0..passed.len() {
         let listener = passed.take_unix_listener(index);
-        let listener =
-            listener.context("-H fd://: systemd passed a socket that is no unix stream socket")?;
+        let listener = listener
+            .context("-H fd://: systemd passed a socket that is not a Unix stream socket")?;
         if let Some(listener) = listener {
-            // Containers and their supervisor have no business with it.
+            // Containers and their supervisor must not inherit it.
             fcntl(&listener, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
             listener.set_nonblocking(true)?;
             listeners.push(UnixListener::from_std(listener)?);
@@ -97,18 +97,20 @@ pub(crate) fn of_systemd() -> anyhow::Result<Vec<UnixListener>> {
     Ok(listeners)
 }
 
-/// A name, or a number; empty is no group but root's.
-fn group_of(path: &Path, wished: Option<&str>) -> anyhow::Result<Option<Gid>> {
+/// Resolves a group name or number. An empty name keeps root's group.
+fn group_of(path: &Path, requested: Option<&str>) -> anyhow::Result<Option<Gid>> {
     let by_name = |name: &str| {
         let found = Group::from_name(name).ok().flatten();
         found.map(|group| group.gid)
     };
-    match wished {
+    match requested {
         Some("") => Ok(None),
         Some(name) => {
             let number = || name.parse().ok().map(Gid::from_raw);
             let missing = || {
-                format!("there is no group '{name}' for the socket: make it with 'groupadd {name}'")
+                format!(
+                    "there is no group '{name}' for the socket: create it with 'groupadd {name}'"
+                )
             };
             by_name(name)
                 .or_else(number)
@@ -148,10 +150,11 @@ mod tests {
             (me.as_raw(), MODE)
         );
     }
-    /// What a client hears from whoever got the socket.
+    /// The response from the process that received the socket.
     const WORD: &[u8] = b"here";
 
-    /// Runs itself again as systemd starts a service: with a socket as file 3, and two variables that speak of it.
+    /// Re-executes the test as systemd starts a service: with a socket as descriptor 3, and two variables that describe
+    /// it.
     #[test]
     fn sockets_of_systemd_are_taken() {
         if std::env::var_os("LISTEN_FDS").is_some() {
@@ -167,7 +170,7 @@ mod tests {
             .stdin(std::os::fd::OwnedFd::from(listener))
             .spawn()
             .unwrap();
-        // Nobody else has the socket: the connection ends with the service, whatever becomes of it.
+        // No other process has the socket, so the connection closes when the service exits for any reason.
         let mut heard = Vec::new();
         let mut client = UnixStream::connect(&path).unwrap();
         std::fs::remove_file(&path).unwrap();

@@ -1,13 +1,13 @@
-//! A small table on disk, for what the daemon can do without: the agent's journal, which the managers' complete assignments
-//! rebuild. The truth about containers, volumes and images is in files of their own.
+//! A small on-disk table for expendable data: the agent's journal, which is rebuilt from the managers' complete
+//! assignments. Containers, volumes and images have authoritative files of their own.
 //!
-//! All rows are in memory. Whatever is doubtful about the disk (damage, a row that is missing, a failed write, a later
-//! version) begins the stored ones anew: with what is in memory, or with nothing at the start. So no row is missing unseen,
-//! a full disk keeps nobody from starting, and the first flush that finds room writes everything.
+//! All rows are in memory. Any doubt about the disk (corruption, a missing row, a failed write, a later version) resets
+//! the stored rows: to those in memory, or to none at startup. So no row goes missing unnoticed, a full disk does not
+//! prevent startup, and the first flush that finds space writes everything.
 
 mod disk;
 
-use crate::causes::told;
+use crate::causes::with_causes;
 use disk::Disk;
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ pub(crate) struct Table(Arc<Inner>);
 struct Inner {
     directory: PathBuf,
     memory: Mutex<Memory>,
-    /// Held during a sync, so that those who come meanwhile share the next one. Locked before `memory`.
+    /// Held during a sync, so that callers that arrive meanwhile share the next one. Locked before `memory`.
     stored: Mutex<Stored>,
 }
 
@@ -31,7 +31,7 @@ struct Inner {
 struct Memory {
     rows: Rows,
     sum: Sum,
-    /// Rows that are not on disk as they are here, and the number of their last change.
+    /// The keys of unwritten rows, with the number of their last change.
     changed: BTreeMap<Vec<u8>, u64>,
     /// Number of the last change.
     last: u64,
@@ -39,13 +39,13 @@ struct Memory {
 
 #[derive(Default)]
 struct Stored {
-    /// None when it has to be written anew.
+    /// `None` if the database has to be recreated.
     disk: Option<Disk>,
     /// Every change up to this one is on disk.
     synced: u64,
 }
 
-/// What tells that all rows are there, each in its last version.
+/// A checksum that verifies that all rows are present in their latest version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sum {
     count: u64,
@@ -74,7 +74,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Table {
-    /// Opens the table in `directory`, or begins anew.
+    /// Opens the table in `directory`, or starts with an empty one.
     pub(crate) fn open(directory: &Path) -> Table {
         let mut memory = Memory::default();
         let mut stored = Stored::default();
@@ -85,8 +85,8 @@ impl Table {
             }
             Ok(None) => {}
             Err(error) => tracing::warn!(
-                error = told(&error),
-                "the table {} begins anew; what was in it comes again from the managers",
+                error = with_causes(&error),
+                "the table {} is reset; the managers will send its contents again",
                 directory.display()
             ),
         }
@@ -97,12 +97,12 @@ impl Table {
         }))
     }
 
-    /// It is on disk after the next [`Table::flush`].
+    /// Sets a row. The change is durable after the next [`Table::flush`].
     pub(crate) fn put(&self, key: &[u8], value: &[u8]) {
         self.change(key, Some(value));
     }
 
-    /// It is gone from the disk after the next [`Table::flush`].
+    /// Deletes a row. The change is durable after the next [`Table::flush`].
     pub(crate) fn delete(&self, key: &[u8]) {
         self.change(key, None);
     }
@@ -137,7 +137,7 @@ impl Table {
         self.flush()
     }
 
-    /// Returns when everything that was changed before is on disk.
+    /// Waits until all earlier changes are on disk.
     pub(crate) fn flush(&self) -> io::Result<()> {
         let wanted = lock(&self.0.memory).last;
         let mut stored = lock(&self.0.stored);
@@ -157,7 +157,7 @@ impl Table {
         let disk = match written {
             Ok(disk) => disk,
             Err(error) => {
-                tracing::debug!(error = told(&error), "the table is written anew");
+                tracing::debug!(error = with_causes(&error), "the table is rewritten");
                 let (rows, sum) = {
                     let memory = lock(&self.0.memory);
                     let rows = memory.rows.iter();
@@ -166,8 +166,9 @@ impl Table {
                         .collect();
                     (rows, memory.sum)
                 };
-                let anew = Disk::anew(&self.0.directory).and_then(|disk| disk.write(&rows, sum));
-                anew.map_err(|error| io::Error::other(told(&error)))?
+                let recreated =
+                    Disk::recreate(&self.0.directory).and_then(|disk| disk.write(&rows, sum));
+                recreated.map_err(|error| io::Error::other(with_causes(&error)))?
             }
         };
         stored.disk = Some(disk);

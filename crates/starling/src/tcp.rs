@@ -23,19 +23,19 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 
-/// Connections of a socket whose handshake is under way: strangers hold no more descriptors than these.
+/// The maximum number of concurrent handshakes per socket. It bounds the descriptors that unauthenticated clients hold.
 const MAX_HANDSHAKES: usize = 256;
-/// Time for a handshake, so that silent connections do not use those up.
+/// The handshake timeout, which keeps silent connections from using up the handshake slots.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Silence after which the kernel asks whether a client is still there: streams of events and logs have no other end.
+/// The idle time before a TCP keep-alive probe. Event and log streams have no other way to detect a dead client.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// The first byte of TLS.
+/// The first byte of a TLS handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
-/// What a client hears that forgot TLS: Go's words, which people search for.
+/// The response to a client that forgot TLS. It is Go's text, which people search for.
 const NOT_TLS: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
-/// Sockets that listen, and are not served yet.
+/// Sockets that are listening but not yet served.
 pub(crate) struct TcpSockets {
     listeners: Vec<TcpListener>,
     tls: Option<TlsAcceptor>,
@@ -53,7 +53,7 @@ impl TcpSockets {
         Ok(TcpSockets { listeners, tls })
     }
 
-    /// Each task ends after `stop`.
+    /// Serves each socket in a task that runs until `stop`.
     pub(crate) fn serve(self, api: &Api, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
         let serve = |listener| {
             let plain = TcpListenerStream::new(listener).inspect_ok(tune);
@@ -72,13 +72,13 @@ impl TcpSockets {
     }
 }
 
-/// Either fails only for a connection that has ended.
+/// Sets socket options. They can only fail on a closed connection, so errors are ignored.
 fn tune(tcp: &TcpStream) {
     let _ = tcp.set_nodelay(true);
     let _ = SockRef::from(tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE));
 }
 
-/// The connections of those who were let in.
+/// The connections that completed the TLS handshake.
 fn secured(
     plain: impl Stream<Item = io::Result<TcpStream>>,
     tls: TlsAcceptor,
@@ -109,7 +109,7 @@ async fn handshake(mut tcp: TcpStream, tls: TlsAcceptor) -> Option<TlsStream<Tcp
     } else {
         tcp.write_all(NOT_TLS).await.ok()?;
     }
-    // Closed with its request unread, the client would hear of a reset instead of the reason.
+    // Drain the request. Closing with unread data would give the client a reset instead of the reason.
     tcp.shutdown().await.ok()?;
     tokio::io::copy(&mut tcp, &mut tokio::io::sink())
         .await
@@ -141,7 +141,7 @@ fn acceptor(files: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
     Ok(Arc::new(config.context("tlscert and tlskey cannot be used together")?).into())
 }
 
-/// At least one. What the parser says is left out: it may quote a key.
+/// Reads at least one PEM object. The parser's error is omitted, because it may quote a key.
 fn pem<T: PemObject>(setting: &str, what: &str, path: &Path) -> anyhow::Result<Vec<T>> {
     let unreadable = || format!("cannot read {setting} {}", path.display());
     let bytes = std::fs::read(path).with_context(unreadable)?;

@@ -1,14 +1,15 @@
-//! `builder`: the budget of the build cache, under Docker's names. Version 0.1.0 starts whatever this says, so its successors do.
+//! `builder`: the build cache limits, under Docker's names. Version 0.1.0 starts with any value here, so invalid values
+//! are only warnings.
 
 use ::builder::Budget;
 use serde_json::{Map, Value};
 
 use super::given::show;
 
-pub(super) fn budget(given: &Map<String, Value>, told: &mut Vec<String>) -> Budget {
+pub(super) fn budget(given: &Map<String, Value>, warnings: &mut Vec<String>) -> Budget {
     let mut budget = Budget::default();
     for (name, value) in given {
-        // The flag has `gc.enabled=false` for what the file nests.
+        // The flag uses dotted names such as `gc.enabled=false` where the file nests objects.
         let settings = match value {
             Value::Object(inner) => inner
                 .iter()
@@ -18,7 +19,7 @@ pub(super) fn budget(given: &Map<String, Value>, told: &mut Vec<String>) -> Budg
         };
         for (name, value) in settings {
             if let Err(why) = set(&mut budget, &name, &show(value)) {
-                told.push(format!("builder.{name} has no effect: {why}"));
+                warnings.push(format!("builder.{name} has no effect: {why}"));
             }
         }
     }
@@ -26,13 +27,13 @@ pub(super) fn budget(given: &Map<String, Value>, told: &mut Vec<String>) -> Budg
 }
 
 fn set(budget: &mut Budget, name: &str, value: &str) -> Result<(), String> {
-    // Go does not look at the case of letters.
+    // Go matches JSON keys case-insensitively.
     match name.to_lowercase().as_str() {
-        "gc.enabled" => budget.off = !value.parse::<bool>().map_err(|_| "write true or false")?,
+        "gc.enabled" => budget.off = !value.parse::<bool>().map_err(|_| "expected true or false")?,
         "gc.defaultkeepstorage" | "gc.defaultreservedspace" => budget.reserved = Some(value.parse()?),
         "gc.defaultmaxusedspace" => budget.max_used = Some(value.parse()?),
         "gc.defaultminfreespace" => budget.min_free = Some(value.parse()?),
-        _ => return Err("there are gc.enabled, gc.defaultMaxUsedSpace, gc.defaultMinFreeSpace and gc.defaultReservedSpace".into()),
+        _ => return Err("the supported settings are gc.enabled, gc.defaultMaxUsedSpace, gc.defaultMinFreeSpace and gc.defaultReservedSpace".into()),
     }
     Ok(())
 }
@@ -45,8 +46,8 @@ mod tests {
     #[test]
     fn what_is_not_understood_is_named() {
         let given = serde_json::json!({"gc": {"enabled": true, "defaultKeepStorage": "2GB", "policy": []}, "gc.defaultMinFreeSpace": "5%"});
-        let mut told = Vec::new();
-        let budget = budget(given.as_object().unwrap(), &mut told);
+        let mut warnings = Vec::new();
+        let budget = budget(given.as_object().unwrap(), &mut warnings);
         assert_eq!(
             (budget.off, budget.reserved, budget.min_free),
             (
@@ -55,6 +56,8 @@ mod tests {
                 Some(Amount::Percent(5))
             )
         );
-        assert!(matches!(&told[..], [one] if one.starts_with("builder.gc.policy has no effect")));
+        assert!(
+            matches!(&warnings[..], [one] if one.starts_with("builder.gc.policy has no effect"))
+        );
     }
 }

@@ -1,16 +1,16 @@
-//! What becomes of dockerd's options that are not built.
+//! Handling of dockerd options that Starling does not implement.
 
 use super::given::{Given, show};
 use super::options::{FOREIGN, Foreign, Lack};
 use anyhow::bail;
 use serde_json::Value;
 
-/// Says in words what will be missing, one text for each option.
+/// Returns a warning for each unimplemented option that is set.
 ///
 /// # Errors
-/// When an option asks for protection; all such options are named at once.
+/// Fails if any of them is a security option. The error lists all such options.
 pub(super) fn check(given: &Given) -> anyhow::Result<Vec<String>> {
-    let mut told = Vec::new();
+    let mut warnings = Vec::new();
     let mut exposed = Vec::new();
     for option in FOREIGN {
         let Some(value) = given
@@ -20,15 +20,15 @@ pub(super) fn check(given: &Given) -> anyhow::Result<Vec<String>> {
             continue;
         };
         match option.lack {
-            // It asks for less protection than there is.
+            // This asks for less protection than Starling provides.
             Lack::Exposed if option.key == "seccomp-profile" && value == "unconfined" => {
-                told.push("seccomp-profile unconfined is not built yet: containers keep the built-in profile".into());
+                warnings.push("seccomp-profile unconfined is not built yet: containers keep the built-in profile".into());
             }
             Lack::Exposed => exposed.push(option.key),
-            Lack::Told("") => {
-                told.push(format!("{} is not built yet and has no effect", option.key))
+            Lack::Warning("") => {
+                warnings.push(format!("{} is not built yet and has no effect", option.key))
             }
-            Lack::Told(more) => told.push(format!(
+            Lack::Warning(more) => warnings.push(format!(
                 "{} is not built yet and has no effect: {more}",
                 option.key
             )),
@@ -36,12 +36,12 @@ pub(super) fn check(given: &Given) -> anyhow::Result<Vec<String>> {
     }
     if !exposed.is_empty() {
         bail!(
-            "these settings protect something and are not built yet: {}. The daemon does not start as if they were there: \
+            "these security settings are not built yet: {}. The daemon refuses to start rather than ignore them: \
              remove them if this host can do without",
             exposed.join(", ")
         );
     }
-    Ok(told)
+    Ok(warnings)
 }
 
 fn is_idle(option: &Foreign, value: &Value) -> bool {

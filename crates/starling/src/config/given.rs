@@ -1,4 +1,4 @@
-//! What flags and file say, as one: each setting under its name in the file.
+//! Merges the flags and the configuration file into one map, keyed by the names used in the file.
 
 use super::options::{FOREIGN, Kind, SETTINGS, Setting};
 use super::text;
@@ -10,23 +10,23 @@ use serde_json::{Map, Value};
 /// Settings by their names in the file.
 pub(super) type Given = Map<String, Value>;
 
-/// How alike two names must be for one to be meant by the other; 1 is the same.
+/// The minimum similarity for suggesting a name; 1 means identical.
 const ALIKE: f64 = 0.85;
 
-/// Names of all settings, built or not, with their flags.
+/// The key, flag and kind of every setting, implemented or not.
 fn known() -> impl Iterator<Item = (&'static str, &'static str, Kind)> {
     let built = SETTINGS.iter().map(|s| (s.key, s.flag, s.kind));
     built.chain(FOREIGN.iter().map(|f| (f.key, f.flag, f.kind)))
 }
 
-/// Adds a flag for each setting. Those that are not built are hidden.
+/// Adds a flag for each setting. Flags of unimplemented settings are hidden.
 pub(super) fn add_flags(command: Command) -> Command {
     let built = SETTINGS.iter().map(|setting| {
         let Setting { help, default, .. } = setting;
         let help = if default.is_empty() {
             (*help).to_owned()
         } else {
-            // Chosen after the file was read, so clap does not know it.
+            // Defaults are applied after the file is read, so clap does not know them.
             format!("{help} [default: {default}]")
         };
         flag(setting.key, setting.flag, setting.short, setting.kind)
@@ -55,7 +55,7 @@ fn flag(key: &'static str, name: &'static str, short: Option<char>, kind: Kind) 
     }
 }
 
-/// What the flags say.
+/// The settings given as flags.
 pub(super) fn of_flags(matches: &ArgMatches) -> anyhow::Result<Given> {
     let mut given = Given::new();
     for (key, name, kind) in known() {
@@ -76,7 +76,7 @@ pub(super) fn of_flags(matches: &ArgMatches) -> anyhow::Result<Given> {
                     Some((name, value)) if !name.is_empty() => {
                         Ok((name.to_owned(), Value::from(value)))
                     }
-                    _ => bail!("--{name} {text}: write NAME=VALUE"),
+                    _ => bail!("--{name} {text}: expected NAME=VALUE"),
                 });
                 Some(Value::Object(pairs.collect::<Result<_, _>>()?))
             }
@@ -86,15 +86,15 @@ pub(super) fn of_flags(matches: &ArgMatches) -> anyhow::Result<Given> {
     Ok(given)
 }
 
-/// What the file says. A key that is not known is an error, since what it asks for would not happen; all such keys are
-/// named at once.
+/// Parses the configuration file. Unknown keys are an error, since they would silently have no effect. The error lists
+/// all of them.
 pub(super) fn of_file(bytes: &[u8]) -> anyhow::Result<Given> {
     let text = text::decode(bytes)?;
     if text.trim().is_empty() {
         return Ok(Given::new());
     }
-    let mut given: Given = serde_json::from_str(&text).context("it is not right JSON")?;
-    // Nothing and an empty text ask for nothing, as in dockerd. Only a group can be nobody's.
+    let mut given: Given = serde_json::from_str(&text).context("it is not valid JSON")?;
+    // Null and the empty string mean unset, as in dockerd. Only `group` can be explicitly empty.
     given.retain(|key, value| !value.is_null() && (key == "group" || *value != ""));
     let unknown = given.keys().filter(|key| known().all(|(k, ..)| k != *key));
     let unknown: Vec<String> = unknown.map(|key| with_hint(key)).collect();
@@ -125,11 +125,11 @@ fn with_hint(key: &str) -> String {
     }
 }
 
-/// What a setting should be, if it is something else.
+/// Describes the expected type if `value` has the wrong one.
 fn not_a(kind: Kind, value: &Value) -> Option<&'static str> {
     let (right, form) = match kind {
         Kind::Switch => (value.is_boolean(), "true or false"),
-        Kind::Text => (value.is_string(), "a text in quotes"),
+        Kind::Text => (value.is_string(), "a string in quotes"),
         Kind::Number => (value.is_i64(), "a whole number"),
         Kind::List => (value.is_array(), "a list such as [\"a\", \"b\"]"),
         Kind::Map | Kind::Ulimits => (value.is_object(), "an object such as {\"name\": \"value\"}"),
@@ -137,7 +137,7 @@ fn not_a(kind: Kind, value: &Value) -> Option<&'static str> {
     (!right).then_some(form)
 }
 
-/// Puts both together. A setting that is given twice has no meaning, not even with the same value. The text is dockerd's.
+/// Merges flags and file. A setting given in both is an error, even with the same value. The text is dockerd's.
 pub(super) fn merge(flags: Given, mut file: Given) -> anyhow::Result<Given> {
     let twice = known().filter_map(|(key, ..)| {
         let (flag, file) = (flags.get(key)?, file.get(key)?);

@@ -1,4 +1,4 @@
-//! Settings of the daemon: flags, and a JSON file with the same names, as dockerd has them.
+//! The daemon's configuration: flags and a JSON file, with the same names as in dockerd.
 
 mod builder;
 mod foreign;
@@ -31,28 +31,28 @@ pub(crate) use tcp::{TcpConfig, TlsFiles};
 pub(crate) use text::decode;
 pub(crate) use unused::UnusedLimit;
 
-/// Where the settings are looked for when `--config-file` is not given; it need not exist.
+/// The configuration file that is used without `--config-file`. It need not exist.
 const DEFAULT_CONFIG_FILE: &str = "/etc/starling/daemon.json";
 
-/// Least time for which tasks outlive the daemon.
+/// The minimum absence limit.
 const SHORTEST_ABSENCE: Duration = Duration::from_secs(1);
 
-/// Settings of the daemon, complete.
+/// The daemon's complete configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Config {
-    /// Everything that outlives a restart of the host.
+    /// The directory for state that survives a reboot.
     pub(crate) data_root: PathBuf,
-    /// Everything that does not: sockets, pids. It must be empty after a restart of the host.
+    /// The directory for runtime state such as sockets and PIDs. It must be empty after a reboot.
     pub(crate) exec_root: PathBuf,
     pub(crate) pidfile: PathBuf,
     /// Unix sockets of the API.
     pub(crate) sockets: Vec<PathBuf>,
-    /// Those that systemd made for the API are used, too.
+    /// Whether the API also uses the sockets that systemd passes.
     pub(crate) systemd_sockets: bool,
     pub(crate) tcp: TcpConfig,
-    /// Group of the sockets; none chooses one that is there.
+    /// The group of the sockets. `None` selects a default group that exists.
     pub(crate) group: Option<String>,
-    /// Parent of the containers' control groups.
+    /// The parent cgroup of all containers.
     pub(crate) cgroup_parent: String,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) log_level: String,
@@ -60,23 +60,23 @@ pub(crate) struct Config {
     pub(crate) registry_mirrors: Vec<images::Mirror>,
     pub(crate) unused_images_limit: UnusedLimit,
     pub(crate) build_cache: ::builder::Budget,
-    /// What this host has of resources that only their users know, such as GPUs.
+    /// This host's user-defined resources, such as GPUs.
     pub(crate) generic_resources: Vec<GenericResource>,
-    /// Services may ask for devices of this host and for privileges.
+    /// Whether services may request host devices and privileges.
     pub(crate) allow_privileged_services: bool,
-    /// What a swarm's other nodes are told when nobody says it; may be empty.
+    /// The default swarm advertise address; may be empty.
     pub(crate) advertise_addr: String,
-    /// What containers get that ask for nothing else.
+    /// The default settings of containers.
     pub(crate) defaults: ContainerDefaults,
-    /// The default bridge, and where subnets come from.
+    /// The default bridge and the address pools.
     pub(crate) networks: engine::networks::NetworkDefaults,
-    /// How long tasks of services outlive the daemon, if not for the usual time.
+    /// How long service tasks keep running without the daemon. `None` selects the default.
     pub(crate) absence_limit: Option<Duration>,
-    /// What was asked for and has no effect, in words.
+    /// Warnings about settings that have no effect.
     pub(crate) warnings: Vec<String>,
 }
 
-/// The settings as they are given, before they are understood.
+/// The settings as given, before validation.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 struct Raw {
@@ -115,11 +115,11 @@ struct Raw {
 
 /// What to do with the settings.
 pub(crate) enum Command {
-    /// Run with them.
+    /// Run the daemon with this configuration.
     Run(Box<Config>),
-    /// They are good: say so.
+    /// Report that the configuration is valid.
     Validated,
-    /// Help was printed, or the flags were wrong and that was printed: end with this code.
+    /// Help or a usage error was printed. Exit with this code.
     Exit(i32),
 }
 
@@ -131,8 +131,8 @@ pub(crate) fn command() -> clap::Command {
         .about("Run the Starling daemon in the foreground")
         .long_about(
             "Run the Starling daemon in the foreground.\n\n\
-             It keeps containers running when it stops or is killed, and finds them again when it is back. \
-             SIGHUP makes it read its file again.",
+             Containers keep running when the daemon stops or is killed, and it reconnects to them when it restarts. \
+             SIGHUP reloads the configuration file.",
         );
     given::add_flags(command)
         .arg(
@@ -141,18 +141,18 @@ pub(crate) fn command() -> clap::Command {
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
                 .help(format!(
-                    "File with these settings as JSON, such as Docker's daemon.json [default: {DEFAULT_CONFIG_FILE}]"
+                    "Daemon configuration file, in the format of Docker's daemon.json [default: {DEFAULT_CONFIG_FILE}]"
                 )),
         )
         .arg(
             Arg::new("validate")
                 .long("validate")
                 .action(ArgAction::SetTrue)
-                .help("Check the settings and stop"),
+                .help("Validate the daemon configuration and exit"),
         )
 }
 
-/// Reads flags and the file. `args` begins with the word `daemon`.
+/// Reads the flags and the configuration file. `args` starts with `daemon`.
 pub(crate) fn read(args: &[OsString]) -> anyhow::Result<Command> {
     let matches = match command().try_get_matches_from(args) {
         Ok(matches) => matches,
@@ -172,10 +172,10 @@ pub(crate) fn read(args: &[OsString]) -> anyhow::Result<Command> {
     Ok(Command::Run(Box::new(config)))
 }
 
-/// The settings as they would be if the daemon were started now.
+/// Reads the configuration again, as if the daemon were starting now.
 ///
 /// # Errors
-/// When they have become wrong.
+/// Fails if the configuration is now invalid.
 pub(crate) fn read_again(args: &[OsString]) -> anyhow::Result<Config> {
     of_matches(&command().try_get_matches_from(args)?)
 }

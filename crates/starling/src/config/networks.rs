@@ -1,4 +1,4 @@
-//! The settings of the default bridge, and where subnets come from.
+//! The settings of the default bridge and the address pools.
 
 use super::given::{Given, show};
 use anyhow::{Context, bail, ensure};
@@ -44,7 +44,7 @@ pub(super) fn read(given: &Given) -> anyhow::Result<NetworkDefaults> {
     };
     defaults
         .check()
-        .context("the default bridge cannot be as bip, fixed-cidr, ip and mtu say")?;
+        .context("invalid default bridge settings (bip, fixed-cidr, ip and mtu)")?;
     Ok(defaults)
 }
 
@@ -55,12 +55,12 @@ fn subnet(given: &Given, address: &str, range: &str, v4: bool) -> anyhow::Result
         };
         let Ok(block) = text.parse::<Cidr>() else {
             bail!(
-                "{key} must be an address with the length of its subnet, such as 172.30.0.1/16, not '{text}'"
+                "{key} must be an address with a prefix length, such as 172.30.0.1/16, not '{text}'"
             );
         };
         ensure!(
             block.addr().is_ipv4() == v4,
-            "{key}: {text} is of the other IP version"
+            "{key}: {text} has the wrong IP version"
         );
         Ok(Some(block))
     };

@@ -1,21 +1,21 @@
-//! All settings: ours, and dockerd's that are not built. One list for flags and file.
+//! All settings, including dockerd's unimplemented ones. One list serves both the flags and the file.
 
 /// How a value is written as a flag, and in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// `--debug` or `--debug=false`; true or false.
+    /// `--debug` or `--debug=false`; a boolean in the file.
     Switch,
     Text,
     Number,
-    /// A flag for each; a list.
+    /// A repeated flag; a list in the file.
     List,
-    /// `NAME=VALUE` for each; an object.
+    /// A repeated `NAME=VALUE` flag; an object in the file.
     Map,
-    /// `NAME=SOFT[:HARD]` for each; an object of objects.
+    /// A repeated `NAME=SOFT[:HARD]` flag; an object of objects in the file.
     Ulimits,
 }
 
-/// A setting that is built.
+/// An implemented setting.
 pub(super) struct Setting {
     /// Its name in the file.
     pub(super) key: &'static str,
@@ -25,7 +25,7 @@ pub(super) struct Setting {
     pub(super) kind: Kind,
     pub(super) value: &'static str,
     pub(super) help: &'static str,
-    /// What it is when it is not given; empty where the help says it or it is nothing.
+    /// The default value. Empty if there is none, or if the help text describes it.
     pub(super) default: &'static str,
 }
 
@@ -67,77 +67,77 @@ pub(super) const HOST: &str = "unix:///run/starling.sock";
 pub(super) const CGROUP_PARENT: &str = "/starling";
 pub(super) const LOG_LEVEL: &str = "info";
 
-/// What the daemon can be told.
+/// The settings that the daemon supports.
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = {
     use Kind::{List, Map, Number, Switch, Text, Ulimits};
     &[
-        setting("data-root", "data-root", Text, "DIR", "Directory of everything that outlives a restart of the host").or(DATA_ROOT),
-        setting("exec-root", "exec-root", Text, "DIR", "Directory of sockets and pids; on a file system that is empty after a restart of the host").or(EXEC_ROOT),
-        setting("pidfile", "pidfile", Text, "FILE", "File that gets the daemon's process id").short('p').or(PIDFILE),
-        setting("hosts", "host", List, "unix://PATH|tcp://HOST:PORT|fd://", "Socket of the API, or fd:// for those that systemd passes (may be given several times)").short('H').or(HOST),
-        setting("tlsverify", "tlsverify", Switch, "BOOL", "Use TLS on TCP sockets, and let in only clients with a certificate signed by --tlscacert"),
-        setting("tls", "tls", Switch, "BOOL", "The same as --tlsverify; --tls=false lets everybody in at TCP sockets, in plain text"),
-        setting("tlscacert", "tlscacert", Text, "FILE", "Authority that signs the certificates of clients").or("~/.docker/ca.pem"),
-        setting("tlscert", "tlscert", Text, "FILE", "Certificate that the daemon shows at TCP sockets").or("~/.docker/cert.pem"),
-        setting("tlskey", "tlskey", Text, "FILE", "Key of that certificate").or("~/.docker/key.pem"),
-        setting("group", "group", Text, "GROUP", "Group that may use the sockets [default: starling or docker, where there is one]").short('G'),
-        setting("cgroup-parent", "cgroup-parent", Text, "PATH", "Parent control group of all containers").or(CGROUP_PARENT),
-        setting("labels", "label", List, "NAME=VALUE", "Label of this host, for placement constraints (may be given several times)"),
-        setting("log-level", "log-level", Text, "LEVEL", "Least important messages that are logged: trace, debug, info, warn, error or fatal").short('l').or(LOG_LEVEL),
-        setting("debug", "debug", Switch, "BOOL", "The same as --log-level debug").short('D'),
-        setting("insecure-registries", "insecure-registry", List, "HOST[:PORT]|CIDR", "Registry that may be reached by plain HTTP or without a known certificate (may be given several times)"),
-        setting("registry-mirrors", "registry-mirror", List, "URL", "Pull-through mirror of Docker Hub, which is asked before it (may be given several times)"),
-        setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Space for pulled images that no container or service needs; beyond it the longest unused go [default: 10g in a swarm, otherwise off]"),
-        setting("builder", "builder", Map, "gc.NAME=VALUE", "Budget of the build cache: gc.defaultMaxUsedSpace (10% of the disk), gc.defaultMinFreeSpace (10%), gc.defaultReservedSpace (2%), gc.enabled (may be given several times)"),
-        setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Resource of this host that services may reserve: KIND=NUMBER, or KIND=NAME for each thing with a name (may be given several times)"),
-        setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Let services ask for devices of this host and for privileges: whoever may create services is root here then"),
-        setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Address or interface that other hosts of a swarm use, where 'swarm init' and 'swarm join' name none"),
-        setting("log-driver", "log-driver", Text, "DRIVER", "Where the output of containers goes: json-file, local, syslog, journald or none").or("json-file"),
-        setting("log-opts", "log-opt", Map, "NAME=VALUE", "Default for the logs of all containers, such as max-size=10m or max-file=3 (may be given several times)"),
-        setting("default-ulimits", "default-ulimit", Ulimits, "NAME=SOFT[:HARD]", "Resource limit of all containers that have none of their own, such as nofile=1024:2048 (may be given several times)"),
-        setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Time between the stop signal and the end of containers that name none").or("10"),
-        setting("absence-limit", "absence-limit", Text, "DURATION", "How long tasks of services run on here while the daemon is away, before they are stopped and run elsewhere").or("60s"),
-        setting("no-new-privileges", "no-new-privileges", Switch, "BOOL", "No program of a container gains privileges"),
-        setting("userns-remap", "userns-remap", Text, "default|USER[:GROUP]", "Users of containers are nobody on the host: they get the ids that /etc/subuid and /etc/subgid have for this user"),
+        setting("data-root", "data-root", Text, "DIR", "Root directory of persistent state").or(DATA_ROOT),
+        setting("exec-root", "exec-root", Text, "DIR", "Root directory for execution state files; must be empty after a reboot").or(EXEC_ROOT),
+        setting("pidfile", "pidfile", Text, "FILE", "Path of the daemon's PID file").short('p').or(PIDFILE),
+        setting("hosts", "host", List, "unix://PATH|tcp://HOST:PORT|fd://", "Daemon socket to listen on, or fd:// for systemd socket activation (may be given several times)").short('H').or(HOST),
+        setting("tlsverify", "tlsverify", Switch, "BOOL", "Use TLS on TCP sockets, and verify client certificates against --tlscacert"),
+        setting("tls", "tls", Switch, "BOOL", "Same as --tlsverify; --tls=false serves TCP sockets without encryption or authentication"),
+        setting("tlscacert", "tlscacert", Text, "FILE", "Trust only client certificates signed by this CA").or("~/.docker/ca.pem"),
+        setting("tlscert", "tlscert", Text, "FILE", "Path to the TLS certificate file").or("~/.docker/cert.pem"),
+        setting("tlskey", "tlskey", Text, "FILE", "Path to the TLS key file").or("~/.docker/key.pem"),
+        setting("group", "group", Text, "GROUP", "Group for the Unix sockets [default: starling or docker, if the group exists]").short('G'),
+        setting("cgroup-parent", "cgroup-parent", Text, "PATH", "Parent cgroup for all containers").or(CGROUP_PARENT),
+        setting("labels", "label", List, "NAME=VALUE", "Set a label on the daemon, for placement constraints (may be given several times)"),
+        setting("log-level", "log-level", Text, "LEVEL", "Set the logging level: trace, debug, info, warn, error or fatal").short('l').or(LOG_LEVEL),
+        setting("debug", "debug", Switch, "BOOL", "Enable debug mode; same as --log-level debug").short('D'),
+        setting("insecure-registries", "insecure-registry", List, "HOST[:PORT]|CIDR", "Allow plain HTTP or an untrusted certificate for this registry (may be given several times)"),
+        setting("registry-mirrors", "registry-mirror", List, "URL", "Preferred registry mirror, tried before Docker Hub (may be given several times)"),
+        setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Disk space for pulled images that no container or service needs; above it, the least recently used are removed [default: 10g in a swarm, otherwise off]"),
+        setting("builder", "builder", Map, "gc.NAME=VALUE", "Build cache limits: gc.defaultMaxUsedSpace (10% of the disk), gc.defaultMinFreeSpace (10%), gc.defaultReservedSpace (2%), gc.enabled (may be given several times)"),
+        setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Advertise a user-defined resource that services can reserve: KIND=NUMBER, or KIND=NAME for each named resource (may be given several times)"),
+        setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Allow services to request host devices and privileges; anyone who can create services then has root access to this host"),
+        setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Default address or interface to advertise in 'swarm init' and 'swarm join'"),
+        setting("log-driver", "log-driver", Text, "DRIVER", "Default driver for container logs: json-file, local, syslog, journald or none").or("json-file"),
+        setting("log-opts", "log-opt", Map, "NAME=VALUE", "Default log driver option for containers, such as max-size=10m or max-file=3 (may be given several times)"),
+        setting("default-ulimits", "default-ulimit", Ulimits, "NAME=SOFT[:HARD]", "Default ulimit for containers, such as nofile=1024:2048 (may be given several times)"),
+        setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Default time to wait after the stop signal before killing a container").or("10"),
+        setting("absence-limit", "absence-limit", Text, "DURATION", "How long service tasks keep running while the daemon is down, before they are stopped and rescheduled").or("60s"),
+        setting("no-new-privileges", "no-new-privileges", Switch, "BOOL", "Prevent container processes from gaining new privileges"),
+        setting("userns-remap", "userns-remap", Text, "default|USER[:GROUP]", "Run containers in a user namespace, mapped to this user's ID ranges in /etc/subuid and /etc/subgid"),
         setting("init", "init", Switch, "BOOL", "Run an init in containers that forwards signals and reaps processes"),
-        setting("bip", "bip", Text, "ADDRESS/LENGTH", "Address of the default bridge [default: the first free subnet of the address pools]"),
-        setting("bip6", "bip6", Text, "ADDRESS/LENGTH", "IPv6 address of the default bridge, with --ipv6"),
-        setting("fixed-cidr", "fixed-cidr", Text, "SUBNET", "Where containers on the default bridge get their addresses"),
-        setting("fixed-cidr-v6", "fixed-cidr-v6", Text, "SUBNET", "The same for IPv6, with --ipv6"),
-        setting("ipv6", "ipv6", Switch, "BOOL", "Give containers on the default bridge IPv6 addresses, too"),
-        setting("mtu", "mtu", Number, "BYTES", "Largest packet on the default bridge").or("1500"),
-        setting("icc", "icc", Switch, "BOOL", "Let containers on the default bridge reach one another").or("true"),
-        setting("ip-masq", "ip-masq", Switch, "BOOL", "Give what leaves the default bridge the host's address").or("true"),
-        setting("ip", "ip", Text, "ADDRESS", "Address of ports that containers on the default bridge publish without naming one").or("0.0.0.0"),
-        setting("default-address-pools", "default-address-pool", List, "base=SUBNET,size=LENGTH", "Where networks of this host get their subnets (may be given several times)"),
-        setting("host-gateway-ips", "host-gateway-ip", List, "ADDRESS", "What host-gateway stands for in --add-host [default: the default bridge's address]"),
-        setting("dns", "dns", List, "ADDRESS", "Name server of containers that name none (may be given several times)"),
-        setting("dns-opts", "dns-opt", List, "OPTION", "Resolver option of containers that name none (may be given several times)"),
-        setting("dns-search", "dns-search", List, "DOMAIN", "Search domain of containers that name none (may be given several times)"),
-        setting("storage-driver", "storage-driver", Text, "DRIVER", "How images are stored; there is one way").short('s').or("overlay2"),
-        setting("exec-opts", "exec-opt", List, "NAME=VALUE", "Docker's native.cgroupdriver; cgroupfs is built"),
-        setting("live-restore", "live-restore", Switch, "BOOL", "Accepted for Docker's sake: containers always run on while the daemon is away"),
+        setting("bip", "bip", Text, "ADDRESS/LENGTH", "IPv4 address for the default bridge [default: the first free subnet of the address pools]"),
+        setting("bip6", "bip6", Text, "ADDRESS/LENGTH", "IPv6 address for the default bridge; requires --ipv6"),
+        setting("fixed-cidr", "fixed-cidr", Text, "SUBNET", "IPv4 subnet for containers on the default bridge network"),
+        setting("fixed-cidr-v6", "fixed-cidr-v6", Text, "SUBNET", "IPv6 subnet for containers on the default bridge network; requires --ipv6"),
+        setting("ipv6", "ipv6", Switch, "BOOL", "Enable IPv6 networking for the default bridge network"),
+        setting("mtu", "mtu", Number, "BYTES", "MTU of the default bridge network").or("1500"),
+        setting("icc", "icc", Switch, "BOOL", "Enable inter-container communication on the default bridge network").or("true"),
+        setting("ip-masq", "ip-masq", Switch, "BOOL", "Enable IP masquerading for the default bridge network").or("true"),
+        setting("ip", "ip", Text, "ADDRESS", "Default host IP for ports published from the default bridge network").or("0.0.0.0"),
+        setting("default-address-pools", "default-address-pool", List, "base=SUBNET,size=LENGTH", "Default address pool for this host's local networks (may be given several times)"),
+        setting("host-gateway-ips", "host-gateway-ip", List, "ADDRESS", "IP address that host-gateway in --add-host resolves to [default: the default bridge's address]"),
+        setting("dns", "dns", List, "ADDRESS", "Default DNS server for containers (may be given several times)"),
+        setting("dns-opts", "dns-opt", List, "OPTION", "Default DNS option for containers (may be given several times)"),
+        setting("dns-search", "dns-search", List, "DOMAIN", "Default DNS search domain for containers (may be given several times)"),
+        setting("storage-driver", "storage-driver", Text, "DRIVER", "Storage driver to use; only overlay2 is supported").short('s').or("overlay2"),
+        setting("exec-opts", "exec-opt", List, "NAME=VALUE", "Runtime execution option; only native.cgroupdriver=cgroupfs is supported"),
+        setting("live-restore", "live-restore", Switch, "BOOL", "Accepted for compatibility with Docker; containers always keep running while the daemon is down"),
     ]
 };
 
-/// What happens without a setting that is not built.
+/// The consequence of ignoring an unimplemented setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lack {
-    /// Less than was asked for, and nobody is exposed by it. The text says more, if there is more to say.
-    Told(&'static str),
-    /// Something is open that should be closed: the daemon does not start.
+    /// A feature is missing, with no security impact: the daemon warns. The text adds details, if any.
+    Warning(&'static str),
+    /// A requested protection would be missing: the daemon refuses to start.
     Exposed,
 }
 
-/// An option of dockerd that is not built.
+/// A dockerd option that is not implemented.
 pub(super) struct Foreign {
     pub(super) key: &'static str,
     pub(super) flag: &'static str,
     pub(super) short: Option<char>,
     pub(super) kind: Kind,
     pub(super) lack: Lack,
-    /// Values that ask for nothing. When there are none, those that are false, zero or empty.
+    /// The values that are accepted silently. If this is empty, those are false, zero and empty values.
     pub(super) idle: &'static [&'static str],
 }
 
@@ -152,9 +152,9 @@ const fn foreign(key: &'static str, flag: &'static str, kind: Kind, lack: Lack) 
     }
 }
 
-/// Of an option that has one name.
-const fn told(key: &'static str, kind: Kind) -> Foreign {
-    foreign(key, key, kind, Lack::Told(""))
+/// An option that only causes a warning, and whose key and flag have the same name.
+const fn ignored(key: &'static str, kind: Kind) -> Foreign {
+    foreign(key, key, kind, Lack::Warning(""))
 }
 
 const fn guard(key: &'static str, kind: Kind) -> Foreign {
@@ -174,17 +174,17 @@ impl Foreign {
     }
 }
 
-const PROXY: Lack = Lack::Told(
+const PROXY: Lack = Lack::Warning(
     "set the daemon's environment variables HTTP_PROXY, HTTPS_PROXY and NO_PROXY instead",
 );
 const BOTH: &[&str] = &["true", "false"];
 
-/// Options of dockerd up to version 29, also such as it has dropped, that are known and not built.
+/// The known but unimplemented options of dockerd up to version 29, including those that it has dropped.
 pub(super) const FOREIGN: &[Foreign] = {
     use Kind::{List, Map, Number, Switch, Text};
-    use Lack::{Exposed, Told};
+    use Lack::{Exposed, Warning};
     &[
-        // What they ask for keeps somebody out.
+        // Security options.
         guard("selinux-enabled", Switch),
         guard("seccomp-profile", Text).idle(&["", "builtin", "default"]),
         guard("rootless", Switch),
@@ -196,77 +196,82 @@ pub(super) const FOREIGN: &[Foreign] = {
             Exposed,
         ),
         // Networks of a single host.
-        told("bridge", Text).short('b'),
-        told("default-gateway", Text),
-        told("default-gateway-v6", Text),
-        told("iptables", Switch).idle(BOTH),
-        told("ip6tables", Switch).idle(BOTH),
-        told("ip-forward", Switch).idle(BOTH),
-        told("ip-forward-no-drop", Switch).idle(BOTH),
-        told("userland-proxy", Switch).idle(BOTH),
-        told("userland-proxy-path", Text),
-        told("allow-direct-routing", Switch),
-        told("bridge-accept-fwmark", Text),
-        told("firewall-backend", Text).idle(&["", "nftables"]),
-        told("network-control-plane-mtu", Number),
-        told("network-diagnostic-port", Number),
-        foreign("default-network-opts", "default-network-opt", Map, Told("")),
+        ignored("bridge", Text).short('b'),
+        ignored("default-gateway", Text),
+        ignored("default-gateway-v6", Text),
+        ignored("iptables", Switch).idle(BOTH),
+        ignored("ip6tables", Switch).idle(BOTH),
+        ignored("ip-forward", Switch).idle(BOTH),
+        ignored("ip-forward-no-drop", Switch).idle(BOTH),
+        ignored("userland-proxy", Switch).idle(BOTH),
+        ignored("userland-proxy-path", Text),
+        ignored("allow-direct-routing", Switch),
+        ignored("bridge-accept-fwmark", Text),
+        ignored("firewall-backend", Text).idle(&["", "nftables"]),
+        ignored("network-control-plane-mtu", Number),
+        ignored("network-diagnostic-port", Number),
+        foreign(
+            "default-network-opts",
+            "default-network-opt",
+            Map,
+            Warning(""),
+        ),
         // Registries and images.
-        told("max-concurrent-downloads", Number),
-        told("max-concurrent-uploads", Number),
-        told("max-download-attempts", Number),
-        foreign("storage-opts", "storage-opt", List, Told("")),
+        ignored("max-concurrent-downloads", Number),
+        ignored("max-concurrent-uploads", Number),
+        ignored("max-download-attempts", Number),
+        foreign("storage-opts", "storage-opt", List, Warning("")),
         foreign("http-proxy", "http-proxy", Text, PROXY),
         foreign("https-proxy", "https-proxy", Text, PROXY),
         foreign("no-proxy", "no-proxy", Text, PROXY),
         foreign("proxies", "", Map, PROXY),
-        told("allow-nondistributable-artifacts", List),
+        ignored("allow-nondistributable-artifacts", List),
         // Containers.
         foreign(
             "runtimes",
             "add-runtime",
             Map,
-            Told("containers run under Starling's own runtime"),
+            Warning("containers run under Starling's own runtime"),
         ),
-        told("init-path", Text),
-        told("default-init", Text),
-        told("default-shm-size", Text),
-        told("default-ipc-mode", Text).idle(&["", "private"]),
-        told("default-cgroupns-mode", Text).idle(&["", "private"]),
-        told("cpu-rt-period", Number),
-        told("cpu-rt-runtime", Number),
-        told("oom-score-adjust", Number),
-        told("shutdown-timeout", Number),
-        told("resolv-conf", Text),
-        foreign("cdi-spec-dirs", "cdi-spec-dir", List, Told("")),
-        told("nri-opts", Map),
+        ignored("init-path", Text),
+        ignored("default-init", Text),
+        ignored("default-shm-size", Text),
+        ignored("default-ipc-mode", Text).idle(&["", "private"]),
+        ignored("default-cgroupns-mode", Text).idle(&["", "private"]),
+        ignored("cpu-rt-period", Number),
+        ignored("cpu-rt-runtime", Number),
+        ignored("oom-score-adjust", Number),
+        ignored("shutdown-timeout", Number),
+        ignored("resolv-conf", Text),
+        foreign("cdi-spec-dirs", "cdi-spec-dir", List, Warning("")),
+        ignored("nri-opts", Map),
         // The daemon itself.
-        told("log-format", Text).idle(&["", "text"]),
-        told("raw-logs", Switch).idle(BOTH),
-        told("metrics-addr", Text),
-        told("experimental", Switch).idle(BOTH),
-        foreign("features", "feature", Map, Told("")),
-        told("min-api-version", Text),
-        told("containerd", Text),
-        told("cri-containerd", Switch),
-        told("containerd-namespace", Text),
+        ignored("log-format", Text).idle(&["", "text"]),
+        ignored("raw-logs", Switch).idle(BOTH),
+        ignored("metrics-addr", Text),
+        ignored("experimental", Switch).idle(BOTH),
+        foreign("features", "feature", Map, Warning("")),
+        ignored("min-api-version", Text),
+        ignored("containerd", Text),
+        ignored("cri-containerd", Switch),
+        ignored("containerd-namespace", Text),
         foreign(
             "containerd-plugin-namespace",
             "containerd-plugins-namespace",
             Text,
-            Told(""),
+            Warning(""),
         ),
-        told("swarm-raft-heartbeat-tick", Number),
-        told("swarm-raft-election-tick", Number),
-        told("restart", Switch).short('r').idle(BOTH),
-        told("deprecated-key-path", Text),
-        // Of old versions.
-        foreign("graph", "graph", Text, Told("use data-root")).short('g'),
-        told("api-cors-header", Text),
-        told("api-enable-cors", Switch),
-        told("cluster-store", Text),
-        told("cluster-store-opts", Map),
-        told("cluster-advertise", Text),
-        told("disable-legacy-registry", Switch).idle(BOTH),
+        ignored("swarm-raft-heartbeat-tick", Number),
+        ignored("swarm-raft-election-tick", Number),
+        ignored("restart", Switch).short('r').idle(BOTH),
+        ignored("deprecated-key-path", Text),
+        // Options of old dockerd versions.
+        foreign("graph", "graph", Text, Warning("use data-root")).short('g'),
+        ignored("api-cors-header", Text),
+        ignored("api-enable-cors", Switch),
+        ignored("cluster-store", Text),
+        ignored("cluster-store-opts", Map),
+        ignored("cluster-advertise", Text),
+        ignored("disable-legacy-registry", Switch).idle(BOTH),
     ]
 };

@@ -2,18 +2,18 @@
 
 use super::Config;
 
-/// A file that was read again, set against the settings in force.
+/// The result of comparing a reloaded configuration with the current one.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Reloaded {
-    /// The settings from now on.
+    /// The configuration to use from now on.
     pub(crate) config: Config,
-    /// Settings that are live and changed, by their names in the file.
+    /// The changed settings that take effect immediately, by their names in the file.
     pub(crate) changed: Vec<&'static str>,
     /// Settings that changed in the file and need a restart.
     pub(crate) later: Vec<&'static str>,
 }
 
-/// Takes over from `next` what can change at once.
+/// Adopts the settings from `next` that can change without a restart.
 pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
     let (mut changed, mut later) = (Vec::new(), Vec::new());
     let mut look = |name, same: bool, live: bool| {

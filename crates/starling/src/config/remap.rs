@@ -1,15 +1,15 @@
-//! `userns-remap`: from a user's name to the ids that are set aside for him.
+//! `userns-remap`: resolves a user name to its subordinate ID ranges.
 
 use anyhow::{Context, bail};
 use sandbox::IdRange;
 
-/// Whom `default` means, as in Docker.
+/// The user that `default` refers to, as in Docker.
 const DEFAULT_USER: &str = "dockremap";
-/// First id and their number where he has none: above those that useradd and systemd hand out, and below 2^31, which some
-/// programs take for negative.
+/// The first ID and the count, if that user has no range. They are above the IDs that useradd and systemd allocate, and
+/// below 2^31, which some programs treat as negative.
 const DEFAULT_RANGE: (u32, u32) = (0x7000_0000, 1 << 24);
 
-/// The ids for `default`, `USER` or `USER:GROUP`, each by name or number; none for an empty setting.
+/// The IDs for `default`, `USER` or `USER:GROUP`, each given by name or number. `None` for an empty setting.
 pub(super) fn ids(setting: &str) -> anyhow::Result<Option<IdRange>> {
     of_files(setting, |path| match std::fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
@@ -39,7 +39,7 @@ fn of_files(
                 return Ok(DEFAULT_RANGE);
             }
             bail!(
-                "userns-remap: {ranges} has no ids for '{who}': add a line such as '{who}:231072:65536', or say 'default'"
+                "userns-remap: {ranges} has no ids for '{who}': add a line such as '{who}:231072:65536', or use 'default'"
             );
         };
         match (first.parse::<u32>(), count.parse()) {

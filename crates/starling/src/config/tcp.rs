@@ -1,4 +1,4 @@
-//! TCP sockets of the API, and who is let in there.
+//! The configuration of the API's TCP sockets and their client authentication.
 
 use anyhow::bail;
 use serde::Deserialize;
@@ -11,7 +11,7 @@ const SCHEME: &str = "tcp://";
 pub(crate) struct TcpConfig {
     /// `host:port`.
     pub(crate) addresses: Vec<String>,
-    /// None for plain text.
+    /// `None` for unencrypted TCP.
     pub(crate) tls: Option<TlsFiles>,
 }
 
@@ -19,7 +19,7 @@ pub(crate) struct TcpConfig {
 pub(crate) struct TlsFiles {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
-    /// Who has signed the certificates of clients; none lets everybody in.
+    /// The CA that signs client certificates. `None` accepts all clients.
     pub(crate) authority: Option<PathBuf>,
 }
 
@@ -33,7 +33,8 @@ pub(super) struct RawTls {
     tlskey: Option<PathBuf>,
 }
 
-/// Takes the TCP sockets out of `hosts`. As in dockerd `tls` alone verifies clients, and `tlsverify` means TLS whatever it says.
+/// Extracts the TCP sockets from `hosts`. As in dockerd, `tls` alone verifies clients, and `tlsverify` enables TLS
+/// whatever its value.
 pub(super) fn take(
     hosts: &mut Vec<String>,
     raw: RawTls,
@@ -47,11 +48,11 @@ pub(super) fn take(
     };
     let Some(verifies) = raw.tlsverify.or(raw.tls) else {
         bail!(
-            "host '{first}': whoever reaches it would be root here. Ask for clients' certificates with --tlsverify, --tlscacert, --tlscert and --tlskey, or say --tls=false if you mean it"
+            "host '{first}': anyone who can reach it would have root access to this host. Require client certificates with --tlsverify, --tlscacert, --tlscert and --tlskey, or pass --tls=false if this is intended"
         );
     };
     if !verifies {
-        warnings.push(format!("the API at {} asks for no certificate: whoever reaches it is root on this host, containers too", hosts.join(" and ")));
+        warnings.push(format!("the API at {} requires no client certificate: anyone who can reach it, including containers, has root access to this host", hosts.join(" and ")));
     }
     let file = |given: Option<PathBuf>, name| given.unwrap_or_else(|| usual_directory().join(name));
     let tls = (verifies || raw.tlsverify.is_some()).then(|| TlsFiles {
@@ -70,7 +71,7 @@ pub(super) fn take(
     })
 }
 
-/// Where dockerd looks for files that are not named.
+/// The directory in which dockerd looks for TLS files by default.
 fn usual_directory() -> PathBuf {
     let variable = |name| {
         std::env::var_os(name)
@@ -86,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_let_in_unchecked_unless_it_is_said() {
+    fn unauthenticated_tcp_must_be_explicit() {
         let made = |tls, tlsverify| {
             let raw = RawTls {
                 tls,

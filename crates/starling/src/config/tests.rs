@@ -1,4 +1,4 @@
-//! Settings as users have them.
+//! Tests with realistic configurations.
 
 use super::options::{FOREIGN, Kind, SETTINGS};
 use super::*;
@@ -18,7 +18,7 @@ fn check(args: &[&str], file: &str, expected: Result<fn(&Config) -> bool, &str>)
     }
 }
 
-/// The settings, and what is said of those that have no effect.
+/// The configuration, and the warnings about settings that have no effect.
 #[track_caller]
 fn warned(args: &[&str], file: &str) -> (Config, String) {
     let config = configure(args, file.as_bytes()).expect("it starts");
@@ -36,7 +36,7 @@ fn a_wrong_flag_names_the_command_as_it_is_typed() {
 }
 
 #[test]
-fn help_tells_defaults_and_only_what_is_built() {
+fn help_shows_defaults_and_only_implemented_flags() {
     command().debug_assert();
     let help = command().render_help().to_string();
     for default in [options::DATA_ROOT, options::HOST, options::LOG_LEVEL] {
@@ -93,11 +93,7 @@ fn flags_and_file_are_merged_and_checked() {
         "{}",
         Ok(|c| c.absence_limit == Some(Duration::from_secs(90))),
     );
-    check(
-        &[],
-        r#"{"absence-limit":"10"}"#,
-        Err("write for example 90s"),
-    );
+    check(&[], r#"{"absence-limit":"10"}"#, Err("use for example 90s"));
     check(&[], r#"{"absence-limit":"10ms"}"#, Err("at least 1s"));
     check(&["--label", "novalue"], "{}", Err("NAME=VALUE"));
     check(
@@ -192,7 +188,7 @@ fn an_ordinary_daemon_json_of_docker_works() {
 }
 
 #[test]
-fn what_protects_and_is_not_built_refuses_the_start() {
+fn unimplemented_security_options_prevent_startup() {
     for (args, file, name) in [
         (&[][..], r#"{"selinux-enabled": true}"#, "selinux-enabled"),
         (
@@ -223,7 +219,7 @@ fn what_protects_and_is_not_built_refuses_the_start() {
 }
 
 #[test]
-fn wrong_values_and_typing_errors_are_told() {
+fn invalid_values_and_typos_are_reported() {
     check(
         &[],
         r#"{"storage-driver":"zfs"}"#,
@@ -266,7 +262,7 @@ fn wrong_values_and_typing_errors_are_told() {
         "{}",
     ] {
         let file = format!(r#"{{"default-ulimits":{{"nofile":{limit}}}}}"#);
-        check(&[], &file, Err("is not right: write"));
+        check(&[], &file, Err("is not valid: use"));
     }
     check(
         &[],
@@ -311,7 +307,7 @@ fn every_option_of_docker_is_known() {
             SETTINGS.iter().any(|s| s.flag == flag) || FOREIGN.iter().any(|f| f.flag == flag);
         assert!(known, "--{flag}");
     }
-    // Each is taken with a value that asks for nothing, and none is called unknown.
+    // Each flag is accepted with a neutral value, and none is reported as unknown.
     for option in FOREIGN {
         let idle = option.idle.first().copied();
         let value = match option.kind {

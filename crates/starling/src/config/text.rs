@@ -1,8 +1,8 @@
-//! Files as people save them: Windows' editors and shells write UTF-16 and byte-order marks.
+//! Decodes text files. Editors and shells on Windows write UTF-16 and byte-order marks.
 
 use anyhow::{Context, bail};
 
-/// The text of a file. A file without a byte-order mark is UTF-8, unless every other byte of its beginning is zero.
+/// Decodes a file. Without a byte-order mark it is UTF-8, unless one of its first two bytes is zero.
 pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<String> {
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),

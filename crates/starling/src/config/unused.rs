@@ -2,20 +2,20 @@
 
 use std::str::FromStr;
 
-/// Bytes of unused images on a host of a swarm, which each update leaves one more on: some dozens of common images.
+/// The default limit in a swarm, where each update leaves another unused image. It fits a few dozen common images.
 const IN_A_SWARM: u64 = 10 << 30;
 
-/// How much of unused images a host keeps.
+/// How much disk space a host allows for unused images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnusedLimit {
-    /// Nothing was said.
+    /// The setting is unset.
     Usual,
     Off,
     Bytes(u64),
 }
 
 impl UnusedLimit {
-    /// None when nothing is collected.
+    /// The limit in bytes, or `None` if images are not collected.
     pub(crate) fn bytes(self, in_swarm: bool) -> Option<u64> {
         match self {
             Self::Usual => in_swarm.then_some(IN_A_SWARM),

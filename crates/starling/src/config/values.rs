@@ -1,4 +1,4 @@
-//! Values of settings, read and checked.
+//! Parsing and validation of setting values.
 
 use anyhow::{anyhow, bail};
 use engine::{LogConfig, UlimitConfig};
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "error", "fatal"];
-/// Options of logs whose wrong values are a warning.
+/// The log options whose invalid values only cause a warning.
 const FORGIVEN_LOG_OPTS: [&str; 7] = [
     "cache-disabled",
     "compress",
@@ -38,11 +38,11 @@ pub(super) fn log_level(text: &str) -> anyhow::Result<String> {
         "warning" => Ok("warn".into()),
         "panic" => Ok("fatal".into()),
         level if LOG_LEVELS.contains(&level) => Ok(lower),
-        _ => bail!("log-level '{text}' is none of {}", LOG_LEVELS.join(", ")),
+        _ => bail!("log-level '{text}' is not one of {}", LOG_LEVELS.join(", ")),
     }
 }
 
-/// A socket that the daemon makes, or none for those that systemd hands over.
+/// The path of a socket that the daemon creates, or `None` for the sockets that systemd passes.
 pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
     match host.split_once("://") {
         Some(("unix", "")) => Ok(Some(
@@ -54,19 +54,20 @@ pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
             bail!("host '{host}': use fd:// alone, which takes every socket that systemd passes")
         }
         _ => bail!(
-            "host '{host}' is not right: use unix:// and an absolute path, such as unix:///run/starling.sock, or tcp://HOST:PORT"
+            "host '{host}' is not valid: use unix:// and an absolute path, such as unix:///run/starling.sock, or tcp://HOST:PORT"
         ),
     }
 }
 
-/// A time as Go writes it, such as 90s or 1m30s.
+/// Parses a duration in Go's format, such as 90s or 1m30s.
 pub(super) fn duration(name: &str, text: &str) -> anyhow::Result<Duration> {
-    let wrong = || anyhow!("{name}: '{text}' is no time: write for example 90s or 1m30s");
+    let wrong =
+        || anyhow!("{name}: '{text}' is not a valid duration: use for example 90s or 1m30s");
     let nanos = notation::units::parse_positive_duration(text.trim()).map_err(|_| wrong())?;
     Ok(Duration::from_nanos(nanos.unsigned_abs()))
 }
 
-/// Name servers.
+/// Validates DNS server addresses.
 pub(super) fn addresses(texts: Vec<String>) -> anyhow::Result<Vec<String>> {
     for text in &texts {
         if text.parse::<std::net::IpAddr>().is_err() {
@@ -86,29 +87,29 @@ pub(super) fn storage_driver(name: &str) -> anyhow::Result<()> {
     }
 }
 
-/// The only option that dockerd has on Linux is the driver of control groups.
-pub(super) fn exec_opts(options: &[String], told: &mut Vec<String>) -> anyhow::Result<()> {
+/// Validates `exec-opts`. On Linux, dockerd's only such option is the cgroup driver.
+pub(super) fn exec_opts(options: &[String], warnings: &mut Vec<String>) -> anyhow::Result<()> {
     for option in options {
         let pair = option.split_once('=').map(|(k, v)| (k.trim(), v.trim()));
         match pair.filter(|(name, value)| !name.is_empty() && !value.is_empty()) {
             None => bail!("invalid exec-opt ({option}): must be formatted 'opt=value'"),
             Some((name, "cgroupfs")) if name.eq_ignore_ascii_case("native.cgroupdriver") => {}
-            Some((name, value)) if name.eq_ignore_ascii_case("native.cgroupdriver") => told.push(
-                format!("native.cgroupdriver={value} is not built yet: control groups are made without systemd, as by cgroupfs"),
+            Some((name, value)) if name.eq_ignore_ascii_case("native.cgroupdriver") => warnings.push(
+                format!("native.cgroupdriver={value} is not built yet: cgroups are created without systemd, as with cgroupfs"),
             ),
             Some((name, _)) => bail!(
-                "invalid exec-opt ({option}): unknown option: '{name}' (there is native.cgroupdriver)"
+                "invalid exec-opt ({option}): unknown option: '{name}' (only native.cgroupdriver is supported)"
             ),
         }
     }
     Ok(())
 }
 
-/// The default of all logs. What only dockerd can do does not keep the daemon from starting.
+/// The default log configuration. Features that only dockerd has cause a warning, not an error.
 pub(super) fn log(
     driver: &str,
     options: BTreeMap<String, Value>,
-    told: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> anyhow::Result<LogConfig> {
     let options = options
         .into_iter()
@@ -119,21 +120,21 @@ pub(super) fn log(
     };
     let of_windows = (driver.name == "etwlogs").then(|| driver.name.clone());
     if let Some(what) = unbuilt_log(&driver).or(of_windows) {
-        told.push(format!(
+        warnings.push(format!(
             "log-driver {what} is not built yet: logs are files as with json-file, and log-opts have no effect"
         ));
         driver = Driver::default();
     }
     LogConfig::default().with(driver.clone()).or_else(|why| {
-        // Version 0.1.0 starts whatever these say, so its successors do.
+        // Version 0.1.0 starts with any of these values, so later versions must too.
         if matches!(driver.name.as_str(), "syslog" | "journald") {
             driver = Driver::default();
         }
         driver
             .options
             .retain(|name, _| !FORGIVEN_LOG_OPTS.contains(&name.as_str()));
-        told.push(format!(
-            "log-opts: {why}: logs are plain files until that is mended"
+        warnings.push(format!(
+            "log-opts: {why}: logs are plain files until this is fixed"
         ));
         let plain = LogConfig::default().with(driver);
         plain.map_err(|why| anyhow!("log-driver and log-opts: {why}"))
@@ -145,7 +146,7 @@ pub(super) fn ulimits(given: BTreeMap<String, Value>) -> anyhow::Result<Vec<Ulim
     let limits = given.into_iter().map(|(name, value)| {
         let wrong = || {
             anyhow!(
-                "default-ulimits: {name}: {value} is not right: write {{\"Name\": \"{name}\", \"Soft\": 1024, \"Hard\": 2048}}, or \
+                "default-ulimits: {name}: {value} is not valid: use {{\"Name\": \"{name}\", \"Soft\": 1024, \"Hard\": 2048}}, or \
                  --default-ulimit {name}=1024:2048"
             )
         };
@@ -154,7 +155,7 @@ pub(super) fn ulimits(given: BTreeMap<String, Value>) -> anyhow::Result<Vec<Ulim
 Value::Object(fields) => {
                 let (mut soft, mut hard) = (None, None);
                 for (field, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
-                    // Go does not look at the case of letters.
+                    // Go matches JSON keys case-insensitively.
                     match field.to_lowercase().as_str() {
                         "soft" => soft = Some(value.as_i64().ok_or_else(wrong)?),
                         "hard" => hard = Some(value.as_i64().ok_or_else(wrong)?),
@@ -190,7 +191,7 @@ pub(super) fn labels(texts: &[String]) -> anyhow::Result<BTreeMap<String, String
     Ok(labels)
 }
 
-/// Docker's notation: `gpu=2`, or `gpu=a` and `gpu=b`, also several in one text with commas.
+/// Parses Docker's notation: `gpu=2`, or `gpu=a` and `gpu=b`. One value may list several, separated by commas.
 pub(super) fn generic_resources(texts: &[String]) -> anyhow::Result<Vec<GenericResource>> {
     let mut resources: Vec<GenericResource> = Vec::new();
     for term in texts.iter().flat_map(|text| text.split(',')) {

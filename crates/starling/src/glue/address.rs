@@ -1,4 +1,4 @@
-//! The addresses that operators give to `swarm init` and `swarm join`, with this host's interfaces.
+//! Resolves the addresses given to `swarm init` and `swarm join` against this host's interfaces.
 
 use manager::swarm::{Addresses, Recover};
 use model::control::ControlError;
@@ -6,11 +6,11 @@ use network::is_local;
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
-/// What helps a node that has lost its advertised address.
+/// The remedy for a node that has lost its advertised address.
 pub(super) const NEW_ADDRESS: &str = "give the host its address back; or, on the only manager, run 'starling swarm init \
     --force-new-cluster --advertise-addr NEW'; any other node has to leave the swarm and join it again";
 
-/// Where a founder listens, and what it advertises.
+/// The listen and advertise addresses for `swarm init`.
 pub(super) async fn at_init(
     listen: &str,
     advertise: &str,
@@ -21,8 +21,8 @@ pub(super) async fn at_init(
     Ok((listen, advertise))
 }
 
-/// The same for a node that joins. Without a wish and with any address to listen on, the way to the remote manager
-/// decides what is advertised: a host with several addresses needs no `--advertise-addr`.
+/// The same for `swarm join`. Without an advertise address or a specific listen address, the route to the remote
+/// manager determines the advertised address, so a host with several addresses needs no `--advertise-addr`.
 pub(super) async fn at_join(
     listen: &str,
     advertise: &str,
@@ -36,7 +36,7 @@ pub(super) async fn at_join(
     Ok((listen, Some(advertise)))
 }
 
-/// The same for a manager that goes on alone: what is not asked for stays as it was, so that workers find it again.
+/// The same for `--force-new-cluster`. Unspecified addresses stay unchanged, so that workers find the manager again.
 pub(super) async fn at_recovery(
     listen: &str,
     advertise: &str,
@@ -45,7 +45,7 @@ pub(super) async fn at_recovery(
     let interfaces = network::interfaces().await.map_err(no_interfaces)?;
     let before: Option<SocketAddr> = known.listen.parse().ok();
     let asked = network::resolve_listen(listen, &interfaces).map_err(wrong)?;
-    // Clients always send an address to listen on; the default is no wish.
+    // Clients always send a listen address, so treat the default as unspecified.
     let listen = (asked != network::resolve_listen("", &[]).map_err(wrong)?).then_some(asked);
     let stays = known
         .advertise
@@ -65,7 +65,7 @@ pub(super) async fn at_recovery(
     Ok(Recover { listen, advertise })
 }
 
-/// Where packets of networks come to this host; none when nothing was asked for.
+/// Resolves the address for overlay traffic, or returns `None` if none was requested.
 pub(super) async fn data_path(asked: &str) -> Result<Option<IpAddr>, ControlError> {
     if asked.is_empty() {
         return Ok(None);
@@ -73,7 +73,7 @@ pub(super) async fn data_path(asked: &str) -> Result<Option<IpAddr>, ControlErro
     let interfaces = network::interfaces().await.map_err(no_interfaces)?;
     let any = SocketAddr::from(([0, 0, 0, 0], 0));
     let address = network::resolve_advertise(asked, any, &interfaces).map_err(wrong)?;
-    // Tunnels begin at it, so that a router cannot stand in.
+    // Tunnels originate at this address, so it cannot be a router's.
     match is_local(address.ip()) {
         true => Ok(Some(address.ip())),
         false => Err(ControlError::InvalidArgument(format!(
@@ -83,13 +83,13 @@ pub(super) async fn data_path(asked: &str) -> Result<Option<IpAddr>, ControlErro
     }
 }
 
-/// What is odd about the address that this node advertises, without its port.
+/// Warnings about this node's advertised address, which is given without its port.
 pub(super) fn warnings(advertised: &str) -> Vec<String> {
     let foreign = advertised.parse().is_ok_and(|ip| !is_local(ip));
     let text = || {
         format!(
             "WARNING: This host does not have the address {advertised} that it advertises. Other nodes reach it only if a \
-             router leads that address here. Otherwise {NEW_ADDRESS}."
+             router forwards that address to this host. Otherwise {NEW_ADDRESS}."
         )
     };
     foreign.then(text).into_iter().collect()
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_joining_node_leaves_the_choice_to_the_way() {
+    async fn a_joining_node_lets_the_route_choose_its_address() {
         let joins = at_join("", "").await.unwrap();
         assert_eq!(joins, (addr("0.0.0.0:2377"), None));
         let joins = at_join("127.0.0.1:5", "").await.unwrap();
@@ -147,10 +147,10 @@ mod tests {
     fn an_address_that_this_host_lacks_is_warned_of() {
         assert_eq!(warnings("127.0.0.1"), [""; 0]);
         assert_eq!(warnings(""), [""; 0]);
-        let told = warnings("203.0.113.9");
+        let found = warnings("203.0.113.9");
         assert!(
-            told[0].contains("does not have the address 203.0.113.9"),
-            "{told:?}"
+            found[0].contains("does not have the address 203.0.113.9"),
+            "{found:?}"
         );
     }
 

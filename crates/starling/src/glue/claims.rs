@@ -7,13 +7,13 @@ use manager::swarm::LocalState;
 use std::time::Duration;
 use wire::pb::dispatcher::VolumeNames;
 
-/// For the leader's answer: enough for an election, and short enough for somebody who cleans up a host that is cut off.
+/// The timeout for the leader's response: enough for an election, but short enough for cleaning up an isolated host.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// What this host knows of the claims on it.
+/// The claims on this host's volumes.
 pub(crate) struct Claims {
     engine: Engine,
-    /// None when no leader answers.
+    /// `None` if no leader responded.
     claimed: Option<VolumeNames>,
 }
 
@@ -25,7 +25,7 @@ impl Claims {
         }
     }
 
-    /// Why a volume has to stay.
+    /// The reason a volume must not be removed, if any.
     pub(crate) fn objection(&self, volume: &str) -> Option<String> {
         let mark = self.engine.volume_mark(volume);
         let Some(claimed) = &self.claimed else {
@@ -40,7 +40,8 @@ impl Claims {
         })
     }
 
-    /// Without the leader's answer all named volumes stay: one that was claimed while its task ran has no mark yet.
+    /// Without the leader's response, all named volumes are kept: one that was claimed while its task ran has no mark
+    /// yet.
     pub(crate) fn allow_pruning(&self, volume: &Volume) -> bool {
         let is_known = self.claimed.is_some() || volume.labels.contains_key(ANONYMOUS_LABEL);
         is_known && self.objection(&volume.name).is_none()

@@ -1,4 +1,4 @@
-//! What happens to containers and to the cluster, as events of the API.
+//! Converts container and cluster changes to API events.
 
 use super::host::unix_nanos;
 use api::events::{EventHub, event, of_network, of_node, of_secret_or_config, of_service, of_task};
@@ -7,11 +7,10 @@ use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
-/// Events that are put in order together at most: a host that is never quiet tells them, too.
+/// The maximum number of events that are sorted together, so that a host that is never idle still publishes them.
 const MAX_GATHERED: usize = 1024;
 
-/// Publishes what happens to containers, volumes and this host's own networks in the order in which it happened, until the
-/// engine is gone.
+/// Publishes the events of containers, volumes and local networks in time order, until the engine is dropped.
 pub(crate) fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = ()> + use<> {
     let mut containers = engine.events_since_open();
     let mut volumes = engine.volume_events();
@@ -29,7 +28,7 @@ pub(crate) fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = 
                 Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "events were missed"),
                 Err(RecvError::Closed) => return,
             }
-            // Else something earlier may still wait in another channel.
+            // Drain all channels first, because an earlier event may still be waiting in another one.
             let is_all = containers.is_empty() && volumes.is_empty() && networks.is_empty();
             if is_all || gathered.len() >= MAX_GATHERED {
                 gathered.sort_by_key(|event| event.time_nano);
@@ -57,7 +56,7 @@ fn container(happened: &ContainerEvent) -> api_types::events::Event {
     )
 }
 
-/// What an applied entry means for clients of the API.
+/// Converts a change in an applied log entry to an API event.
 pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::Event> {
     match happened {
         Event::Service(Changed { old, new, .. }) => {
@@ -100,7 +99,7 @@ fn volume(happened: &VolumeEvent) -> api_types::events::Event {
     )
 }
 
-/// Nobody knows the containers of builds.
+/// Hides the events of build containers, which clients do not know about.
 fn is_shown(happened: &engine::networks::NetworkEvent) -> bool {
     !happened
         .container
@@ -126,7 +125,7 @@ fn network(happened: engine::networks::NetworkEvent) -> api_types::events::Event
     )
 }
 
-/// Publishes that this host's networks were repaired, as long as they are there.
+/// Publishes an event for each repair of this host's networks, until they are closed.
 pub(crate) async fn repairs(mut repairs: watch::Receiver<u64>, hub: EventHub) {
     while repairs.changed().await.is_ok() {
         let name = api_types::StringMap::from([("name".into(), "networks of this host".into())]);

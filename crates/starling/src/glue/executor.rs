@@ -1,4 +1,4 @@
-//! Tasks and their networks as the agent's executor, and the agent's journal.
+//! The agent's executor, built on tasks and their networks, and the agent's journal.
 
 use crate::glue::host::Host;
 use crate::glue::networks::Networks;
@@ -106,7 +106,7 @@ impl Executor for EngineExecutor {
             allows_privileged: config.allow_privileged_services,
             namespaces: self.networks.dir().to_owned(),
             networks: self.networks.names(&task.attachments),
-            ingress: self.networks.roster().ingress_among(&task.attachments),
+            ingress: self.networks.facts_view().ingress_among(&task.attachments),
         };
         self.networks.note(task, &config.defaults.dns.nameservers);
         self.tasks
@@ -127,7 +127,7 @@ impl Executor for EngineExecutor {
     }
 
     async fn reachable(&self, task: &TaskId) -> bool {
-        // What ends at once is told at once.
+        // Report an immediate exit without waiting for the ports.
         tokio::select! {
             () = self.networks.reachable(task) => true,
             _ = self.tasks.wait(task) => false,
@@ -140,7 +140,7 @@ impl Executor for EngineExecutor {
 
     async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError> {
         let ended = self.tasks.wait(task).await;
-        // Before anybody hears of it: another task may get its addresses and ports then.
+        // Leave before reporting the exit, after which another task may get its addresses and ports.
         self.networks.leave(task).await;
         ended
     }
@@ -164,7 +164,7 @@ impl Executor for EngineExecutor {
         let found = self.tasks.containers().into_iter();
         let found = found.filter_map(|c| Some((c.task, existing(&c.container)?)));
         let found: Vec<_> = found.collect();
-        // Some have ended while no daemon was there.
+        // Some containers exited while no daemon was running.
         for (task, container) in &found {
             if matches!(container, Existing::Exited(..)) {
                 self.networks.leave(task).await;
@@ -202,7 +202,7 @@ impl Journal for TableJournal {
             match agent::decode_row(&key, &value) {
                 Ok(record) => records.push(record),
                 Err(error) => {
-                    tracing::error!(%error, "a record of the agent's journal is left out")
+                    tracing::error!(%error, "skipping an invalid record in the agent's journal")
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! What managers have said of networks. The newest is also on the host's volatile disk, so that a new daemon goes on with it
-//! before it has found a manager.
+//! The network facts received from the managers. They are also stored in the exec root, so that a restarted daemon can
+//! use them before it has found a manager.
 
 use model::network::{Fact, FactKey, Facts, Protocol};
 use model::{Network, NetworkId, ServiceId};
@@ -8,20 +8,20 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// Name of the file, beside what is known of the containers.
+/// The name of the file, which is stored next to the containers' network state.
 const FILE: &str = "facts";
-/// Bytes of changes that are appended to a small file before it is written whole again. A large one takes as many as it has.
+/// The number of bytes that may be appended to a small file before it is rewritten. A large file may double in size.
 const LEAST_ROOM: usize = 64 << 10;
 
-/// What managers have said.
+/// The facts received from the managers.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) facts: BTreeMap<FactKey, Fact>,
-    /// Those of them that are about containers that are no tasks.
+    /// The keys of the facts about standalone containers.
     pub(super) standalone_containers: BTreeSet<FactKey>,
-    /// Messages that came.
+    /// The number of messages received.
     pub(super) came: u64,
-    /// Log index of the last one.
+    /// The log index of the last message.
     pub(super) index: u64,
 }
 
@@ -42,7 +42,7 @@ impl Known {
         }
     }
 
-    /// All of it, as one message.
+    /// All facts as one complete message.
     pub(super) fn all(&self) -> Facts {
         Facts {
             index: self.index,
@@ -64,13 +64,13 @@ impl Known {
             .map(|network| network.spec.name.as_str())
     }
 
-    /// It leads nowhere else.
+    /// Whether the network has no external connectivity.
     pub(super) fn is_internal(&self, network: &NetworkId) -> bool {
         self.network(network)
             .is_some_and(|network| network.spec.internal)
     }
 
-    /// Where the containers of a service listen for connections to its published ports.
+    /// The target TCP ports of a service's published ports.
     pub(super) fn published(&self, service: &ServiceId) -> BTreeSet<u16> {
         // Keys of networks come first.
         let keys = self.facts.keys().map_while(|key| match key {
@@ -87,8 +87,8 @@ impl Known {
     }
 }
 
-/// What the last daemon knew. Nothing when the host was restarted, or another version wrote it: then the managers say it
-/// anew.
+/// Loads the previous daemon's facts. Returns `None` after a reboot, or if another version wrote the file; the managers
+/// then send them again.
 pub(super) fn last(dir: &Path) -> Option<Facts> {
     let path = dir.join(FILE);
     let bytes = match std::fs::read(&path) {
@@ -108,15 +108,15 @@ pub(super) fn last(dir: &Path) -> Option<Facts> {
     Some(known.all())
 }
 
-/// The file for the next daemon. Changes are appended, so that each costs as much as itself.
+/// The facts file for the next daemon. Changes are appended, so the cost of each is proportional to its size.
 #[derive(Default)]
 pub(super) struct Saved {
-    /// With the bytes that may still be appended. None when the file may lack something.
+    /// The open file and the number of bytes that may still be appended. `None` if the file may be incomplete.
     open: Option<(File, usize)>,
 }
 
 impl Saved {
-    /// Appends `news`, or replaces the file by `all`: whole, or not at all.
+    /// Appends `news`, or atomically replaces the file with `all`.
     pub(super) fn save(
         &mut self,
         dir: &Path,
@@ -141,7 +141,7 @@ impl Saved {
     }
 }
 
-/// They are of a cluster that this host has left.
+/// Removes the facts of a cluster that this host has left.
 pub(super) fn forget(dir: &Path) -> io::Result<()> {
     match std::fs::remove_file(dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,4 +1,4 @@
-//! When unused images are collected, and who says which of them stay.
+//! Garbage collection of unused images: when it runs, and which images it keeps.
 
 use crate::glue::host::{Host, unix_nanos};
 use crate::glue::membership::Parts;
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between two looks. Images become garbage as time passes, and a look reads only memory.
+/// The interval between checks. Images become garbage over time, and a check only reads memory.
 const PERIOD: Duration = Duration::from_secs(60);
-/// For the leader to name the services' images, and before it is asked again when it has not.
+/// The timeout for the leader to list the services' images, and the delay before retrying.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// Keeps unused images within `unused-images-limit`.
@@ -34,7 +34,7 @@ impl Collector {
         }
     }
 
-    /// Collects whenever this host is in no swarm.
+    /// Collects images whenever this host is not in a swarm.
     pub(crate) async fn alone(self, swarm: Swarm) {
         loop {
             let is_alone = swarm.membership().borrow().is_none();
@@ -45,7 +45,7 @@ impl Collector {
         }
     }
 
-    /// Collects as long as the agent lives, and only what the leader has just not named.
+    /// Collects images while the agent runs. Queries the leader first each time, and keeps the images that it lists.
     pub(crate) async fn in_swarm(
         self,
         managers: Connector,
@@ -58,7 +58,7 @@ impl Collector {
                     answer => {
                         tracing::debug!(
                             ?answer,
-                            "no images are collected: the leader does not say which are needed"
+                            "no images are collected: the leader did not list the needed ones"
                         );
                         tokio::time::sleep(ANSWER_LIMIT).await;
                         continue;
@@ -101,12 +101,12 @@ impl Collector {
                 }
             }
             Ok(Err(error)) => tracing::warn!(%error, "unused images could not be removed"),
-            Err(error) => tracing::warn!(%error, "the collection of unused images ended badly"),
+            Err(error) => tracing::warn!(%error, "the collection of unused images failed"),
         }
     }
 }
 
-/// Waits for a session; none when the agent has ended.
+/// Waits for a session and returns the leader's address, or `None` if the agent has stopped.
 async fn leader(agent: &mut watch::Receiver<AgentStatus>) -> Option<String> {
     agent
         .wait_for(|status| status.leader.is_some())

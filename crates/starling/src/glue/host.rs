@@ -1,4 +1,4 @@
-//! Facts of this host, for `/info`, `/version` and the node's description.
+//! Information about this host, for `/info`, `/version` and the node's description.
 
 use crate::config::Config;
 use api_types::StringMap;
@@ -18,20 +18,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Starling's own version.
 const VERSION: &str = api::ENGINE_VERSION;
-/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases, and
-/// Testcontainers for Java refuses one below 1.6.0.
+/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases,
+/// and Testcontainers for Java refuses one below 1.6.0.
 const DOCKER_VERSION: &str = "28.2.0";
 
-/// What is known of this host. The settings may change while the daemon runs.
+/// Information about this host. Its configuration may change while the daemon runs.
 pub(crate) struct Host {
     id: String,
     config: RwLock<Arc<Config>>,
-    /// What the log has last said to be wrong with this host's networks.
+    /// The network warnings that were most recently logged.
     network_warnings: RwLock<Vec<String>>,
 }
 
 impl Host {
-    /// `id` names this engine for ever.
+    /// `id` is the engine's permanent ID.
     pub(crate) fn new(id: String, config: Config) -> Host {
         Host {
             id,
@@ -40,7 +40,7 @@ impl Host {
         }
     }
 
-    /// The settings in force.
+    /// The current configuration.
     pub(crate) fn config(&self) -> Arc<Config> {
         let config = self.config.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(&config)
@@ -50,7 +50,7 @@ impl Host {
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
     }
 
-    /// What is new among them is said in the log.
+    /// Replaces the network warnings and logs the new ones.
     pub(crate) fn set_network_warnings(&self, warnings: Vec<String>) {
         let known = self.network_warnings.write();
         let mut known = known.unwrap_or_else(PoisonError::into_inner);
@@ -60,12 +60,12 @@ impl Host {
         *known = warnings;
     }
 
-    /// Names this engine for ever.
+    /// The engine's permanent ID.
     pub(crate) fn id(&self) -> &str {
         &self.id
     }
 
-    /// What this node says of itself to the managers.
+    /// The description that this node sends to the managers.
     pub(crate) fn describe(&self) -> NodeDescription {
         let config = self.config();
         NodeDescription {
@@ -78,7 +78,7 @@ impl Host {
             allows_privileged: config.allow_privileged_services,
             has_networks: true,
             has_claims: true,
-            // Of the cluster that it is in, if any.
+            // These depend on the node's cluster, if any.
             tunnel_key: None,
             data_path: None,
             lacks_ipv6: !network::has_ipv6(),
@@ -93,7 +93,7 @@ fn kernel_release() -> String {
     )
 }
 
-/// Docker's word for the architecture in `/version`.
+/// Docker's name for the architecture in `/version`.
 fn go_arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -121,7 +121,7 @@ pub(crate) fn unix_nanos() -> i64 {
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Networks are listed, names are registries of their own, as Docker shows them.
+/// Formats the registry configuration as Docker does: CIDRs in a list, and each name as its own registry.
 fn registries(insecure: &[String], mirrors: &[images::Mirror]) -> RegistryConfig {
     let (networks, names): (Vec<_>, Vec<_>) = insecure
         .iter()
@@ -142,7 +142,7 @@ fn registries(insecure: &[String], mirrors: &[images::Mirror]) -> RegistryConfig
     }
 }
 
-/// Version 2 alone, or 1 (also when version 2 is mounted beside it).
+/// The cgroup version: 2 for a pure v2 hierarchy, otherwise 1, including hybrid mode.
 fn cgroup_version() -> &'static str {
     if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
         "2"
@@ -291,7 +291,7 @@ impl api::backend::Host for Host {
     }
 }
 
-/// Random bits of the kernel.
+/// Random bits from the kernel.
 pub(crate) fn random() -> u128 {
     let mut bytes = [0; 16];
     getrandom(&mut bytes);

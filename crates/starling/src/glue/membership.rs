@@ -1,6 +1,6 @@
-//! The agent lives as long as this node is in a swarm; events of the cluster flow while it is a manager.
+//! Runs the agent while this node is in a swarm, and publishes cluster events while it is a manager.
 
-use crate::causes::told;
+use crate::causes::with_causes;
 use crate::glue::events;
 use crate::glue::executor::{EngineExecutor, TableJournal};
 use crate::glue::garbage::Collector;
@@ -26,15 +26,15 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-/// Pause before an agent that could not be started is tried again: its journal may be unreadable for want of memory
-/// or descriptors.
+/// The delay before retrying an agent that failed to start. Its journal may be unreadable for lack of memory or file
+/// descriptors.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Time for tasks to end in order when this node leaves its swarm; after it they are removed by force.
+/// How long tasks have to stop gracefully when this node leaves its swarm. Then they are removed by force.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(8);
-/// Time to find another leader meanwhile: this node's own manager hands over before it leaves.
+/// The time allowed for finding a new leader meanwhile, since this node's own manager steps down before leaving.
 const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
-/// How often it is looked whether they have.
+/// How often to check whether the tasks have stopped.
 const HAND_OVER_POLL: Duration = Duration::from_millis(20);
 
 /// What a membership's agent and events need.
@@ -45,12 +45,12 @@ pub(crate) struct Parts {
     pub(crate) host: Arc<Host>,
     pub(crate) journal: Table,
     pub(crate) events: EventHub,
-    /// Whether an agent runs: its executor may still start containers.
+    /// Whether an agent is running, in which case its executor may still start containers.
     pub(crate) busy: watch::Sender<bool>,
-    /// When this daemon stops: whether its host does, too.
+    /// Whether the host is shutting down along with this daemon.
     pub(crate) host_ends: Arc<AtomicBool>,
     pub(crate) standalone_containers: Arc<StandaloneContainers>,
-    /// Where the API takes connections of managers.
+    /// Passes tunneled connections from managers to the API server.
     pub(crate) tunnels: mpsc::Sender<DuplexStream>,
 }
 
@@ -74,7 +74,7 @@ impl Connector for ManagerConnector {
         let addr = addr.to_owned();
         tokio::spawn(async move {
             match connector.answer_tunnel(&addr, ticket).await {
-                // Nobody takes it when this daemon ends.
+                // The receiver is gone if this daemon is stopping.
                 Ok(tunnel) => drop(tunnels.send(tunnel).await),
                 Err(error) => tracing::warn!(%error, "a manager cannot reach this node's tasks"),
             }
@@ -95,9 +95,9 @@ impl Running {
     }
 }
 
-/// Tells the managers and the supervisor what is about to end, in this order of events: whoever waits for tasks to end
-/// must not begin to wait before they are bound to.
-async fn say_goodbye(parts: &Parts, agent: Option<&AgentHandle>) {
+/// Announces the shutdown to the managers and the supervisor. The order matters: the managers must not start waiting
+/// for tasks to stop before the tasks are certain to stop.
+async fn announce_shutdown(parts: &Parts, agent: Option<&AgentHandle>) {
     if parts.host_ends.load(Ordering::Acquire) {
         if let Some(agent) = agent {
             agent.leave(Leave::Host).await;
@@ -111,7 +111,7 @@ async fn say_goodbye(parts: &Parts, agent: Option<&AgentHandle>) {
     }
 }
 
-/// This node leaves its swarm: its tasks are stopped, and replaced as they end, while there is somebody to tell.
+/// Stops this node's tasks when it leaves the swarm. They are replaced as they exit, while a leader is reachable.
 async fn hand_over(parts: &Parts, agent: &AgentHandle) {
     let mut status = agent.status();
     agent.leave(Leave::Host).await;
@@ -123,7 +123,7 @@ async fn hand_over(parts: &Parts, agent: &AgentHandle) {
     };
     let alone = async {
         loop {
-            // An error means that the agent has ended, which is as good.
+            // An error means that the agent has stopped, which has the same effect.
             let lost = status.wait_for(|status| status.leader.is_none()).await;
             if lost.map_or(true, |status| status.managers.len() < 2) {
                 return;
@@ -136,14 +136,14 @@ async fn hand_over(parts: &Parts, agent: &AgentHandle) {
         }
     };
     tokio::select! {
-        // The leader does without the last word, after their grace.
+        // The leader does not depend on this last message: it proceeds after the tasks' grace period.
         _ = tokio::time::timeout(HAND_OVER_LIMIT, ended) => agent.leave(Leave::Daemon).await,
-        // The last manager, or one that the others do not hear.
+        // This is the last manager, or it is cut off from the others.
         () = alone => {}
     }
 }
 
-/// Follows the node's membership until `stop`. Tasks keep running when the agent ends, unless the host does, too.
+/// Follows the node's membership until `stop`. Tasks keep running when the agent stops, unless the host shuts down.
 pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
     let mut membership = parts.swarm.membership();
     let mut running: Option<Running> = None;
@@ -152,20 +152,23 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
         if let Some(running) = running.take() {
             let removed = now.is_none() && running.agent.status().borrow().refused;
             if now.is_none() {
-                parts.standalone_containers.send_away(&parts.engine).await;
+                parts
+                    .standalone_containers
+                    .disconnect_all(&parts.engine)
+                    .await;
                 hand_over(&parts, &running.agent).await;
             }
             running.stop().await;
             if removed {
-                // Nobody tells this node any more what to stop, and its tasks run elsewhere. When this daemon ends
-                // meanwhile, the supervisor goes on with that.
+                // This node gets no more assignments, and its tasks run elsewhere, so remove them. If this daemon
+                // stops meanwhile, the supervisor finishes that.
                 tokio::select! {
                     () = leave_nothing(&parts.tasks, &parts.host) => {}
                     () = stop.cancelled() => {}
                 }
             }
             parts.busy.send_replace(false);
-            // Until this node is a manager (again).
+            // End cluster events until this node is a manager (again).
             parts.events.end();
         }
         if let Some(membership) = now {
@@ -176,15 +179,15 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
                 }
                 Err(error) => {
                     tracing::error!(
-                        error = told(&error),
-                        "the agent cannot start; it is tried again"
+                        error = with_causes(&error),
+                        "the agent cannot start; retrying"
                     );
                     tokio::time::sleep(RETRY).await;
                     continue;
                 }
             }
         } else if let Err(error) = parts.journal.clear() {
-            // Journals of another membership must not be taken for this one's.
+            // A later membership must not mistake this journal for its own.
             tracing::error!(%error, "the agent's journal cannot be emptied");
         }
         tokio::select! {
@@ -192,13 +195,13 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
             changed = membership.changed() => if changed.is_err() { break },
         }
     }
-    say_goodbye(&parts, running.as_ref().map(|running| &running.agent)).await;
+    announce_shutdown(&parts, running.as_ref().map(|running| &running.agent)).await;
     if let Some(running) = running {
         running.stop().await;
     }
 }
 
-/// Removes all that the tasks and networks of a cluster have left on this host.
+/// Removes all of a cluster's tasks and networks from this host.
 pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
     tasks.remove_all().await;
     let engine = tasks.engine();
@@ -206,7 +209,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
     let dir = host.config().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(
-            error = told(&error),
+            error = with_causes(&error),
             "some devices of the cluster's networks are left"
         );
     }
@@ -225,7 +228,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         &parts.events,
     )
     .await?;
-    let roster = networks.roster();
+    let facts_view = networks.facts_view();
     let presence_port = presence::open(&parts.engine, &membership.managers).await;
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
@@ -258,7 +261,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         node: membership.node,
         connector: membership.connector,
         status: agent.status(),
-        roster,
+        facts_view,
     };
     watchers.push(tokio::spawn(
         Arc::clone(&parts.standalone_containers).serve(link),
@@ -273,7 +276,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     Ok(Running { agent, watchers })
 }
 
-/// What the agent hears of the managers is kept for the next start, and so is the word that this node was removed.
+/// Passes the agent's status to the swarm: the managers for the next start, the node's role, and its removal.
 async fn watch_agent(swarm: Swarm, mut status: tokio::sync::watch::Receiver<agent::AgentStatus>) {
     let mut known = Vec::new();
     loop {
@@ -294,11 +297,11 @@ async fn watch_agent(swarm: Swarm, mut status: tokio::sync::watch::Receiver<agen
     }
 }
 
-/// Publishes what happens in the cluster, as long as this node is a manager.
+/// Publishes cluster events while this node is a manager.
 async fn watch_cluster(manager: manager::Manager, hub: EventHub) {
     let mut from = manager.local(|view| view.index()) + 1;
     loop {
-        // What came before is not known here.
+        // Earlier events are not available on this manager.
         hub.begin_after(from - 1);
         let gone = match manager.events_from(from) {
             Ok(reader) => publish(reader, &hub).await,
@@ -310,7 +313,7 @@ async fn watch_cluster(manager: manager::Manager, hub: EventHub) {
     }
 }
 
-/// Tells when another manager begins to lead, on each manager by itself: the log does not say it.
+/// Publishes an event when the leader changes. Each manager does this itself, because the log does not record it.
 async fn watch_leader(manager: manager::Manager, hub: EventHub) {
     let mut leadership = manager.leadership();
     let mut known: Option<NodeId> = None;
@@ -318,7 +321,7 @@ async fn watch_leader(manager: manager::Manager, hub: EventHub) {
         let leader = leadership.borrow_and_update().leader.clone();
         let now = leader.map(|member| NodeId::from(member.node_id.as_str()));
         if let Some(now) = now.filter(|now| known.as_ref() != Some(now)) {
-            // The first one that this manager hears of led before.
+            // The first leader that this manager sees is not a change.
             if let Some(before) = known.replace(now.clone()) {
                 for (id, leads) in [(before, false), (now, true)] {
                     if let Some(node) = manager.local(|view| view.node(&id).cloned()) {
@@ -333,7 +336,7 @@ async fn watch_leader(manager: manager::Manager, hub: EventHub) {
     }
 }
 
-/// Returns when events were missed, or with nothing when the manager ends.
+/// Publishes events until some are missed, or until the manager stops, which returns `None`.
 async fn publish(mut reader: EventReader, hub: &EventHub) -> Option<EventsGone> {
     loop {
         match reader.next().await {

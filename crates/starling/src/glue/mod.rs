@@ -1,4 +1,4 @@
-//! What connects the crates: each file implements one crate's trait on another crate's types.
+//! The glue between crates. Each file implements one crate's trait on another crate's types.
 
 mod address;
 pub(crate) mod claims;

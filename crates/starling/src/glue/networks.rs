@@ -1,15 +1,15 @@
-//! What managers say of networks, brought to this host's data plane in its order; and tasks onto their networks.
+//! Applies the managers' network facts to this host's data plane in order, and attaches tasks to their networks.
 
 mod examining;
-mod roster;
+mod facts_view;
 
-pub(crate) use roster::Roster;
+pub(crate) use facts_view::FactsView;
 
 use super::events;
 use super::facts::{self, Known, Saved};
 use super::host::Host;
 use super::sockets::SocketHolder;
-use crate::causes::told;
+use crate::causes::with_causes;
 use agent::{ExecError, Say};
 use anyhow::Context;
 use api::events::EventHub;
@@ -28,27 +28,28 @@ use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::sync::watch;
 use tokio::time::{Instant, error::Elapsed, timeout};
 
-/// A task that has waited so long for its networks says so. It takes milliseconds on a host that is not busy.
+/// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
 const SAY_AFTER: Duration = Duration::from_secs(2);
-/// A task that publishes ports counts as running once it listens on them, but not later than this after its start: it may
-/// open them only when somebody asks it to. A health check can wait longer.
+/// A task with published ports counts as running once it listens on them, or at the latest this long after its start,
+/// since it may open them only on demand. A health check can wait longer.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// So long clients of a task that is to stop may wait for the answers that they have asked for, before its stop signal, unless
-/// its service says otherwise. New ones do not come any more by then, and what takes longer is up to the task and its grace
-/// period.
+/// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
+/// gets no new connections by then. Longer requests are left to the task and its grace period.
 const REST_TIMEOUT: Duration = Duration::from_secs(2);
-/// What a program has sent just before it ended arrives within a round trip. A peer that is gone does not confirm it.
-const LAST_WORDS_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pause before the kernel is asked again for what it refused.
+/// How long to wait for an exited process's last data to be acknowledged. It takes a round trip, unless the peer is
+/// gone.
+const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The delay before retrying changes that the kernel refused.
 const RETRY: Duration = Duration::from_secs(1);
-/// From one time that news are brought to the kernel to the next: when a hundred tasks start, each is news for all of them. What
-/// comes alone waits for nothing.
+/// The minimum interval between rounds of applying facts. When a hundred tasks start, each one affects all the others.
+/// An isolated change is applied immediately.
 const GATHERING: Duration = Duration::from_millis(20);
-/// After a round that took long the pause is so many times as long, up to a limit: the busier the host, the more changes share a
-/// round. The limit is well below the time for which the leader waits for hosts before it stops a task.
+/// The pause after a round is this multiple of its duration, up to a limit, so a busier host batches more changes. The
+/// limit is well below the time that the leader waits for hosts before it stops a task.
 const GATHERING_FACTOR: u32 = 4;
 const LONGEST_GATHERING: Duration = Duration::from_secs(1);
-/// Others change the host's packet filter seldom, and to look at it takes the kernel some time.
+/// The minimum interval between checks of the host's nftables rules. Other software rarely changes them, and reading
+/// them takes the kernel some time.
 const WARNINGS_PERIOD: Duration = Duration::from_secs(1);
 
 /// The networks of one membership.
@@ -60,35 +61,35 @@ pub(crate) struct Networks {
     news: mpsc::UnboundedSender<News>,
     done: watch::Receiver<Done>,
     follows: watch::Receiver<u64>,
-    /// What tasks that were prepared have on networks.
-    places: Mutex<BTreeMap<TaskId, Place>>,
+    /// The network configuration of each prepared task.
+    prepared: Mutex<BTreeMap<TaskId, TaskNetworking>>,
 }
 
-/// Messages that were brought to the kernel, as far as it took them.
+/// The number of messages that were applied, as far as the kernel accepted them.
 type Done = u64;
 
-/// A message.
+/// A message of facts to apply.
 struct News {
     facts: Facts,
-    /// Messages that came up to this one.
+    /// The number of messages received up to and including this one.
     came: u64,
-    /// Log index of what is known since then.
+    /// The log index of the known facts after this message.
     index: u64,
 }
 
 #[derive(Clone)]
-struct Place {
+struct TaskNetworking {
     service: ServiceId,
     attachments: Vec<Attachment>,
     ports: Vec<Port>,
     nameservers: Vec<IpAddr>,
-    /// It has the host's own network instead.
+    /// Whether the task uses the host's network instead.
     uses_host: bool,
 }
 
 impl Networks {
-    /// `dir` is where namespaces are mounted. Packets of networks come to `data_path`; without one `managers` are asked the way,
-    /// not spoken to.
+    /// `dir` is where namespaces are mounted. `data_path` is the address for overlay traffic. Without it, the source
+    /// address of the route to `managers` is used; they are not contacted.
     pub(crate) async fn open(
         dir: &Path,
         node: NodeId,
@@ -132,7 +133,7 @@ impl Networks {
             news,
             done: done_by,
             follows: followed,
-            places: Mutex::default(),
+            prepared: Mutex::default(),
         };
         if let Some(last) = facts::last(dir) {
             networks.inform(last);
@@ -140,12 +141,12 @@ impl Networks {
         Ok(networks)
     }
 
-    /// What other hosts have to know of this one to speak with it on encrypted networks.
+    /// The key that other hosts need to reach this one on encrypted networks.
     pub(crate) fn tunnel_key(&self) -> Option<TunnelKey> {
         self.plane.tunnel_key()
     }
 
-    /// Where packets of networks come to this host, when that was said.
+    /// The address for overlay traffic, if one was configured.
     pub(crate) fn data_path(&self) -> Option<IpAddr> {
         self.data_path
     }
@@ -165,7 +166,7 @@ impl Networks {
     pub(crate) fn inform(&self, facts: Facts) {
         let mut known = lock(&self.known);
         known.take(facts.clone());
-        // Without a follower this daemon ends.
+        // The follower is only gone while this daemon is stopping.
         let _ = self.news.send(News {
             facts,
             came: known.came,
@@ -173,24 +174,24 @@ impl Networks {
         });
     }
 
-    /// All that managers have said, if they have said anything.
+    /// All facts received from the managers, if any.
     pub(crate) fn facts(&self) -> Option<Facts> {
         let known = lock(&self.known);
         (known.came > 0).then(|| known.all())
     }
 
-    /// Log index of the newest facts that the kernel follows.
+    /// The log index of the newest facts that were applied to the kernel.
     pub(crate) fn follows(&self) -> watch::Receiver<u64> {
         self.follows.clone()
     }
 
-    /// A task was prepared. `nameservers` are asked when it names none.
+    /// Records a prepared task. `nameservers` are used if the task specifies none.
     pub(crate) fn note(&self, task: &AssignedTask, nameservers: &[String]) {
         let dns = task.spec.container.dns.as_ref();
         let own = dns.map(|dns| dns.nameservers.as_slice());
         let own = own.filter(|own| !own.is_empty());
         let nameservers = own.unwrap_or(nameservers).iter();
-        let place = Place {
+        let networking = TaskNetworking {
             uses_host: task.spec.uses_host_network(),
             service: task.service.clone(),
             attachments: task.attachments.clone(),
@@ -199,31 +200,31 @@ impl Networks {
                 .filter_map(|server| server.parse().ok())
                 .collect(),
         };
-        let mut places = lock(&self.places);
-        places.insert(task.id.clone(), place);
+        let mut prepared = lock(&self.prepared);
+        prepared.insert(task.id.clone(), networking);
     }
 
-    fn place(&self, task: &TaskId) -> Option<Place> {
-        let places = lock(&self.places);
-        let place = places.get(task).cloned();
-        place.filter(|place| !place.uses_host)
+    fn networking(&self, task: &TaskId) -> Option<TaskNetworking> {
+        let prepared = lock(&self.prepared);
+        let networking = prepared.get(task).cloned();
+        networking.filter(|networking| !networking.uses_host)
     }
 
-    /// Returns when the networks of a task are known, and the kernel has been given all that was said until then.
+    /// Waits until the task's networks are known and all facts received by then are applied to the kernel.
     pub(crate) async fn ready(&self, task: &TaskId, say: &Say) {
-        let Some(place) = self.place(task) else {
+        let Some(networking) = self.networking(task) else {
             return;
         };
         let unknown = || {
             let known = lock(&self.known);
-            let mut networks = place.attachments.iter().map(|a| &a.network);
+            let mut networks = networking.attachments.iter().map(|a| &a.network);
             networks.find(|network| known.name(network).is_none())
         };
         let mut done = self.done.clone();
         let mut ready = std::pin::pin!(async {
             while unknown().is_some() && done.changed().await.is_ok() {}
             let came = lock(&self.known).came;
-            // Without a follower this daemon ends.
+            // The follower is only gone while this daemon is stopping.
             let _ = done.wait_for(|done| *done >= came).await;
         });
         if timeout(SAY_AFTER, &mut ready).await.is_err() {
@@ -235,31 +236,33 @@ impl Networks {
         }
     }
 
-    /// Makes the network namespace of a task that is about to start. Nothing for one with the host's own.
+    /// Creates the network namespace of a task that is about to start. Does nothing if it uses the host's network.
     pub(crate) async fn attach(&self, task: &TaskId) -> Result<(), ExecError> {
-        let Some(place) = self.place(task) else {
+        let Some(networking) = self.networking(task) else {
             return Ok(());
         };
         let outside = {
             let known = lock(&self.known);
-            let attachments = &place.attachments;
-            // Without a network of its own it has only this way.
-            let leads_out = |place: &Attachment| !known.is_internal(&place.network);
-            attachments.is_empty() || !place.ports.is_empty() || attachments.iter().any(leads_out)
+            let attachments = &networking.attachments;
+            // A task without networks has no other connectivity.
+            let leads_out = |on: &Attachment| !known.is_internal(&on.network);
+            attachments.is_empty()
+                || !networking.ports.is_empty()
+                || attachments.iter().any(leads_out)
         };
-        // It needs nothing of networks, and gets what this host has.
-        let is_modest = place.attachments.is_empty() && place.ports.is_empty();
+        // A task without networks or ports can run with whatever connectivity this host offers.
+        let is_modest = networking.attachments.is_empty() && networking.ports.is_empty();
         let mut joining = Joining {
             task: task.clone(),
-            attachments: place.attachments,
+            attachments: networking.attachments,
             outside,
-            ports: place.ports,
-            nameservers: place.nameservers,
+            ports: networking.ports,
+            nameservers: networking.nameservers,
         };
         let attached = match self.plane.attach(&joining).await {
             Err(error) if is_modest => {
-                let error = told(&error.into());
-                tracing::warn!(%task, error, "it has no way out of this host");
+                let error = with_causes(&error.into());
+                tracing::warn!(%task, error, "the task has no external connectivity");
                 joining.outside = false;
                 self.plane.attach(&joining).await
             }
@@ -270,13 +273,16 @@ impl Networks {
             .map_err(|error| ExecError::passing(format!("cannot join its networks: {error}")))
     }
 
-    /// Returns when a task that has just started takes connections to its published ports, or could have by now.
+    /// Waits until a task that has just started accepts connections on its published ports, or the wait times out.
     pub(crate) async fn reachable(&self, task: &TaskId) {
-        let Some(place) = self.place(task) else {
+        let Some(networking) = self.networking(task) else {
             return;
         };
-        let mut ports = lock(&self.known).published(&place.service);
-        let own = place.ports.iter().filter(|p| p.protocol == Protocol::Tcp);
+        let mut ports = lock(&self.known).published(&networking.service);
+        let own = networking
+            .ports
+            .iter()
+            .filter(|p| p.protocol == Protocol::Tcp);
         ports.extend(own.map(|port| port.target));
         if !ports.is_empty() {
             let listens = self.plane.listens(task, &ports);
@@ -284,24 +290,24 @@ impl Networks {
         }
     }
 
-    /// Returns when nobody waits for an answer of a task that is about to be stopped, or has waited long enough.
+    /// Waits until a task that is about to be stopped has no requests in flight, or the wait times out.
     pub(crate) async fn at_rest(&self, task: &TaskId, limit: Option<Duration>) {
         let rests = self.plane.rests(task);
         note(task, timeout(limit.unwrap_or(REST_TIMEOUT), rests).await);
     }
 
-    /// The container of a task has ended: it is on no network any more, and others may get its addresses and ports.
+    /// Takes an exited task off its networks, so that other tasks may get its addresses and ports.
     pub(crate) async fn leave(&self, task: &TaskId) {
         let heard = self.plane.is_heard(task);
-        note(task, timeout(LAST_WORDS_TIMEOUT, heard).await);
+        note(task, timeout(LINGER_TIMEOUT, heard).await);
         self.plane.leave(task).await;
     }
 
-    /// Nothing is left of a task.
+    /// Removes all network state of a task.
     pub(crate) async fn forget(&self, task: &TaskId) {
         {
-            let mut places = lock(&self.places);
-            places.remove(task);
+            let mut prepared = lock(&self.prepared);
+            prepared.remove(task);
         }
         self.plane.detach(task).await;
     }
@@ -311,7 +317,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The address of this host from which it reaches the managers now. Nothing is sent.
+/// This host's source address on the current route to the managers. Sends no packets.
 pub(super) fn own_address(managers: &[String]) -> Option<IpAddr> {
     let towards = |manager: &String| {
         let manager: SocketAddr = manager.parse().ok()?;
@@ -326,15 +332,15 @@ pub(super) fn own_address(managers: &[String]) -> Option<IpAddr> {
     managers.iter().find_map(towards)
 }
 
-/// What cannot be found out about connections holds up no task.
+/// Logs a failure to inspect a task's connections, which must not delay the task.
 fn note(task: &TaskId, seen: Result<Result<(), PlaneError>, Elapsed>) {
     if let Ok(Err(error)) = seen {
         let source = &error as &dyn Error;
-        tracing::debug!(%task, error = source, "its connections cannot be seen");
+        tracing::debug!(%task, error = source, "cannot inspect the task's connections");
     }
 }
 
-/// Brings facts to the kernel: those that came meanwhile together.
+/// Applies facts to the kernel, batching those that arrive in the meantime.
 struct Follower {
     host: Arc<Host>,
     plane: DataPlane,
@@ -354,7 +360,7 @@ impl Follower {
         loop {
             let mut news = Vec::new();
             let first = match last {
-                // It is tried again, at the latest with what comes next.
+                // Retry after the delay, or earlier with the next message.
                 Some(_) => timeout(RETRY, incoming.recv()).await.ok(),
                 None => Some(incoming.recv().await),
             };
@@ -382,7 +388,7 @@ impl Follower {
             let applied = self.plane.apply(news).await;
             let pause = (began.elapsed() * GATHERING_FACTOR).min(LONGEST_GATHERING);
             next = (began + GATHERING).max(Instant::now() + pause);
-            // What fails concerns one network or container: no other one waits for it.
+            // A failure affects one network or container, and must not delay the others.
             self.done.send_replace(came);
             if self.plane.follows().await {
                 self.follows.send_replace(index);
@@ -391,19 +397,19 @@ impl Follower {
                 self.host.set_network_warnings(self.plane.warnings().await);
                 warned = Some(Instant::now());
             }
-            let failure = applied.err().map(|error| told(&error.into()));
+            let failure = applied.err().map(|error| with_causes(&error.into()));
             if let Some(error) = failure.as_ref().filter(|new| last.as_ref() != Some(new)) {
-                tracing::error!(%error, "this host's networks are not all as managers say; it is tried again");
+                tracing::error!(%error, "this host's networks do not fully match the managers' configuration; retrying");
             }
             last = failure;
         }
     }
 }
 
-/// Removes all that is left of the networks of a cluster that this host has left.
+/// Removes the networks of a cluster that this host has left.
 pub(crate) async fn clear(dir: &Path, host: &Arc<Host>, engine: &Engine) -> anyhow::Result<()> {
     facts::forget(dir)?;
-    // Nobody has to hear of it.
+    // Discard the events.
     let hub = EventHub::default();
     let networks = Networks::open(dir, NodeId::from(""), &[], None, host, engine, &hub).await?;
     Ok(networks.plane.clear().await?)

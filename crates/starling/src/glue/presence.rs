@@ -1,15 +1,15 @@
-//! Where this host's supervisor answers as long as it lives: when this daemon is gone, managers learn there whether the
-//! host's tasks may still run.
+//! The presence port, on which the supervisor accepts connections as long as it runs. When this daemon is gone,
+//! managers probe it to learn whether the host's tasks may still be running.
 
 use super::networks::own_address;
 use engine::Engine;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
-/// Firewalls between Docker's nodes let it through: their engines gossip there, and ours do not. Where somebody else has
-/// it, any port does.
+/// Firewalls between Docker nodes allow this port, which Docker uses for gossip and Starling does not. If it is in use,
+/// any free port is used instead.
 const PORT: u16 = 7946;
 
-/// The port; none when there is no way to the managers, or the supervisor does not take part.
+/// Opens the port and returns it. Returns `None` if there is no route to the managers, or the supervisor fails.
 pub(super) async fn open(engine: &Engine, managers: &[String]) -> Option<u16> {
     let own = own_address(managers)?;
     let kept = engine.presence().await;
@@ -24,7 +24,7 @@ pub(super) async fn open(engine: &Engine, managers: &[String]) -> Option<u16> {
     match opened.await {
         Ok(port) => Some(port),
         Err(error) => {
-            tracing::warn!(%error, "managers cannot see whether tasks run on without this daemon");
+            tracing::warn!(%error, "managers cannot see whether tasks keep running without this daemon");
             None
         }
     }
@@ -35,10 +35,10 @@ fn listen(own: IpAddr) -> std::io::Result<TcpListener> {
     TcpListener::bind(SocketAddr::new(own, PORT)).or_else(|_| TcpListener::bind(any))
 }
 
-/// No task of a cluster runs here any more.
+/// Closes the port, because no cluster task runs here any more.
 pub(super) async fn close(engine: &Engine) {
     if let Err(error) = engine.set_presence(None).await {
-        // A new one does not answer there.
+        // A new supervisor does not listen on the port.
         tracing::debug!(%error, "the supervisor is lost");
     }
 }

@@ -1,4 +1,4 @@
-//! All that this daemon knows to be wrong on its host, for `swarm doctor`.
+//! The problems that this daemon knows of on its host, for `swarm doctor`.
 
 use super::host::Host;
 use engine::Engine;
@@ -14,7 +14,11 @@ pub(super) async fn of_host(host: &Host, engine: &Engine, swarm: &Swarm) -> Vec<
         tokio::join!(engine.network_problems(), lost_address(swarm, &info));
     problems.extend(address);
     if let Some(obstacle) = sandbox::overlay_obstacle(&host.config().data_root) {
-        problems.push(Problem::severe("host", "the storage is unfit", obstacle));
+        problems.push(Problem::severe(
+            "host",
+            "the storage is unsuitable",
+            obstacle,
+        ));
     }
     if !info.error.is_empty() {
         problems.push(Problem::severe(
@@ -26,12 +30,12 @@ pub(super) async fn of_host(host: &Host, engine: &Engine, swarm: &Swarm) -> Vec<
     problems
 }
 
-/// An advertised address that a manager does not have is in order as long as it leads here.
+/// Reports a lost advertised address. A non-local address is fine as long as it is routed to this host.
 async fn lost_address(swarm: &Swarm, info: &manager::swarm::Info) -> Option<Problem> {
     let node = info.node.as_ref()?;
     let has_come = |other: &Arc<Node>| other.id != *node && other.status.state == NodeState::Ready;
     if swarm.manager()?.local(|view| view.nodes().any(has_come)) {
-        // Those nodes try the address, and a router may lead it here for them alone.
+        // The other nodes probe the address, and a router may forward it only for them.
         return None;
     }
     let (_, own) = info.managers.iter().find(|(id, _)| id == node.as_str())?;
@@ -41,7 +45,7 @@ async fn lost_address(swarm: &Swarm, info: &manager::swarm::Info) -> Option<Prob
         return None;
     }
     let problem = format!(
-        "the advertised address {} is gone, or a router does not lead it back here",
+        "the advertised address {} is gone, or a router does not forward it to this host",
         own.ip()
     );
     Some(Problem::warning(

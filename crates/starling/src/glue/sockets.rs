@@ -6,7 +6,7 @@ use network::Holder;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
-/// Asks whatever supervisor there is at that moment.
+/// Passes each call to the current supervisor.
 pub(super) struct SocketHolder(pub(super) Engine);
 
 impl Holder for SocketHolder {

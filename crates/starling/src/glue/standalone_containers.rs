@@ -1,8 +1,8 @@
-//! Containers that are no tasks on the cluster's networks: the engine's wishes, brought to the leader.
+//! Standalone containers on cluster networks. Forwards the engine's lease requests to the leader.
 //!
-//! What is to be given back is written down nowhere: it is what the managers say that this node has, and no container uses.
+//! Pending releases are not stored: they are the leases that the managers list for this node and no container uses.
 
-use super::networks::Roster;
+use super::networks::FactsView;
 use agent::AgentStatus;
 use engine::Engine;
 use engine::networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
@@ -17,36 +17,36 @@ use std::time::Duration;
 use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{sleep, timeout};
 
-/// Time for a container to get onto a network, as in Docker: an election fits into it many times.
+/// The timeout for attaching a container to a network, as in Docker. It covers many elections.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause before the leader is asked again for that.
+/// The delay before retrying a lease request.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
-/// So long the end of a container waits until its addresses are free for the next one. It takes one commit.
+/// How long a container's exit waits for its addresses to be released for reuse. That takes one commit.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause before it is tried again to give addresses back.
+/// The delay before retrying a release.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
-/// A container's id, and a network.
-type Visit = (String, NetworkId);
+/// A container ID and a network.
+type LeaseKey = (String, NetworkId);
 
-/// It lasts as long as the daemon: agents come and go while containers join.
+/// The leases of this node. This lives as long as the daemon, because agents may restart while containers attach.
 #[derive(Default)]
 pub(crate) struct StandaloneContainers {
     link: watch::Sender<Option<Arc<Link>>>,
-    /// What containers have, or are getting.
-    in_use: Mutex<BTreeSet<Visit>>,
-    /// Held for writing while what is unused is given back, so that nothing comes into use meanwhile.
+    /// The leases that containers hold or are requesting.
+    in_use: Mutex<BTreeSet<LeaseKey>>,
+    /// Write-locked while unused leases are released, so that none comes into use meanwhile.
     sweeping: RwLock<()>,
-    /// Something is not in use any more.
+    /// Notified when a lease is no longer in use.
     unused: Notify,
 }
 
-/// The way to the leader, while one agent runs.
+/// Access to the leader for the lifetime of one agent.
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     pub(crate) connector: Connector,
     pub(crate) status: watch::Receiver<AgentStatus>,
-    pub(crate) roster: Roster,
+    pub(crate) facts_view: FactsView,
 }
 
 impl Link {
@@ -55,21 +55,21 @@ impl Link {
         StandaloneContainerClient::connect(&self.connector, &leader.ok_or_else(no_leader)?).await
     }
 
-    /// False when some may be left.
-    async fn give_back(&self, visits: &[Visit]) -> bool {
-        visits.is_empty() || matches!(timeout(LEAVE_TIMEOUT, self.leave(visits)).await, Ok(Ok(())))
+    /// Releases leases. Returns `false` if some may remain.
+    async fn release(&self, keys: &[LeaseKey]) -> bool {
+        keys.is_empty() || matches!(timeout(LEAVE_TIMEOUT, self.leave(keys)).await, Ok(Ok(())))
     }
 
-    async fn leave(&self, visits: &[Visit]) -> Result<(), ControlError> {
+    async fn leave(&self, keys: &[LeaseKey]) -> Result<(), ControlError> {
         let leader = self.leader().await?;
         let mut each = Vec::new();
-        for (container, network) in visits {
+        for (container, network) in keys {
             each.push(leader.clone().leave(network, container).boxed());
         }
         try_join_all(each).await?;
-        for (container, network) in visits {
-            // Or its next start would take the old facts for its own.
-            self.roster.clone().lacks(network, container).await;
+        for (container, network) in keys {
+            // Wait, or the container's next start would mistake the old facts for its own.
+            self.facts_view.clone().lacks(network, container).await;
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ fn no_leader() -> ControlError {
 }
 
 impl StandaloneContainers {
-    fn in_use(&self) -> MutexGuard<'_, BTreeSet<Visit>> {
+    fn in_use(&self) -> MutexGuard<'_, BTreeSet<LeaseKey>> {
         self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -88,7 +88,7 @@ impl StandaloneContainers {
         self.link.borrow().clone()
     }
 
-    /// This node is in a swarm: containers that ask for its networks wait for a link from now on.
+    /// Offers the swarm's networks to the engine. From now on, containers that request them wait for a link.
     pub(crate) fn offer_to(self: &Arc<Self>, engine: &Engine) {
         if self.link().is_none() {
             let mut in_use = self.in_use();
@@ -101,9 +101,9 @@ impl StandaloneContainers {
         }
     }
 
-    /// Uses this link, and gives back what was left behind, until the link's networks end.
+    /// Uses this link and releases leftover leases, until the link's networks are closed.
     pub(crate) async fn serve(self: Arc<Self>, link: Link) {
-        let (mut roster, link) = (link.roster.clone(), Arc::new(link));
+        let (mut facts_view, link) = (link.facts_view.clone(), Arc::new(link));
         self.link.send_replace(Some(Arc::clone(&link)));
         loop {
             while !self.sweep(&link).await {
@@ -111,56 +111,61 @@ impl StandaloneContainers {
             }
             tokio::select! {
                 () = self.unused.notified() => {}
-                changed = roster.changed() => if changed.is_none() { return },
+                changed = facts_view.changed() => if changed.is_none() { return },
             }
         }
     }
 
     async fn sweep(&self, link: &Link) -> bool {
         let _alone = self.sweeping.write().await;
-        let mut unused = link.roster.standalone_containers_of(&link.node);
-        unused.retain(|visit| !self.in_use().contains(visit));
-        link.give_back(&unused).await
+        let mut unused = link.facts_view.standalone_containers_of(&link.node);
+        unused.retain(|key| !self.in_use().contains(key));
+        link.release(&unused).await
     }
 
-    /// This node leaves its swarm: its containers run on, without the cluster's networks.
-    pub(crate) async fn send_away(&self, engine: &Engine) {
+    /// Disconnects containers from cluster networks when this node leaves its swarm. They keep running.
+    pub(crate) async fn disconnect_all(&self, engine: &Engine) {
         engine.set_cluster_networks(None);
         for (container, network) in engine.leases() {
             if let Err(error) = engine.disconnect(&container, &network).await {
-                tracing::warn!(container, %error, "it keeps a device that leads nowhere");
+                tracing::warn!(container, %error, "the container keeps an interface on a network that is gone");
             }
         }
         if let Some(link) = self.link.send_replace(None) {
-            // What the leader does not hear goes when this node is removed.
-            link.give_back(&link.roster.standalone_containers_of(&link.node))
+            // Leases that cannot be released now are released when this node is removed.
+            link.release(&link.facts_view.standalone_containers_of(&link.node))
                 .await;
         }
     }
 
-    /// Notes in `begun` what was not in use before.
+    /// Makes one attempt to get a lease. Records in `begun` the leases that it newly marks as in use.
     async fn try_join(
         &self,
-        wish: &LeaseRequest,
-        begun: &mut Vec<Visit>,
+        request: &LeaseRequest,
+        begun: &mut Vec<LeaseKey>,
     ) -> Result<Lease, ControlError> {
         let link = self.link().ok_or_else(no_leader)?;
         let leader = link.leader().await?;
-        let network = leader.clone().find(&wish.network).await?;
-        let visit = (wish.container.clone(), network.id.clone());
-        if !begun.contains(&visit) {
+        let network = leader.clone().find(&request.network).await?;
+        let key = (request.container.clone(), network.id.clone());
+        if !begun.contains(&key) {
             let _no_sweep = self.sweeping.read().await;
-            if !self.in_use().insert(visit.clone()) {
+            if !self.in_use().insert(key.clone()) {
                 return Err(ControlError::AlreadyExists(
-                    "the container is on it already".into(),
+                    "the container is already attached".into(),
                 ));
             }
-            begun.push(visit);
+            begun.push(key);
         }
         let standalone_container = leader
-            .join(&network.id, &wish.container, &wish.names, &wish.addresses)
+            .join(
+                &network.id,
+                &request.container,
+                &request.names,
+                &request.addresses,
+            )
             .await?;
-        link.roster
+        link.facts_view
             .clone()
             .carries(&network.id, &standalone_container)
             .await
@@ -173,12 +178,12 @@ impl StandaloneContainers {
         })
     }
 
-    async fn lease(&self, wish: LeaseRequest) -> Result<Lease, NetworkError> {
+    async fn lease(&self, request: LeaseRequest) -> Result<Lease, NetworkError> {
         let mut begun = Vec::new();
         let mut last = ControlError::Unavailable("the leader does not answer".into());
         let attempts = async {
             loop {
-                match self.try_join(&wish, &mut begun).await {
+                match self.try_join(&request, &mut begun).await {
                     Err(error @ ControlError::Unavailable(_)) => last = error,
                     answer => return answer,
                 }
@@ -187,8 +192,8 @@ impl StandaloneContainers {
         };
         let lease = timeout(JOIN_TIMEOUT, attempts).await;
         lease.unwrap_or(Err(last)).map_err(|error| {
-            begun.iter().for_each(|visit| self.forget(visit));
-            let text = format!("Could not attach to network {}: {error}", wish.network);
+            begun.iter().for_each(|key| self.forget(key));
+            let text = format!("Could not attach to network {}: {error}", request.network);
             match error {
                 ControlError::NotFound(text) => NetworkError::NotFound(text),
                 ControlError::InvalidArgument(_) => NetworkError::Invalid(text),
@@ -200,39 +205,39 @@ impl StandaloneContainers {
         })
     }
 
-    fn forget(&self, visit: &Visit) {
-        self.in_use().remove(visit);
+    fn forget(&self, key: &LeaseKey) {
+        self.in_use().remove(key);
         self.unused.notify_one();
     }
 }
 
 impl ClusterNetworks for StandaloneContainers {
-    fn join(&self, wish: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>> {
-        self.lease(wish).boxed()
+    fn join(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>> {
+        self.lease(request).boxed()
     }
 
     fn carried(&self) -> Vec<Arc<Network>> {
         self.link()
-            .map(|link| link.roster.networks())
+            .map(|link| link.facts_view.networks())
             .unwrap_or_default()
     }
 
     fn problems(&self) -> BoxFuture<'_, Vec<Problem>> {
         Box::pin(async move {
             match self.link() {
-                Some(link) => link.roster.problems().await,
+                Some(link) => link.facts_view.problems().await,
                 None => Vec::new(),
             }
         })
     }
 
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()> {
-        let visits = [(container, NetworkId::from(network_id))];
+        let keys = [(container, NetworkId::from(network_id))];
         Box::pin(async move {
             if let Some(link) = self.link() {
-                link.give_back(&visits).await;
+                link.release(&keys).await;
             }
-            self.forget(&visits[0]);
+            self.forget(&keys[0]);
         })
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use x509_parser::pem::parse_x509_pem;
 
-/// The swarm, and the tasks that go when the swarm is left.
+/// The swarm, and the tasks to remove when the node leaves it.
 pub(crate) struct SwarmBackend {
     swarm: Swarm,
     tasks: Tasks,
@@ -30,7 +30,7 @@ pub(crate) struct SwarmBackend {
     agent_runs: watch::Receiver<bool>,
 }
 
-/// An agent ends within milliseconds; a container that is just being started takes a little longer.
+/// An agent stops within milliseconds, or a little longer if it is starting a container.
 const AGENT_END: Duration = Duration::from_secs(10);
 
 impl SwarmBackend {
@@ -49,7 +49,7 @@ impl SwarmBackend {
         }
     }
 
-    /// What a client asks to advertise, or what the daemon's settings say.
+    /// The advertise address from the request, or else from the daemon's configuration.
     fn advertised(&self, asked: String) -> String {
         if asked.is_empty() {
             self.host.config().advertise_addr.clone()
@@ -80,7 +80,7 @@ impl backend::Swarm for SwarmBackend {
         } = request;
         if force_new_cluster && let Some(known) = self.swarm.addresses()? {
             if !data_path_addr.is_empty() {
-                let text = "the address for packets of networks stays as it was: leave --data-path-addr out";
+                let text = "the data path address cannot be changed: omit --data-path-addr";
                 return Err(ControlError::InvalidArgument(text.into()));
             }
             let recover = address::at_recovery(&listen_addr, &advertise_addr, &known).await?;
@@ -89,7 +89,7 @@ impl backend::Swarm for SwarmBackend {
         self.swarm.must_be_outside()?;
         let advertise_addr = self.advertised(advertise_addr);
         let (listen, advertise) = address::at_init(&listen_addr, &advertise_addr).await?;
-        // An address that is named carries the networks, too, unless it is that of a router.
+        // An explicit advertise address also carries overlay traffic, unless it belongs to a router.
         let is_own = |own: &IpAddr| {
             !advertise_addr.is_empty() && !own.is_loopback() && network::is_local(*own)
         };
@@ -130,19 +130,19 @@ impl backend::Swarm for SwarmBackend {
         Ok(self.swarm.join(join).await?)
     }
 
-    /// In a task of its own: what has begun goes on when the client does not wait for it.
+    /// Runs in a separate task, so that it completes even if the client disconnects.
     async fn leave(&self, force: bool) -> Result<(), ControlError> {
         let (swarm, tasks) = (self.swarm.clone(), self.tasks.clone());
         let host = Arc::clone(&self.host);
         let mut agent_runs = self.agent_runs.clone();
         let left = tokio::spawn(async move {
             swarm.leave(force).await?;
-            // The agent ends with the membership; what it ran is nobody's any more.
+            // The agent stops with the membership, which leaves its containers without an owner.
             if tokio::time::timeout(AGENT_END, agent_runs.wait_for(|runs| !runs))
                 .await
                 .is_err()
             {
-                tracing::warn!("the agent does not end; its containers are removed all the same");
+                tracing::warn!("the agent did not stop; removing its containers anyway");
             }
             leave_nothing(&tasks, &host).await;
             Ok::<_, ControlError>(())

@@ -1,6 +1,6 @@
 //! This host's volumes, as the HTTP API shows them.
 
-use crate::causes::told;
+use crate::causes::with_causes;
 use crate::glue::claims::Claims;
 use api::ApiError;
 use api::backend::{ListedVolume, Volumes, WantedVolume};
@@ -14,7 +14,7 @@ use manager::Swarm;
 /// The engine behind the API's trait, and the swarm that may have claimed its volumes.
 pub(crate) struct EngineVolumes(pub(crate) Engine, pub(crate) Swarm);
 
-/// With all causes in the text.
+/// Converts to an API error whose text includes all causes.
 fn refused(error: VolumeError) -> ApiError {
     let status = match &error {
         VolumeError::NotFound(_) => StatusCode::NOT_FOUND,
@@ -22,7 +22,7 @@ fn refused(error: VolumeError) -> ApiError {
         VolumeError::Invalid(_) | VolumeError::Driver(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    ApiError::new(status, told(&anyhow::Error::new(error)))
+    ApiError::new(status, with_causes(&anyhow::Error::new(error)))
 }
 
 /// Docker prints maps that are empty as `null`.
@@ -70,7 +70,7 @@ impl Volumes for EngineVolumes {
     }
 
     async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError> {
-        // Of one that is in use or not there, the engine says so in Docker's words.
+        // If the volume is in use or does not exist, the engine returns Docker's error.
         if self.0.volume(name).is_ok_and(|view| view.users.is_empty())
             && let Some(why) = Claims::ask(&self.1, &self.0).await.objection(name)
         {

@@ -1,15 +1,16 @@
 //! The rows of a table in a sled database of their own.
 //!
-//! What sled 0.34 does wrong, and what keeps it from doing harm here:
-//! - After a full disk a file `snap.*.generating` may stay, with which it cannot be opened: removed before each opening.
-//! - Pages above 128 KiB go into files that are never synced, and without them opening panics, which ends the daemon: rows
-//!   are cut into parts so small that no page gets there.
-//! - An opening that ends the daemon for another reason leaves a mark, and the next start begins anew.
-//! - Its flush does not reach the disk: the file is synced after it.
-//! - It may open with rows missing: a count and a digest of all rows are written together with each change.
-//! - It may open as it was some changes ago: the number of the last one is noted in a file of its own. The note is not
-//!   synced, so after a power loss it may be behind, never ahead.
-//! - After a failed write it refuses all others until it is opened again: whoever uses this writes everything anew then.
+//! The defects of sled 0.34, and the workarounds used here:
+//! - A full disk may leave a `snap.*.generating` file that prevents opening. It is removed before each open.
+//! - Pages above 128 KiB go into files that are never synced. Opening without them panics, which stops the daemon. Rows
+//!   are split into parts small enough that no page reaches that size.
+//! - If opening crashes the daemon for another reason, a marker file remains, and the next start recreates the
+//!   database.
+//! - Its flush does not reach the disk, so the file is synced afterwards.
+//! - It may open with rows missing, so a count and a digest of all rows are written with each change.
+//! - It may open with the latest changes missing, so the number of the last change is recorded in a separate file. That
+//!   file is not synced: after a power loss it may be behind, but never ahead.
+//! - After a failed write it refuses all others until it is reopened. The caller then rewrites everything.
 
 use super::{Rows, Sum};
 use anyhow::{Context, bail, ensure};
@@ -21,17 +22,18 @@ use std::time::{Duration, Instant};
 
 /// Tree of the rows; the digit is the version of their format. A later version takes another name.
 const TREE: &str = "rows-1";
-/// Key of the sum and the number of the last change, 8 bytes each for count, digest and number, big endian. Keys of rows begin with their length, and are never empty.
+/// The key of the checksum record: count, digest and number of the last change, each 8 bytes, big endian. Row keys
+/// start with their length, so they are never empty.
 const SUM: &[u8] = b"";
 /// sled's data file in its directory, which it locks.
 const FILE: &str = "db";
-/// Bytes of a part. A page has up to 17 rows, and goes elsewhere above 128 KiB.
+/// The size of a part in bytes. A page has up to 17 rows, and goes into a separate file above 128 KiB.
 const PART: usize = 2 << 10;
 /// sled's page cache: the rows are in memory anyway.
 const CACHE_BYTES: u64 = 1 << 20;
-/// How long a database may still be held by a daemon that was killed and that the kernel is taking down.
-const LOCK_PATIENCE: Duration = Duration::from_secs(10);
-/// How often it is tried meanwhile.
+/// How long to wait for a killed daemon, which the kernel is still tearing down, to release the database.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to try the lock meanwhile.
 const LOCK_POLL: Duration = Duration::from_millis(5);
 
 /// An open database.
@@ -45,26 +47,26 @@ pub(super) struct Disk {
     number: u64,
 }
 
-/// A row that was changed; none for one that goes.
+/// A key and its new value, or `None` to delete the row.
 pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);
 
 impl Disk {
-    /// Opens what is there and reads all rows; none when there is nothing. An error when anything is doubtful.
+    /// Opens the database and reads all rows. Returns `None` if it does not exist, and fails on any inconsistency.
     pub(super) fn open(directory: &Path) -> anyhow::Result<Option<(Disk, Rows, Sum)>> {
         if !directory.exists() {
             return Ok(None);
         }
         ensure!(
             !mark(directory).exists(),
-            "the last start ended while it was being opened"
+            "the previous daemon exited while opening it"
         );
         let mut disk = Disk::open_marked(directory)?;
         let (rows, sum) = disk.rows()?;
         Ok(Some((disk, rows, sum)))
     }
 
-    /// An empty one in the place of whatever is there.
-    pub(super) fn anew(directory: &Path) -> anyhow::Result<Disk> {
+    /// Replaces any existing database with an empty one.
+    pub(super) fn recreate(directory: &Path) -> anyhow::Result<Disk> {
         ensure!(
             !directory.is_file(),
             "{} is not a directory",
@@ -86,7 +88,7 @@ impl Disk {
         wait_until_free(directory)?;
         remove_left_overs(directory)?;
         let mark = mark(directory);
-        File::create(&mark).with_context(|| format!("cannot make {}", mark.display()))?;
+        File::create(&mark).with_context(|| format!("cannot create {}", mark.display()))?;
         let config = sled::Config::new()
             .path(directory)
             .cache_capacity(CACHE_BYTES)
@@ -97,7 +99,7 @@ impl Disk {
             .and_then(|db| db.open_tree(TREE).map(|tree| (db, tree)));
         std::fs::remove_file(&mark)?;
         let (db, tree) = opened?;
-        // Variables of containers are in it.
+        // The database contains the environment variables of containers.
         std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o700))?;
         let file = File::open(directory.join(FILE))?;
         let mut note = File::options();
@@ -131,7 +133,7 @@ impl Disk {
         for (key, value) in &rows {
             sum.add(key, value);
         }
-        let written = written.context("it was not written to its end")?;
+        let written = written.context("it was not written completely")?;
         let (written, number) = written.split_last_chunk().context("its sum is damaged")?;
         ensure!(*written == encode(sum), "rows are missing or damaged");
         self.number = u64::from_be_bytes(*number);
@@ -145,12 +147,12 @@ impl Disk {
         Ok((rows, sum))
     }
 
-    /// Writes changes, durably, and the sum of all rows after them. Gives the database back if it can be used further.
+    /// Durably writes changes and the resulting checksum. Returns the database if it is still usable.
     pub(super) fn write(mut self, changes: &[Change], sum: Sum) -> anyhow::Result<Disk> {
         let mut batch = sled::Batch::default();
         for (key, value) in changes {
             let parts = value.as_deref().map(|value| value.chunks(PART));
-            // A row without bytes has one part, too.
+            // An empty row also has one part.
             let none = value.as_ref().is_some_and(Vec::is_empty).then_some(&[][..]);
             let mut count = 0;
             for part in parts.into_iter().flatten().chain(none) {
@@ -192,7 +194,7 @@ fn split(part_key: &[u8]) -> Option<(&[u8], usize)> {
     whole.then_some((key, usize::from(u16::from_be_bytes(*number))))
 }
 
-/// There while the database is being opened.
+/// The marker file that exists while the database is being opened.
 fn mark(directory: &Path) -> PathBuf {
     directory.with_extension("opening")
 }
@@ -213,13 +215,13 @@ fn remove_left_overs(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns when nobody holds sled's lock on its file.
+/// Waits until no process holds sled's file lock.
 fn wait_until_free(directory: &Path) -> anyhow::Result<()> {
-    // Whatever else keeps it from being opened is for sled to find.
+    // Leave any other failure for sled to report.
     let Ok(file) = File::open(directory.join(FILE)) else {
         return Ok(());
     };
-    let deadline = Instant::now() + LOCK_PATIENCE;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             // Closing the file unlocks it for sled.

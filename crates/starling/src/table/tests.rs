@@ -1,6 +1,6 @@
 use super::*;
 
-/// A directory that is gone at the end, also after a failure.
+/// A temporary directory that is removed on drop, even after a failure.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -41,7 +41,7 @@ fn row(key: &str, value: &str) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn what_was_flushed_is_there_again() {
+fn flushed_rows_survive_reopening() {
     let scratch = Scratch::new("flushed");
     {
         let table = scratch.open();
@@ -96,7 +96,7 @@ fn a_row_is_never_missing_unseen() {
         damaged[at] ^= 1;
         std::fs::write(&file, damaged).expect("write");
         let found = scratch.open().scan();
-        // What does not matter any more may be damaged.
+        // The damage may hit bytes that are no longer in use.
         assert!(found == rows || found.is_empty(), "byte {at}: {found:?}");
         noticed += usize::from(found.is_empty());
     }
@@ -106,28 +106,28 @@ fn a_row_is_never_missing_unseen() {
         let found = scratch.open();
         assert_eq!(found.scan(), []);
         found.put(b"d", b"4");
-        found.flush().expect("it begins anew");
+        found.flush().expect("the table is recreated");
         drop(found);
         assert_eq!(scratch.open().scan(), [row("d", "4")]);
     }
 }
 
 #[test]
-fn what_keeps_sled_from_opening_keeps_nobody_from_starting() {
+fn a_database_that_sled_cannot_open_does_not_prevent_startup() {
     let scratch = Scratch::new("opening");
     let rows = scratch.filled();
-    // What a full disk leaves behind.
+    // A full disk leaves this file behind.
     let left = scratch.table().join("snap.0000000000000000.generating");
     std::fs::write(&left, "").expect("write");
     assert_eq!(scratch.open().scan(), rows);
     assert!(!left.exists());
-    // As if the last start had ended within sled.
+    // Simulate a crash inside sled during the last start.
     let mark = scratch.0.join("journal.opening");
     std::fs::write(&mark, "").expect("write");
     let table = scratch.open();
     assert_eq!(table.scan(), []);
     table.put(b"d", b"4");
-    table.flush().expect("it begins anew");
+    table.flush().expect("the table is recreated");
     drop(table);
     assert_eq!(scratch.open().scan(), [row("d", "4")]);
 }
@@ -137,7 +137,7 @@ fn writes_go_on_after_a_failure() {
     let scratch = Scratch::new("failure");
     drop(scratch.filled());
     let table = scratch.open();
-    // As after an error of sled; and the directory cannot be made anew.
+    // Simulate a sled error, and make recreating the directory fail.
     lock(&table.0.stored).disk = None;
     let away = scratch.0.join("away");
     std::fs::rename(scratch.table(), &away).expect("rename");

@@ -1,14 +1,14 @@
-//! What this host tries when `swarm doctor` is asked for.
+//! The checks that this host runs for `swarm doctor`.
 
 use super::Networks;
-use crate::causes::told;
+use crate::causes::with_causes;
 use crate::glue::host::unix_nanos;
 use model::Timestamp;
 use model::doctor::{Decrypted, Examination, Symptoms};
 use network::doctor::connect;
 
 impl Networks {
-    /// Tries everything at once: it takes as long as the slowest part, which has a limit.
+    /// Runs all checks concurrently. It takes as long as the slowest one, which has a timeout.
     pub(crate) async fn examine(&self, examination: &Examination) -> Symptoms {
         let encrypted = async {
             match examination.encrypted {
@@ -27,7 +27,7 @@ impl Networks {
         );
         Symptoms {
             clock: Timestamp(unix_nanos()),
-            tunnels: tunnels.map_err(|error| told(&error.into())),
+            tunnels: tunnels.map_err(|error| with_causes(&error.into())),
             encrypted,
             connections,
             resolvers,

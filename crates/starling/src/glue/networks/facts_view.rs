@@ -1,4 +1,4 @@
-//! What the managers say of this host's networks and of its containers that are no tasks, for the engine.
+//! The engine's view of the facts about this host's networks and standalone containers.
 
 use super::{Done, Known, Networks, lock};
 use model::doctor::Problem;
@@ -8,17 +8,17 @@ use network::Diagnostics;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
-/// It ends with its [`Networks`].
+/// A read-only view of the facts. It stops changing when its [`Networks`] is dropped.
 #[derive(Clone)]
-pub(crate) struct Roster {
+pub(crate) struct FactsView {
     known: Arc<Mutex<Known>>,
     done: watch::Receiver<Done>,
     diagnostics: Diagnostics,
 }
 
 impl Networks {
-    pub(crate) fn roster(&self) -> Roster {
-        Roster {
+    pub(crate) fn facts_view(&self) -> FactsView {
+        FactsView {
             known: Arc::clone(&self.known),
             done: self.done.clone(),
             diagnostics: self.plane.diagnostics(),
@@ -26,8 +26,8 @@ impl Networks {
     }
 }
 
-impl Roster {
-    /// The networks that this host has to carry.
+impl FactsView {
+    /// The cluster networks that this host needs.
     pub(crate) fn networks(&self) -> Vec<Arc<Network>> {
         let known = lock(&self.known);
         // Keys of networks come first.
@@ -38,7 +38,7 @@ impl Roster {
         networks.collect()
     }
 
-    /// The network of published ports, if it is one of these.
+    /// The ingress network, if it is among these attachments.
     pub(crate) fn ingress_among(&self, attachments: &[Attachment]) -> Option<NetworkId> {
         let known = lock(&self.known);
         let mut networks = attachments
@@ -49,12 +49,12 @@ impl Roster {
             .map(|network| network.id.clone())
     }
 
-    /// What is wrong with them on this host.
+    /// The problems with these networks on this host.
     pub(crate) async fn problems(&self) -> Vec<Problem> {
         self.diagnostics.problems().await
     }
 
-    /// Containers of `node`, each with a network on which it has addresses.
+    /// The standalone containers of `node`, each paired with a network on which it has addresses.
     pub(crate) fn standalone_containers_of(&self, node: &NodeId) -> Vec<(String, NetworkId)> {
         let known = lock(&self.known);
         let standalone_containers =
@@ -70,12 +70,12 @@ impl Roster {
         standalone_containers.collect()
     }
 
-    /// Returns when news were brought to the kernel; none when there will be no more.
+    /// Waits until new facts are applied to the kernel. Returns `None` if no more will come.
     pub(crate) async fn changed(&mut self) -> Option<()> {
         self.done.changed().await.ok()
     }
 
-    /// Returns when the kernel has the network with this standalone container.
+    /// Waits until the kernel is configured for this standalone container on the network.
     pub(crate) async fn carries(
         mut self,
         network: &NetworkId,
@@ -104,7 +104,7 @@ impl Roster {
         }
     }
 
-    /// Returns when this host has heard that a container is not on a network.
+    /// Waits until the facts no longer list a container on a network.
     pub(crate) async fn lacks(mut self, network: &NetworkId, container: &str) {
         let key = FactKey::Member(network.clone(), container.into());
         while lock(&self.known).facts.contains_key(&key) && self.changed().await.is_some() {}
