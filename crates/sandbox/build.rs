@@ -1,5 +1,5 @@
-//! Compiles the container's init, a program of its own, which the supervisor carries in itself. By hand, because it must
-//! be static and small whatever flags this crate is built with.
+//! Compiles the container init, a separate executable that is embedded in the supervisor. It calls rustc directly,
+//! because the init must be static and small regardless of this crate's build flags.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,8 +43,8 @@ fn main() {
     panic!("the container's init cannot be built:\n{said}");
 }
 
-/// Ways to link: the compiler's own linker, which needs no C compiler; where it does not come with one, the linker for
-/// this target.
+/// The linker options to try: the bundled rust-lld, which needs no C compiler, then the target's linker for toolchains
+/// without it.
 fn linkers() -> [Vec<String>; 2] {
     let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let own =

@@ -1,9 +1,9 @@
-//! Process 1 of a container that asked for an init: passes signals on to the program, reaps what is left to it, and ends
-//! as the program does.
+//! PID 1 of a container with `--init`. It forwards signals to the main process, reaps orphans, and exits with the main
+//! process's status.
 //!
-//! The program, a child of this process, is there already, and all signals are blocked. The arguments are only for lists of
-//! processes; which child is the program is said by the path by which this one is executed: `/proc/CHILD/../self/fd/3`.
-//! `build.rs` compiles this file by itself, for neither a C library nor the standard one: it must run in every container.
+//! At startup, the main process already exists as a child and all signals are blocked. The arguments are only for
+//! process listings. The child's PID is passed in the path used to execute the init: `/proc/CHILD/../self/fd/3`.
+//! `build.rs` compiles this file separately, without libc or std, because it must run in every container.
 
 #![no_std]
 #![no_main]
@@ -33,9 +33,9 @@ const SIGTTIN: isize = 21;
 const SIGTTOU: isize = 22;
 const WNOHANG: usize = 1;
 const PR_SET_NAME: usize = 15;
-/// Marks the path by which a program was executed.
+/// The auxiliary vector key of the path used to execute the program.
 const AT_EXECFN: usize = 31;
-/// Without a program.
+/// The exit code when there is no main process.
 const NO_PROGRAM: usize = 128;
 
 #[cfg(target_arch = "x86_64")]
@@ -52,11 +52,11 @@ global_asm!(
 global_asm!(".globl _start", "_start:", "mov x29, #0", "mov x0, sp", "bl {main}", main = sym main);
 
 /// # Safety
-/// As of the system call.
+/// The requirements of the system call apply.
 #[cfg(target_arch = "x86_64")]
 unsafe fn system(number: usize, args: [usize; 4]) -> isize {
     let result;
-    // SAFETY: the kernel changes these two registers besides, and memory as the call says.
+    // SAFETY: the kernel also clobbers these two registers, and modifies memory only as the call specifies.
     unsafe {
         asm!("syscall", inlateout("rax") number => result, in("rdi") args[0], in("rsi") args[1],
             in("rdx") args[2], in("r10") args[3], lateout("rcx") _, lateout("r11") _, options(nostack));
@@ -64,11 +64,11 @@ unsafe fn system(number: usize, args: [usize; 4]) -> isize {
     result
 }
 /// # Safety
-/// As of the system call.
+/// The requirements of the system call apply.
 #[cfg(target_arch = "aarch64")]
 unsafe fn system(number: usize, args: [usize; 4]) -> isize {
     let result;
-    // SAFETY: the kernel changes no other register, and memory as the call says.
+    // SAFETY: the kernel clobbers no other register, and modifies memory only as the call specifies.
     unsafe {
         asm!("svc 0", in("x8") number, inlateout("x0") args[0] => result, in("x1") args[1],
             in("x2") args[2], in("x3") args[3], options(nostack));
@@ -76,10 +76,10 @@ unsafe fn system(number: usize, args: [usize; 4]) -> isize {
     result
 }
 
-/// `stack` is what the kernel leaves for a new program: the number of arguments, pointers to them and to the variables,
-/// each list with a null at its end, and pairs of numbers, the last of which begins with a null.
+/// `stack` is the initial process stack: `argc`, the null-terminated `argv` and `envp` arrays, and the auxiliary
+/// vector, whose last pair has a zero key.
 unsafe extern "C" fn main(stack: *const usize) -> ! {
-    // SAFETY: it stops at the ends of the kernel's lists; the path is a C string.
+    // SAFETY: the loops stop at the terminators of the kernel's arrays, and the path is a C string.
     let program = unsafe {
         let mut at = stack.add(*stack + 2);
         while *at != 0 {
@@ -102,19 +102,19 @@ unsafe extern "C" fn main(stack: *const usize) -> ! {
     if program <= 0 {
         exit(NO_PROGRAM);
     }
-    // The program may have ended already: what was sent before this one blocked it is lost.
+    // The main process may have exited already, and a SIGCHLD sent before it was blocked is lost.
     reap(program);
     let all = u64::MAX;
     loop {
         let all = &raw const all as usize;
-        // SAFETY: the set is valid and has 8 bytes; no information on the signal and no time-out is asked for.
+        // SAFETY: the set is valid and has 8 bytes. The siginfo and timeout pointers are null.
         let signal = unsafe { system(call::RT_SIGTIMEDWAIT, [all, 0, 0, 8]) };
         match signal {
             SIGCHLD => reap(program),
-            // For the terminal's background processes; this one neither reads nor writes it.
+            // These are for background processes that use the terminal, which the init never does.
             SIGTTIN | SIGTTOU => {}
             signal if signal > 0 => {
-                // SAFETY: takes no pointers; the program is our child and not reaped yet.
+                // SAFETY: takes no pointers. The main process is our child and has not been reaped yet.
                 unsafe { system(call::KILL, [program as usize, signal as usize, 0, 0]) };
             }
             // Interrupted.
@@ -123,13 +123,13 @@ unsafe extern "C" fn main(stack: *const usize) -> ! {
     }
 }
 
-/// The first decimal number in a text; 0 without one.
+/// The first decimal number in a string, or 0 if there is none.
 ///
 /// # Safety
 /// `text` is a C string.
 unsafe fn number_in(mut text: *const c_char) -> i32 {
     let mut number: i32 = 0;
-    // SAFETY: it stops at the end of the string.
+    // SAFETY: the loop stops at the end of the string.
     unsafe {
         while *text != 0 {
             let digit = (*text as u8).wrapping_sub(b'0');
@@ -144,7 +144,7 @@ unsafe fn number_in(mut text: *const c_char) -> i32 {
     number
 }
 
-/// One signal may stand for several children. Ends with the program, if it is among them.
+/// Reaps all exited children, since one signal may cover several. Exits if the main process is among them.
 fn reap(program: i32) {
     let mut end = None;
     loop {
@@ -169,7 +169,7 @@ fn reap(program: i32) {
 
 fn exit(code: usize) -> ! {
     loop {
-        // SAFETY: ends this process.
+        // SAFETY: exits this process.
         unsafe { system(call::EXIT_GROUP, [code, 0, 0, 0]) };
     }
 }

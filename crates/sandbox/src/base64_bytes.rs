@@ -1,4 +1,4 @@
-//! Bytes as base64 in JSON. Errors do not repeat the text: it may be a secret.
+//! Serializes bytes as base64 in JSON. Errors never include the text, which may be a secret.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_travel_and_are_not_shown() {
+    fn bytes_round_trip_and_are_not_printed() {
         let sent = file("AP9odXNo").unwrap();
         assert_eq!(sent.data, b"\0\xffhush");
         let json = serde_json::to_string(&sent).unwrap();

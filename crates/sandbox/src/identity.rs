@@ -1,4 +1,4 @@
-//! Whether two looks at a path met the same file.
+//! Detects whether a path still refers to the same file.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// Device, inode and time of the last write in nanoseconds: some file systems give a freed inode to the next file.
+/// Device, inode and modification time in nanoseconds. The time is needed because some filesystems reuse inodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileIdentity(u64, u64, i64, i64);
 

@@ -1,30 +1,30 @@
-//! What the running kernel can do. Kernels from 5.14 on are supported; what newer ones have is used where it is there. A new
-//! one can be made to act as an old one, so that the other ways are tested, too.
+//! Kernel feature detection. Linux 5.14 and later are supported, and newer features are used if available. A new kernel
+//! can be treated as an old one to test the fallbacks.
 
-/// Set it for the daemon, or for the tests.
+/// The environment variable that forces the fallbacks, for the daemon or the tests.
 const SWITCH: &str = "STARLING_OLD_KERNEL";
-/// The first that takes the layers of an overlay one by one.
+/// The first kernel version that accepts overlay layers one by one.
 const SINGLE_LAYERS: (u32, u32) = (6, 7);
 
-/// Whether to do without what came after Linux 5.14. Only debug builds can be asked.
+/// Whether to avoid features added after Linux 5.14. Only debug builds honour the variable.
 pub fn acts_old() -> bool {
     cfg!(debug_assertions) && std::env::var_os(SWITCH).is_some()
 }
 
-/// Whether each layer of an overlay may be a parameter of its own (`lowerdir+`). Not found out by trying: the overlays of
-/// kernels before 6.5 write an error to the kernel's log for each try.
+/// Whether each overlay layer may be a separate parameter (`lowerdir+`). This is not probed, because kernels before 6.5
+/// log an error for each attempt.
 pub fn takes_single_layers() -> bool {
     !acts_old() && running() >= SINGLE_LAYERS
 }
 
-/// The running kernel's version; 0.0 when it does not say.
+/// The running kernel's version, or 0.0 if it is unknown.
 pub(crate) fn running() -> (u32, u32) {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
     let release = release.ok().and_then(|text| version(text.trim()));
     release.unwrap_or_default()
 }
 
-/// The first two numbers.
+/// Parses the major and minor version.
 pub(crate) fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.splitn(3, ['.', '-']);
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))

@@ -1,4 +1,4 @@
-//! Containers whose supervisor died: killed by cgroup and reported as ended.
+//! Kills the containers of a dead supervisor by cgroup and reports them as exited.
 
 use std::fs::File;
 use std::io;
@@ -9,20 +9,19 @@ use rustix::fs::FlockOperation;
 use thiserror::Error;
 
 use crate::cgroup::{Group, Layout};
-use crate::places;
 use crate::record::Records;
 use crate::state::{ContainerState, Exit, Status};
+use crate::supervisor_dirs;
 use crate::sys;
 
-/// How long all killed containers together may take to end. They take milliseconds; a process in an
-/// uninterruptible sleep (a dead disk) may never end.
+/// The total time that the killed containers may take to exit. It normally takes milliseconds, but a process in
+/// uninterruptible sleep (a dead disk) may never exit.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
-/// A supervisor that was killed holds its lock until the kernel has taken it down, some
-/// milliseconds.
+/// How long to wait for the lock. A killed supervisor holds it for a few milliseconds, until the kernel tears it down.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often it is looked.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(2);
-/// The supervisor holds a lock on this file in exec_root while it lives.
+/// The supervisor holds a lock on this file in the exec root while it runs.
 const LOCK_NAME: &str = "supervisor.lock";
 /// Exit code of a container that was killed: 128 + SIGKILL.
 const KILLED: i32 = 137;
@@ -30,24 +29,23 @@ const KILLED: i32 = 137;
 /// Why the containers of a dead supervisor could not be killed.
 #[derive(Debug, Error)]
 pub enum OrphanError {
-    /// A supervisor runs: ask that one.
-    #[error("a supervisor runs on {0}: its containers are no orphans")]
+    /// A supervisor is running, so use it instead.
+    #[error("a supervisor is running on {0}: its containers are not orphans")]
     SupervisorRuns(PathBuf),
     /// The records or cgroups cannot be read.
-    #[error("cannot look after the containers of an earlier supervisor on {path}")]
+    #[error("cannot clean up the containers of an earlier supervisor on {path}")]
     Io {
-        /// exec_root.
+        /// The exec root.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Kills by cgroup what a dead supervisor left in `exec_root`, and says how each of its containers
-/// ended, those included that had ended before. Idempotent: they are kept until acknowledged. A new
-/// supervisor does the same when it starts; this is for a daemon that cannot start one. Blocks up
-/// to 10 s.
+/// Kills by cgroup the containers that a dead supervisor left in `exec_root`, and returns the exits of all of them,
+/// including earlier ones. Idempotent, because exits are kept until acknowledged. A new supervisor does the same at
+/// startup; this function is for a daemon that cannot start one. Blocks for up to 10 s.
 pub fn kill_orphans(exec_root: &Path) -> Result<Vec<ContainerState>, OrphanError> {
     let error = |source| OrphanError::Io {
         path: exec_root.to_owned(),
@@ -58,24 +56,24 @@ pub fn kill_orphans(exec_root: &Path) -> Result<Vec<ContainerState>, OrphanError
     }
     let deadline = Instant::now() + LOCK_TIMEOUT;
     let mut all = Vec::new();
-    for place in places::taken(exec_root).map_err(error)? {
+    for dir in supervisor_dirs::taken(exec_root).map_err(error)? {
         let _lock = loop {
-            match lock(&place).map_err(error)? {
+            match lock(&dir).map_err(error)? {
                 Some(lock) => break lock,
                 None if Instant::now() >= deadline => {
-                    return Err(OrphanError::SupervisorRuns(place));
+                    return Err(OrphanError::SupervisorRuns(dir));
                 }
                 None => std::thread::sleep(POLL),
             }
         };
-        let records = Records::open(&place).map_err(error)?;
+        let records = Records::open(&dir).map_err(error)?;
         let layout = Layout::detect().map_err(error)?;
         all.extend(settle(&records, &layout).map_err(error)?);
     }
     Ok(all)
 }
 
-/// The lock of the one supervisor of this exec_root; `None` when another process holds it.
+/// Acquires the supervisor lock of this exec root. Returns `None` if another process holds it.
 pub(crate) fn lock(exec_root: &Path) -> io::Result<Option<File>> {
     let file = std::fs::OpenOptions::new()
         .write(true)
@@ -89,8 +87,7 @@ pub(crate) fn lock(exec_root: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Ends every container in the records that had not ended, and returns all. The caller holds the
-/// lock.
+/// Kills every recorded container that has not exited, and returns all states. The caller holds the lock.
 pub(crate) fn settle(records: &Records, layout: &Layout) -> io::Result<Vec<ContainerState>> {
     let mut states = records.read_all()?;
     let unfinished = |state: &ContainerState| !matches!(state.status, Status::Exited(_));
@@ -122,13 +119,13 @@ pub(crate) fn settle(records: &Records, layout: &Layout) -> io::Result<Vec<Conta
     Ok(states.into_iter().map(|(state, _)| state).collect())
 }
 
-/// By its cgroup; and its init by pid, if the process of that pid is still the same one.
+/// Kills a container by its cgroup, and its init by PID if that PID still belongs to the same process.
 fn kill(state: &ContainerState, layout: &Layout) {
     if let Err(error) = Group::from_name(&state.cgroup).kill(layout) {
         eprintln!("cannot kill container {} by its cgroup: {error}", state.id);
     }
     if state.pid > 0 && sys::start_time(state.pid) == Some(state.start_time) {
-        // SAFETY: takes no pointers; pid and start time name the container's init.
+        // SAFETY: takes no pointers. The PID and start time identify the container's init.
         unsafe { libc::kill(state.pid, libc::SIGKILL) };
     }
 }
@@ -141,7 +138,7 @@ fn wait_and_remove(group: &Group, layout: &Layout, deadline: Instant) {
         match group.remove(layout) {
             Ok(()) => return,
             Err(error) if Instant::now() >= deadline => {
-                eprintln!("the cgroup of a killed container stays: {error}");
+                eprintln!("cannot remove the cgroup of a killed container: {error}");
                 return;
             }
             Err(_) => std::thread::sleep(POLL),

@@ -1,16 +1,16 @@
 //! The wire format between daemon and supervisor: frames of a little-endian `u32` length and that
-//! many bytes of JSON, over a unix stream socket. Both sides ignore fields that they do not know.
+//! many bytes of JSON, over a Unix stream socket. Both sides ignore unknown fields.
 //!
-//! The supervisor speaks first and says which protocols it knows, [`OLDEST_PROTOCOL`] to [`NEWEST_PROTOCOL`]. The client
-//! answers with [`Request::Greet`] and the newest one that both know. One that does not answer speaks the oldest.
+//! The supervisor first sends the versions that it supports, [`OLDEST_PROTOCOL`] to [`NEWEST_PROTOCOL`]. The client
+//! replies with [`Request::Greet`] and the newest version that both support. Without that reply, the oldest is used.
 //!
-//! | protocol | since | what it has |
+//! | protocol | since | features |
 //! |---|---|---|
-//! | 1 | 0.1.0 | start, list, signals, acknowledgements, programs that join |
-//! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: containers end without a daemon |
+//! | 1 | 0.1.0 | start, list, signals, acknowledgements, exec |
+//! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: stopping containers without a daemon |
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
 //! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
-//! | 5 | 0.3.0 | `KeepListener`; `KillAll` also ends a start that waits for its turn |
+//! | 5 | 0.3.0 | `KeepListener`; `KillAll` also cancels a queued start |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -21,20 +21,20 @@ use crate::state::{ContainerState, ExecResult, Exit};
 use crate::stopping::StopRule;
 use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
-/// The oldest protocol that both sides still speak.
+/// The oldest supported protocol version.
 pub(crate) const OLDEST_PROTOCOL: u32 = 1;
-/// The newest one.
+/// The newest supported protocol version.
 pub(crate) const NEWEST_PROTOCOL: u32 = 5;
-/// What the supervisor can do for programs that join a container; 0 when it does not say. A container is only
-/// started under a supervisor of the daemon's own program, so its spec needs no level.
+/// The level of exec features that the supervisor supports, or 0 if it reports none. Container specs need no level,
+/// because containers are only started under a supervisor that runs the daemon's own executable.
 pub(crate) const FEATURE_LEVEL: u32 = 1;
-/// Longest frame in bytes: a spec with some twenty secrets (500 KiB each) and configs (1000 KiB each)
-/// in base64, and with long arguments and environment (the kernel's own limit for both together is
-/// 2 MiB by default), fits; a broken peer cannot make us allocate without end. 32 MiB.
+/// The maximum frame size, 32 MiB, which keeps a broken peer from causing unbounded allocation. It fits a spec with
+/// about twenty secrets (500 KiB each) and configs (1000 KiB each) in base64, plus long arguments and environment
+/// (which the kernel limits to 2 MiB together by default).
 pub(crate) const MAX_FRAME: usize = 32 << 20;
-/// Bytes of the length in front of each frame.
+/// The size of each frame's length prefix.
 pub(crate) const HEADER: usize = 4;
-/// Name of the socket in exec_root.
+/// The name of the socket in the exec root.
 pub(crate) const SOCKET_NAME: &str = "supervisor.sock";
 
 /// Daemon to supervisor.
@@ -56,13 +56,13 @@ pub(crate) enum Request {
     KillAll {
         id: String,
     },
-    /// Does nothing to a later run.
+    /// Does not affect a later run.
     Acknowledge {
         id: String,
         #[serde(default = "crate::state::first_run")]
         run: u64,
     },
-    /// Answered with [`Reply::NotYet`] until all processes stand still.
+    /// The reply is [`Reply::NotYet`] until all processes are frozen.
     Freeze {
         id: String,
     },
@@ -70,21 +70,21 @@ pub(crate) enum Request {
         id: String,
     },
     Shutdown,
-    /// Its `seq` names it from then on, on this connection.
+    /// The request's `seq` identifies the exec on this connection.
     Exec {
         id: String,
         exec: Box<ExecSpec>,
-        /// Without one it ends with this connection.
+        /// Without a session, the process is killed when this connection closes.
         #[serde(default)]
         session: Option<Session>,
     },
-    /// Those that run, and the last ones that ended.
+    /// Lists the running sessions and the most recently exited ones.
     Sessions,
-    /// Answered when it has ended.
+    /// The reply is sent when the session has exited.
     AwaitSession {
         id: String,
     },
-    /// A copy of this socket of the client's process gets the streams of a process, now or when that starts.
+    /// Connects a copy of this client socket to a process's streams, now or when the process starts.
     Attach {
         target: Target,
         descriptor: i32,
@@ -98,36 +98,35 @@ pub(crate) enum Request {
     KillExec {
         exec: u64,
     },
-    /// The protocol that this client speaks from now on, and how long containers that are replaced
-    /// elsewhere wait for a daemon.
+    /// Sets the protocol version for this client, and how long containers that are rescheduled elsewhere keep running
+    /// without a daemon.
     Greet {
         protocol: u32,
         absence_limit_ms: u64,
     },
-    /// This client's daemon ends, and the time until it has to be back begins.
+    /// This client's daemon is exiting, which starts the absence timer.
     Leave,
-    /// The host shuts down: all containers are stopped, each by its rule, and none is started any more.
+    /// The host is shutting down: stops all containers, each by its rule, and rejects further starts.
     StopAll,
-    /// Containers of an older supervisor that does not stop them by itself: this one does. Replaces
-    /// what was said before.
-    Watch(Vec<Ward>),
-    /// Holds a copy of this descriptor of the client's process, for the next one.
+    /// Makes this supervisor stop the containers of an older one that cannot do so itself. Replaces the previous list.
+    Watch(Vec<WatchedContainer>),
+    /// Holds a copy of this client descriptor for the next daemon.
     Keep {
         name: String,
         descriptor: i32,
-        /// It listens, and every connection to it is taken and closed at once: others see by it that this supervisor
-        /// lives.
+        /// Whether the supervisor accepts and immediately closes every connection to this listening socket, which shows
+        /// other nodes that it is alive.
         #[serde(default)]
         answered: bool,
     },
-    /// The same for a socket on which daemons accept. While none is connected, connections to it are taken and closed at once.
+    /// Like `Keep`, for a daemon's listener. While no daemon is connected, connections are accepted and closed.
     KeepListener {
         name: String,
         descriptor: i32,
     },
-    /// What is held, by name, with the descriptors in the supervisor's process.
+    /// Lists the held sockets by name, with their descriptors in the supervisor's process.
     Kept,
-    /// Closes what is held under this name; nothing there is no error.
+    /// Closes the socket held under this name. Succeeds if there is none.
     Forget {
         name: String,
     },
@@ -142,7 +141,7 @@ pub(crate) struct Target {
 
 /// A container of another supervisor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ward {
+pub(crate) struct WatchedContainer {
     pub(crate) id: String,
     pub(crate) pid: i32,
     pub(crate) start_time: u64,
@@ -157,10 +156,10 @@ pub(crate) enum ServerFrame {
     Hello {
         /// [`OLDEST_PROTOCOL`].
         protocol: u32,
-        /// [`NEWEST_PROTOCOL`]; absent when there is only the other one.
+        /// [`NEWEST_PROTOCOL`]. Absent if the supervisor supports only the oldest.
         #[serde(default)]
         newest: Option<u32>,
-        /// The file that it was started from.
+        /// The supervisor's executable.
         #[serde(default)]
         program: Option<FileIdentity>,
         pid: i32,
@@ -176,7 +175,7 @@ pub(crate) enum ServerFrame {
         id: String,
         exit: Exit,
     },
-    /// To who asked for it only; `exec` is the `seq` of its request.
+    /// Sent only to the requesting client. `exec` is the `seq` of its request.
     ExecEnded {
         exec: u64,
         result: ExecResult,
@@ -206,7 +205,7 @@ pub(crate) enum Reply {
     },
 }
 
-/// Why a request was not done.
+/// Why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     pub(crate) kind: RefusalKind,
@@ -248,11 +247,11 @@ impl Refusal {
 pub(crate) enum FrameError {
     #[error("a frame of {0} bytes is longer than the limit of {MAX_FRAME}")]
     TooLong(usize),
-    #[error("a frame is not the JSON that was expected")]
+    #[error("a frame does not contain the expected JSON")]
     Json(#[from] serde_json::Error),
 }
 
-/// A message with its length in front.
+/// Encodes a message with its length prefix.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
     let mut frame = vec![0; HEADER];
     serde_json::to_writer(&mut frame, message)?;

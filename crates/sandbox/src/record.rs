@@ -1,5 +1,5 @@
-//! What is kept of each container in `exec_root/containers/<id>.json`: enough to kill it, or to
-//! report how it ended, when the supervisor is gone. exec_root lies in memory: nothing is synced.
+//! The record of each container in `exec_root/containers/<id>.json`: enough to kill it, or to report its exit, after
+//! the supervisor has died. The exec root is in memory, so nothing is synced.
 //!
 //! The format is versioned, so that a later supervisor can read what an earlier one left. Version 1:
 //! `{"version":1,"boot_id":"...","state":{...}}` with [`ContainerState`] as state. Fields may be added to it
@@ -20,7 +20,7 @@ const SUFFIX: &str = ".json";
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
     version: u32,
-    /// Tells records of before a restart of the host, if exec_root survived it after all.
+    /// Identifies records from before a reboot, in case the exec root survived it.
     boot_id: String,
     state: ContainerState,
 }
@@ -44,7 +44,7 @@ impl Records {
         })
     }
 
-    /// Replaces the container's record as a whole.
+    /// Atomically replaces the container's record.
     pub(crate) fn write(&self, state: &ContainerState) -> io::Result<()> {
         let record = Record {
             version: VERSION,
@@ -57,7 +57,7 @@ impl Records {
         fs::rename(new, path)
     }
 
-    /// An absent one is no error.
+    /// Removes a record, if it exists.
     pub(crate) fn remove(&self, id: &str) -> io::Result<()> {
         match fs::remove_file(self.path(id)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -65,8 +65,8 @@ impl Records {
         }
     }
 
-    /// All records, each with whether it was written since the host started. One that cannot be
-    /// read is an error: it may stand for a running container.
+    /// Reads all records, each with whether it was written during this boot. An unreadable record is an error, because
+    /// it may belong to a running container.
     pub(crate) fn read_all(&self) -> io::Result<Vec<(ContainerState, bool)>> {
         let mut states = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_understood_is_an_error() {
+    fn unreadable_records_are_errors() {
         let exec_root = tempfile::tempdir().unwrap();
         let records = Records::open(exec_root.path()).unwrap();
         let record = Record {

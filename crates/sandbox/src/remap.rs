@@ -1,26 +1,26 @@
-//! Users of a container that are other users of the host: Docker's `userns-remap`.
+//! Maps container users to different host users: Docker's `userns-remap`.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// The host's ids that a container's ids from 0 on stand for.
+/// The range of host IDs that a container's IDs map to, starting at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdRange {
-    /// Who the container's root is on the host.
+    /// The host UID of the container's root user.
     pub uid: u32,
-    /// The same of its group.
+    /// The host GID of the container's root group.
     pub gid: u32,
-    /// How many ids of each kind there are.
+    /// The number of UIDs and of GIDs.
     pub count: u32,
 }
 
 /// How a container's users are mapped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remap {
-    /// Its ids on the host.
+    /// The container's IDs on the host.
     pub ids: IdRange,
-    /// Sources of the bind mounts whose files have the container's own ids on disk, as those of its root have. Nobody but
-    /// root may reach them: the container can make files of the host's root there.
+    /// The bind sources whose files have the container's own IDs on disk, like its root filesystem. Only root may have
+    /// access to them, because the container can create files there that the host's root user owns.
     pub own_sources: Vec<PathBuf>,
 }

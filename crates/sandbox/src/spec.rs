@@ -1,6 +1,6 @@
-//! What the daemon asks for: one container, fully resolved (no image, no cluster). It travels as
-//! JSON over the supervisor's socket; unknown fields are ignored, so that an older supervisor
-//! that outlived a daemon's upgrade still understands a newer daemon.
+//! The daemon's request for one fully resolved container (no image, no cluster). It is sent as JSON over the
+//! supervisor's socket. Unknown fields are ignored, so that an older supervisor that outlived an upgrade still
+//! understands a newer daemon.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,25 +13,25 @@ use crate::streams::TerminalSize;
 
 /// Docker's default size of `/dev/shm`: 64 MiB.
 pub const DEFAULT_SHM_SIZE: u64 = 64 << 20;
-/// Size in bytes at which a log file is rotated when nothing else is asked: 10 MiB.
+/// The default size in bytes at which a log file is rotated: 10 MiB.
 pub const DEFAULT_LOG_MAX_SIZE: u64 = 10 << 20;
-/// Number of log files that are kept, the current one included, when nothing else is asked.
+/// The default number of log files to keep, including the current one.
 pub const DEFAULT_LOG_MAX_FILES: u32 = 3;
-/// Most bytes of output that are kept of a program that runs in a container: Docker keeps 4096 of a
-/// health check; this leaves room for other uses and bounds the supervisor's memory. 1 MiB.
+/// The maximum output kept from an exec process: 1 MiB. Docker keeps 4096 bytes from a health check. This limit leaves
+/// room for other uses and bounds the supervisor's memory.
 pub const MAX_EXEC_OUTPUT: usize = 1 << 20;
 
 /// One container to run.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
-    /// Name of the container: 64 hexadecimal digits; also the name of its cgroups.
+    /// The container's ID: 64 hexadecimal digits. It is also the name of its cgroups.
     pub id: String,
-    /// Which of its runs this is, from 1. A later one takes the place of one that has ended.
+    /// The run number, starting at 1. A later run replaces one that has exited.
     #[serde(default = "crate::state::first_run")]
     pub run: u64,
-    /// Where its root file system comes from.
+    /// The root filesystem.
     pub rootfs: Rootfs,
-    /// Program and arguments; the first is looked up in the container's `PATH`.
+    /// The command and its arguments. The command is looked up in the container's `PATH`.
     pub args: Vec<String>,
     /// `NAME=value`; `PATH`, `HOSTNAME` and `HOME` are added when absent, as Docker does.
     pub env: Vec<String>,
@@ -51,45 +51,45 @@ pub struct ContainerSpec {
     /// Host file that is bind mounted onto `/etc/resolv.conf`.
     #[serde(default)]
     pub resolv_file: Option<PathBuf>,
-    /// Which network namespace it gets.
+    /// The network namespace.
     pub network: Network,
-    /// Which other namespaces.
+    /// The other namespaces.
     #[serde(default)]
     pub namespaces: Namespaces,
     /// Domain name, set in the container's own UTS namespace.
     #[serde(default)]
     pub domain_name: String,
-    /// Devices that it may use without being given their nodes: `c 13:* rwm`.
+    /// Device cgroup rules, which allow access without creating nodes: `c 13:* rwm`.
     #[serde(default)]
     pub device_rules: Vec<String>,
-    /// In place of [`crate::MASKED_PATHS`].
+    /// Overrides [`crate::MASKED_PATHS`].
     #[serde(default)]
     pub masked_paths: Option<Vec<String>>,
-    /// In place of [`crate::READONLY_PATHS`].
+    /// Overrides [`crate::READONLY_PATHS`].
     #[serde(default)]
     pub readonly_paths: Option<Vec<String>>,
-    /// Bind mounts and tmpfs; mounted parents first, whatever their order here.
+    /// Bind and tmpfs mounts. Parents are mounted first, regardless of their order here.
     #[serde(default)]
     pub mounts: Vec<Mount>,
     /// Whether the root (not the mounts on it) is read-only.
     #[serde(default)]
     pub readonly_root: bool,
-    /// What it writes to its root need not outlive a loss of power. Otherwise its end waits until the kernel has written
-    /// all that anybody has changed on that file system.
+    /// Whether writes to the root need not survive a power loss. Otherwise the container's exit waits until the kernel
+    /// has synced the entire underlying filesystem.
     #[serde(default)]
     pub volatile: bool,
-    /// A small init as process 1, which starts the program, passes signals on to it and reaps
-    /// what it leaves (Docker's `--init`). It comes with the supervisor, not from the image.
+    /// Whether PID 1 is a small init that starts the command, forwards signals and reaps orphans (Docker's `--init`).
+    /// The init comes from the supervisor, not from the image.
     #[serde(default)]
     pub init: bool,
-    /// A terminal of the container's own devpts as standard input, output and error, also at
-    /// `/dev/console`. What is written to it goes to the log as `stdout`.
+    /// Whether standard input, output and error are a terminal from the container's own devpts, which is also at
+    /// `/dev/console`. Its output is logged as `stdout`.
     #[serde(default)]
     pub tty: bool,
-    /// Its size at the start.
+    /// The terminal's initial size.
     #[serde(default)]
     pub terminal_size: TerminalSize,
-    /// Standard input is what attached clients send; otherwise it is `/dev/null`.
+    /// Whether standard input comes from attached clients. Otherwise it is `/dev/null`.
     #[serde(default)]
     pub open_stdin: bool,
     /// Supplementary groups, by number or by name in the container's own `/etc/group`.
@@ -98,15 +98,14 @@ pub struct ContainerSpec {
     /// Devices of the host.
     #[serde(default)]
     pub devices: Vec<Device>,
-    /// All capabilities that the host's root has, all devices, `/sys` and the cgroups writable,
-    /// nothing masked, and no system call filter except a custom one.
+    /// Privileged mode: all capabilities of the host's root, all devices, writable `/sys` and cgroups, no masked
+    /// paths, and no seccomp filter except a custom one.
     #[serde(default)]
     pub privileged: bool,
-    /// Its users are others on the host.
+    /// The user namespace mapping, if any.
     #[serde(default)]
     pub remap: Option<crate::Remap>,
-    /// AppArmor profile of the program; refused where AppArmor is not active, except
-    /// `unconfined`.
+    /// The AppArmor profile. If AppArmor is not active, only `unconfined` is accepted.
     #[serde(default)]
     pub apparmor_profile: Option<String>,
     /// Files that the container gets in memory: secrets and configs.
@@ -124,27 +123,27 @@ pub struct ContainerSpec {
     /// `(name, value)` with dots in the name; only sysctls of the container's own namespaces.
     #[serde(default)]
     pub sysctls: Vec<(String, String)>,
-    /// Resource limits of the program; what is not named is inherited from the supervisor.
+    /// The process's resource limits. Those not listed are inherited from the supervisor.
     #[serde(default)]
     pub rlimits: Vec<Rlimit>,
     /// -1000 to 1000; 0 when absent.
     #[serde(default)]
     pub oom_score_adj: Option<i32>,
-    /// Size of `/dev/shm` in bytes; with 0 there is none.
+    /// The size of `/dev/shm` in bytes. With 0, it is not mounted.
     #[serde(default = "default_shm_size")]
     pub shm_size: u64,
-    /// Which system call filter.
+    /// The seccomp filter.
     #[serde(default)]
     pub seccomp: Seccomp,
     /// Cgroup limits.
     #[serde(default)]
     pub resources: Resources,
-    /// As dockerd's `--cgroup-parent` with the cgroupfs driver, for example `/docker`: the
-    /// container's group is `<cgroup_parent>/<id>`.
+    /// Like dockerd's `--cgroup-parent` with the cgroupfs driver, for example `/docker`. The container's cgroup is
+    /// `<cgroup_parent>/<id>`.
     pub cgroup_parent: String,
     /// Where standard output and error go.
     pub log: LogFile,
-    /// How it is stopped when no daemon does it.
+    /// How the supervisor stops the container when no daemon does.
     #[serde(default)]
     pub stop: StopRule,
 }
@@ -156,8 +155,8 @@ fn default_shm_size() -> u64 {
 /// A root file system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rootfs {
-    /// An overlay of read-only layers and one writable layer. All directories exist already;
-    /// `upper` and `work` lie in one file system. Without any lower layer, `upper` alone is the root.
+    /// An overlay of read-only layers and one writable layer. All directories must exist, and `upper` and `work` must
+    /// be on one filesystem. Without a lower layer, `upper` alone is the root.
     Overlay {
         /// Read-only layers, the top one first.
         lower: Vec<PathBuf>,
@@ -173,28 +172,28 @@ pub enum Rootfs {
 /// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Network {
-    /// The host's.
+    /// The host's namespace.
     Host,
-    /// Its own, in which only the loopback device is up.
+    /// A new namespace in which only the loopback device is up.
     Loopback,
-    /// One that somebody else made and keeps: a file on which it is mounted.
+    /// An externally managed namespace that is mounted on this file.
     Joined(PathBuf),
 }
 
-/// A container's namespaces beside those of mounts, network and users.
+/// A container's namespaces other than the mount, network and user namespaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespaces {
-    /// Of processes.
+    /// The PID namespace.
     pub pid: Namespace,
-    /// Of shared memory, with `/dev/shm`, semaphores and message queues.
+    /// The IPC namespace: shared memory including `/dev/shm`, semaphores and message queues.
     pub ipc: Namespace,
-    /// Of the host name.
+    /// The UTS namespace, which holds the hostname.
     pub uts: Namespace,
-    /// It has no cgroup namespace of its own.
+    /// Whether the container uses the host's cgroup namespace.
     pub host_cgroup: bool,
 }
 
-/// Whose a namespace is.
+/// The owner of a namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Namespace {
     /// The container's own.
@@ -202,11 +201,11 @@ pub enum Namespace {
     Own,
     /// The host's.
     Host,
-    /// That of a container which runs, maybe under another supervisor.
+    /// That of a running container, possibly under another supervisor.
     Of {
-        /// Its id.
+        /// That container's ID.
         id: String,
-        /// Its first process.
+        /// The PID of its first process.
         pid: i32,
     },
 }
@@ -218,20 +217,19 @@ pub enum Mount {
     Bind {
         /// Absolute path on the host; must exist.
         source: PathBuf,
-        /// Absolute path in the container; links are followed inside the container's root only.
-        /// Created when absent: a directory or an empty file, as the source is.
+        /// The absolute path in the container. Symlinks are resolved inside the container's root. If it is missing, it
+        /// is created as a directory or an empty file to match the source.
         target: PathBuf,
-        /// No writing through this mount, nor through mounts below it when recursive (as
-        /// `readonly_recursive` says).
+        /// Whether the mount is read-only. For a recursive bind, `readonly_recursive` controls the submounts.
         #[serde(default)]
         readonly: bool,
         /// What `readonly` means for the mounts below the source.
         #[serde(default)]
         readonly_recursive: ReadOnlyRecursion,
-        /// Whether mounts below the source come along (Docker's default).
+        /// Whether mounts below the source are included (Docker's default).
         #[serde(default = "yes")]
         recursive: bool,
-        /// How later mounts travel between host and container.
+        /// How later mounts propagate between host and container.
         #[serde(default)]
         propagation: Propagation,
     },
@@ -266,7 +264,7 @@ impl Mount {
     }
 }
 
-/// Mount propagation, as in mount_namespaces(7). The names with `r` hold for mounts below, too.
+/// Mount propagation, as in mount_namespaces(7). The variants with `r` also apply to submounts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Propagation {
@@ -300,16 +298,15 @@ pub enum ReadOnlyRecursion {
 /// A device of the host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
-    /// Device node on the host; of a directory all nodes in it.
+    /// A device node on the host, or a directory whose nodes are all added.
     pub host: PathBuf,
     /// Absolute path in the container.
     pub container: PathBuf,
-    /// Letters of `rwm`: reading, writing, making nodes.
+    /// A subset of `rwm`: read, write, mknod.
     pub permissions: String,
 }
 
-/// A file whose content comes with the request. It is written to memory only, and mounted
-/// read-only.
+/// A file whose content is in the request. It is stored only in memory and mounted read-only.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InjectedFile {
     /// Absolute path in the container; created when absent, with its parents.
@@ -327,7 +324,7 @@ pub struct InjectedFile {
     pub data: Vec<u8>,
 }
 
-/// Without the content, which may be a secret.
+/// Omits the content, which may be a secret.
 impl std::fmt::Debug for InjectedFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let InjectedFile {
@@ -345,12 +342,12 @@ impl std::fmt::Debug for InjectedFile {
     }
 }
 
-/// A program to run in a container that runs: a health check, or `docker exec`.
+/// A command to run in a running container: a health check or `docker exec`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecSpec {
-    /// Program and arguments; the first is looked up in the container's `PATH`.
+    /// The command and its arguments. The command is looked up in the container's `PATH`.
     pub args: Vec<String>,
-    /// `NAME=value`, added to the container's own environment; the same name replaces.
+    /// `NAME=value` entries that extend or override the container's environment.
     #[serde(default)]
     pub env: Vec<String>,
     /// Working directory; "" is the container's.
@@ -362,26 +359,26 @@ pub struct ExecSpec {
     /// A terminal of the container's devpts as standard input, output and error.
     #[serde(default)]
     pub tty: bool,
-    /// Its size at the start.
+    /// The terminal's initial size.
     #[serde(default)]
     pub terminal_size: TerminalSize,
     /// As [`ContainerSpec::open_stdin`].
     #[serde(default)]
     pub open_stdin: bool,
-    /// All capabilities that the host's root has; all else stays the container's.
+    /// Grants all capabilities of the host's root. All other settings stay those of the container.
     #[serde(default)]
     pub privileged: bool,
-    /// How many bytes of its output (standard output and error together) are kept, the first ones;
-    /// at most [`MAX_EXEC_OUTPUT`]. The rest is read and dropped.
+    /// The number of leading bytes of combined standard output and error to keep, at most [`MAX_EXEC_OUTPUT`]. The
+    /// rest is read and discarded.
     #[serde(default)]
     pub max_output: usize,
 }
 
 impl ExecSpec {
-    /// What the supervisor would refuse without trying.
+    /// Runs the validation that the supervisor performs before an exec.
     ///
     /// # Errors
-    /// In words for the user.
+    /// Returns a message for the user if the spec is invalid.
     pub fn check(&self) -> Result<(), String> {
         container::exec::validate(self)
     }
@@ -422,7 +419,7 @@ pub struct Resources {
     /// Number of processes and threads.
     #[serde(default)]
     pub pids_limit: Option<u64>,
-    /// The finer ones.
+    /// The advanced limits.
     #[serde(default)]
     pub tuning: crate::tuning::Tuning,
 }
@@ -441,7 +438,7 @@ pub enum LogFile {
         /// Files that are kept, the current one included; at least 1.
         #[serde(default = "default_max_files")]
         max_files: u32,
-        /// Are written into each entry, for programs that collect these files.
+        /// Attributes written into each entry, for log collectors.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         attrs: BTreeMap<String, String>,
     },
@@ -474,7 +471,7 @@ impl LogFile {
     }
 }
 
-/// Without the environment and the files, which may hold secrets.
+/// Omits the environment and the files, which may contain secrets.
 impl std::fmt::Debug for ContainerSpec {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ContainerSpec")
@@ -485,7 +482,7 @@ impl std::fmt::Debug for ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// It may use Docker's default devices and no others.
+    /// Whether the container may use only Docker's default devices.
     pub(crate) fn has_usual_devices(&self) -> bool {
         self.devices.is_empty() && self.device_rules.is_empty() && !self.privileged
     }
@@ -546,11 +543,11 @@ impl ContainerSpec {
         }
     }
 
-    /// What the supervisor would refuse without trying, for a caller with its capabilities: names, numbers and paths
-    /// that cannot be, and what this kernel does not have.
+    /// Runs the supervisor's validation, assuming that the caller has the same capabilities. It rejects invalid names,
+    /// numbers and paths, and features that this kernel lacks.
     ///
     /// # Errors
-    /// In words for the user.
+    /// Returns a message for the user if the spec is invalid.
     pub fn check(&self) -> Result<(), String> {
         let available = capabilities::available()
             .map_err(|error| format!("cannot read this process's capabilities: {error}"))?;

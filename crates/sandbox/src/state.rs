@@ -1,10 +1,10 @@
-//! What the supervisor tells: the state of containers and how they ended.
+//! The container states and exits that the supervisor reports.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Under supervisors that do not number runs, a container has only this one.
+/// The run number under supervisors that do not number runs.
 pub(crate) fn first_run() -> u64 {
     1
 }
@@ -12,22 +12,22 @@ pub(crate) fn first_run() -> u64 {
 /// One container as the supervisor knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerState {
-    /// Name of the container.
+    /// The container's ID.
     pub id: String,
-    /// Which of its runs this is.
+    /// The run number.
     #[serde(default = "first_run")]
     pub run: u64,
     /// Whether it is paused.
     #[serde(default)]
     pub frozen: bool,
-    /// Process id of its init, in the supervisor's PID namespace; 0 while it is being set up.
+    /// The process ID of its init, in the supervisor's PID namespace, or 0 during setup.
     pub pid: i32,
-    /// Start time of that process in clock ticks since boot (field 22 of `/proc/PID/stat`): pid and
-    /// start time together name a process for ever.
+    /// The start time of that process in clock ticks since boot (field 22 of `/proc/PID/stat`). Together with the PID,
+    /// it identifies a process uniquely.
     pub start_time: u64,
-    /// Where it is in its life.
+    /// The lifecycle status.
     pub status: Status,
-    /// When its program was executed, in nanoseconds since 1970.
+    /// When its command was executed, in nanoseconds since 1970.
     pub started_at: u64,
     /// Its current log file.
     pub log_path: PathBuf,
@@ -35,57 +35,56 @@ pub struct ContainerState {
     pub cgroup: String,
 }
 
-/// Life of a container that the supervisor holds.
+/// The lifecycle status of a container that the supervisor holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// Being set up: a `start` has not been answered yet (its asker may be gone).
+    /// It is being set up, and the `start` has no reply yet. The requesting client may have disconnected.
     Starting,
-    /// Its program runs.
+    /// Its command is running.
     Running,
-    /// It ended and nobody acknowledged that yet.
+    /// It has exited, and the exit has not been acknowledged.
     Exited(Exit),
 }
 
-/// How a container ended.
+/// How a container exited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
-    /// Which of its runs ended.
+    /// The number of the run that exited.
     #[serde(default = "first_run")]
     pub run: u64,
-    /// The program's exit status, or 128 plus the signal that killed it.
+    /// The main process's exit status, or 128 plus the signal that killed it.
     pub exit_code: i32,
-    /// Whether the kernel killed one of its processes for want of memory.
+    /// Whether the OOM killer killed one of its processes.
     pub oom_killed: bool,
-    /// When it ended, in nanoseconds since 1970.
+    /// When it exited, in nanoseconds since 1970.
     pub finished_at: u64,
-    /// Why, when it was not the program's own doing; empty otherwise.
+    /// The reason if the process did not exit on its own. Otherwise empty.
     pub error: String,
 }
 
-/// How a program that ran in a container ended.
+/// How an exec process exited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecResult {
-    /// The program's exit status, or 128 plus the signal that killed it.
+    /// The process's exit status, or 128 plus the signal that killed it.
     pub exit_code: i32,
     /// The first bytes of its standard output and error together, in the order of writing; base64 in
     /// JSON.
     #[serde(with = "crate::base64_bytes")]
     pub output: Vec<u8>,
-    /// Whether it wrote more than was asked to keep.
+    /// Whether the output exceeded the requested limit.
     pub truncated: bool,
 }
 
-/// What the supervisor reports by itself. `Exited` comes again on each new connection until it is
-/// acknowledged.
+/// An event from the supervisor. `Exited` is repeated on each new connection until it is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A container that had started has ended; all its output is in the log file.
+    /// A started container has exited, and all its output is in the log file.
     Exited {
-        /// Name of the container.
+        /// The container's ID.
         id: String,
-        /// How it ended.
+        /// How it exited.
         exit: Exit,
     },
-    /// The connection is gone: the last event. Connect (or start a supervisor) anew.
+    /// The connection is lost. This is the last event: reconnect, or start a new supervisor.
     SupervisorLost,
 }

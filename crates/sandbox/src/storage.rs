@@ -1,10 +1,10 @@
-//! Why a host cannot give containers their overlay: the kernel itself says only "invalid argument" or "no such device".
+//! Diagnoses overlay mount failures, for which the kernel reports only "invalid argument" or "no such device".
 
 use rustix::io::Errno;
 use rustix::mount::{FsOpenFlags, fsopen};
 use std::path::Path;
 
-/// File systems that overlayfs takes no writable layer on, by their magic numbers (statfs(2)).
+/// The filesystems that cannot hold an overlay's writable layer, by magic number (statfs(2)).
 const UNFIT: [(u32, &str); 8] = [
     (0x794c_7630, "overlayfs"),
     (0x6175_6673, "aufs"),
@@ -16,9 +16,9 @@ const UNFIT: [(u32, &str); 8] = [
     (0x2011_bab0, "exFAT"),
 ];
 
-/// What is known to keep containers from having their writable layers in `directory`, and what to do.
+/// Returns a known reason, with advice, why containers cannot have their writable layers in `directory`.
 pub fn overlay_obstacle(directory: &Path) -> Option<String> {
-    // This loads the module, where there is one.
+    // This loads the module if it is available.
     if matches!(
         fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC),
         Err(Errno::NODEV)

@@ -1,29 +1,29 @@
-//! What daemon and supervisor say about the standard streams of processes.
+//! The protocol types for the standard streams of processes.
 //!
-//! The bytes themselves go over a socket of their own for each attached client, in pieces: the number of the stream, a
-//! little-endian `u32` length, and so many bytes. An empty piece of input closes the process's standard input. The end of the
-//! socket does not: a daemon that dies leaves the process as it is.
+//! Each attached client has its own socket for the data, which is sent in chunks: the stream number, a little-endian
+//! `u32` length, and that many bytes. An empty input chunk closes the process's standard input. Closing the socket
+//! does not, so a daemon that dies does not affect the process.
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes in front of each piece.
-pub(crate) const PIECE_HEADER: usize = 5;
-/// Most bytes in a piece: what a pipe holds.
+/// The size of each chunk's header.
+pub(crate) const CHUNK_HEADER: usize = 5;
+/// The maximum size of a chunk: the capacity of a pipe.
 pub const MAX_PIECE: usize = 64 << 10;
-/// The number of standard input; those of the outputs are in [`StreamName`].
+/// The stream number of standard input. The output numbers are in [`StreamName`].
 pub(crate) const STDIN: u8 = 0;
 
 pub use crate::logfile::StreamName;
 
-/// Adds a piece of at most [`MAX_PIECE`] bytes.
-pub(crate) fn put_piece(into: &mut Vec<u8>, stream: u8, bytes: &[u8]) {
+/// Appends a chunk of at most [`MAX_PIECE`] bytes.
+pub(crate) fn put_chunk(into: &mut Vec<u8>, stream: u8, bytes: &[u8]) {
     into.push(stream);
     into.extend((bytes.len() as u32).to_le_bytes());
     into.extend_from_slice(bytes);
 }
 
-/// Stream and length.
-pub(crate) fn piece_of(header: [u8; PIECE_HEADER]) -> (u8, usize) {
+/// Decodes a chunk header into the stream number and length.
+pub(crate) fn parse_chunk_header(header: [u8; CHUNK_HEADER]) -> (u8, usize) {
     let [stream, length @ ..] = header;
     (stream, u32::from_le_bytes(length) as usize)
 }
@@ -31,13 +31,13 @@ pub(crate) fn piece_of(header: [u8; PIECE_HEADER]) -> (u8, usize) {
 /// A process of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Process {
-    /// Its own, in this run.
+    /// The main process of this run.
     Run(u64),
-    /// That of the [`Session`] with this id.
+    /// The process of the [`Session`] with this ID.
     Session(String),
 }
 
-/// Which streams a client wants.
+/// The streams that a client attaches to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
     /// Standard input.
@@ -57,24 +57,24 @@ pub struct TerminalSize {
     pub width: u16,
 }
 
-/// Makes a program that joins a container independent of the daemon that asked for it.
+/// Makes an exec process independent of the daemon that requested it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// Its name on this host.
+    /// The session's ID on this host.
     pub id: String,
-    /// What the next daemon shall know of it. Short: all of them are listed in one answer.
+    /// Data for the next daemon. Keep it short, because all sessions are listed in one reply.
     pub note: String,
 }
 
 /// A session as the supervisor knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionState {
-    /// As it was asked for.
+    /// The session as requested.
     pub session: Session,
-    /// Id of its container.
+    /// The ID of its container.
     pub container: String,
-    /// Process id, in the supervisor's PID namespace; 0 until there is one.
+    /// The process ID in the supervisor's PID namespace, or 0 until the process exists.
     pub pid: i32,
-    /// Once it has ended, or could not be executed.
+    /// Set once the process has exited or failed to execute.
     pub exit_code: Option<i32>,
 }

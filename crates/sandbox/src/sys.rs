@@ -3,7 +3,7 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 
-/// Turns a result of -1 into the system's error.
+/// Converts a result of -1 to the OS error.
 pub(crate) fn check(result: impl Into<i64>) -> io::Result<i64> {
     let result = result.into();
     if result < 0 {
@@ -23,10 +23,11 @@ pub(crate) enum Cloned {
     Parent(i32),
 }
 
-/// A fork with new namespaces, born in `cgroup` if given.
+/// Forks with new namespaces, into `cgroup` if given.
 ///
-/// # Safety The process must have one thread: the child has a copy of the memory, and locks that
-/// another thread held would stay locked in it.
+/// # Safety
+/// The process must have one thread. The child has a copy of the memory, in which locks held by another thread would
+/// stay locked.
 pub(crate) unsafe fn clone3(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Cloned> {
     // SAFETY: all fields are integers, for which zeroes are valid.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
@@ -51,28 +52,31 @@ pub(crate) unsafe fn clone3(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::R
     })
 }
 
-/// A fork whose child is its brother: a child of this process's parent, in the PID namespace for this
-/// process's children. By the old call, which the seccomp filters of containers allow.
+/// Forks a sibling: a child of this process's parent, in the PID namespace for this process's children. Uses clone(2),
+/// which the containers' seccomp filters allow.
 ///
-/// # Safety As of [`clone3`].
+/// # Safety
+/// The requirements of [`clone3`] apply.
 pub(crate) unsafe fn clone_sibling() -> io::Result<Cloned> {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     unsafe { clone(libc::CLONE_PARENT) }
 }
 
-/// A fork, also by the old call.
+/// Forks with clone(2).
 ///
-/// # Safety As of [`clone3`].
+/// # Safety
+/// The requirements of [`clone3`] apply.
 pub(crate) unsafe fn fork() -> io::Result<Cloned> {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     unsafe { clone(0) }
 }
 
-/// # Safety As of [`clone3`], and the flags share nothing.
+/// # Safety
+/// The requirements of [`clone3`] apply, and the flags must not share anything with the child.
 unsafe fn clone(flags: i32) -> io::Result<Cloned> {
     let flags = flags | libc::SIGCHLD;
-    // SAFETY: null pointers for what is not asked for; without CLONE_VM the child gets its own copy of memory
-    // and stack, as after fork, and the caller has one thread only.
+    // SAFETY: the unused pointers are null. Without CLONE_VM, the child gets its own copy of memory and stack, as after
+    // fork, and the caller has only one thread.
     let pid = check(unsafe {
         libc::syscall(
             libc::SYS_clone,
@@ -91,8 +95,8 @@ unsafe fn clone(flags: i32) -> io::Result<Cloned> {
 
 /// Closes every descriptor from `first` on.
 pub(crate) fn close_from(first: RawFd) -> io::Result<()> {
-    // SAFETY: takes no pointers. Descriptors that Rust objects still own must not be used afterwards; both
-    // callers forget them (a new process image, or one that keeps only what lies below `first`).
+    // SAFETY: takes no pointers. Descriptors that Rust objects still own must not be used afterwards. Both callers
+    // comply: one is a new process image, and the other keeps only the descriptors below `first`.
     check(unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, 0) })?;
     Ok(())
 }
@@ -103,9 +107,9 @@ pub(crate) struct MountAttributes {
     pub(crate) readonly: bool,
     /// `MS_PRIVATE` and so on, or 0 for no change.
     pub(crate) propagation: u64,
-    /// Also of the mounts below.
+    /// Whether to also change submounts.
     pub(crate) recursive: bool,
-    /// The user namespace whose ids the files have on disk.
+    /// The user namespace for an idmapped mount, whose IDs the files have on disk.
     pub(crate) users: Option<RawFd>,
 }
 
@@ -121,7 +125,7 @@ struct MountAttr {
     user_namespace: u64,
 }
 
-/// Changes the mount whose root `mount` is.
+/// Changes the attributes of the mount whose root is `mount`.
 pub(crate) fn mount_setattr(mount: BorrowedFd<'_>, change: MountAttributes) -> io::Result<()> {
     let attributes = MountAttr {
         set: if change.readonly {
@@ -158,7 +162,7 @@ pub(crate) fn now() -> u64 {
     u64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Exit code in Docker's way from wait(2)'s status.
+/// Converts a wait(2) status to an exit code as Docker does.
 pub(crate) fn exit_code(status: i32) -> i32 {
     if libc::WIFEXITED(status) {
         libc::WEXITSTATUS(status)

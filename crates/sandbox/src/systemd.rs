@@ -1,4 +1,4 @@
-//! What the daemon and the supervisor need of systemd, through its command line programs.
+//! systemd integration for the daemon and the supervisor, through its command-line tools.
 
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -6,27 +6,27 @@ use std::process::{Command, Stdio};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// There while systemd is the host's init.
+/// Exists while systemd is the host's init.
 const RUNS: &str = "/run/systemd/system";
-/// What the names of supervisors' scopes begin with.
+/// The name prefix of the supervisors' scopes.
 const SCOPE: &str = "starling-supervisor-";
-/// Time for systemd to answer; it takes milliseconds. 3 s.
-const PATIENCE: Timespec = Timespec {
+/// The timeout for a response from systemd, which normally takes milliseconds.
+const RESPONSE_TIMEOUT: Timespec = Timespec {
     tv_sec: 3,
     tv_nsec: 0,
 };
 /// Properties of a supervisor's scope; the service's unit file has the same.
 const PROPERTIES: [&str; 3] = ["Delegate=yes", "TasksMax=infinity", "TimeoutStopSec=120"];
 
-/// Whether systemd is shutting the host down. Without systemd it is not. Blocks, for some seconds at most.
+/// Whether systemd is shutting the host down. False without systemd. Blocks for a few seconds at most.
 ///
 /// # Errors
-/// When systemd does not say.
+/// Fails if systemd does not respond.
 pub fn is_stopping() -> io::Result<bool> {
     if !Path::new(RUNS).exists() {
         return Ok(false);
     }
-    // In the last phase process 1 is `systemd-shutdown`, which answers nobody.
+    // In the last phase, PID 1 is `systemd-shutdown`, which does not respond to queries.
     if std::fs::read("/proc/1/comm").is_ok_and(|name| name.starts_with(b"systemd-shutdow")) {
         return Ok(true);
     }
@@ -35,31 +35,34 @@ pub fn is_stopping() -> io::Result<bool> {
     let mut child = ask.stdout(Stdio::piped()).spawn()?;
     let mut output = child.stdout.take().expect("standard output is a pipe");
     let mut answer = [0; 32];
-    let read = match poll(&mut [PollFd::new(&output, PollFlags::IN)], Some(&PATIENCE)) {
+    let read = match poll(
+        &mut [PollFd::new(&output, PollFlags::IN)],
+        Some(&RESPONSE_TIMEOUT),
+    ) {
         Ok(0) => Err(io::ErrorKind::TimedOut.into()),
         Ok(_) => output.read(&mut answer),
         Err(errno) => Err(errno.into()),
     };
-    // It has answered, or is not waited for any longer.
+    // The command has responded or timed out.
     let _ = child.kill();
     child.wait()?;
     Ok(answer[..read?].trim_ascii() == b"stopping")
 }
 
-/// Whether a SIGTERM of process 1 asks this supervisor to stop its containers. Inside the daemon's unit it may be meant for the
-/// daemon: `systemctl kill` signals every process of a unit. Other inits signal it only at a shutdown.
-pub(crate) fn init_means_it() -> bool {
+/// Whether a SIGTERM from PID 1 asks this supervisor to stop its containers. Inside the daemon's unit it may be meant
+/// for the daemon, because `systemctl kill` signals every process of a unit. Other inits send it only at shutdown.
+pub(crate) fn init_requests_stop() -> bool {
     if !Path::new(RUNS).exists() || own_unit(".scope").is_some_and(|unit| unit.starts_with(SCOPE)) {
         return true;
     }
     is_stopping().unwrap_or_else(|error| {
-        eprintln!("systemd does not say whether the host shuts down: {error}");
+        eprintln!("cannot query systemd for a host shutdown: {error}");
         false
     })
 }
 
-/// Where this process is a service of systemd: a command that executes `program` in a new scope, so that nothing that is done to
-/// the service reaches it.
+/// If this process is a systemd service, returns a command that executes `program` in a new scope, so that operations
+/// on the service do not affect it.
 pub(crate) fn in_own_scope(program: &Path) -> Option<Command> {
     let is_service =
         std::env::var_os("INVOCATION_ID").is_some() && std::os::unix::process::parent_id() == 1;
@@ -71,7 +74,7 @@ pub(crate) fn in_own_scope(program: &Path) -> Option<Command> {
     command.arg(format!("--unit={SCOPE}{:x}", crate::sys::now()));
     command.arg("--description=Starling's supervisor of containers");
     command.args(PROPERTIES.map(|property| format!("--property={property}")));
-    // Units stop in reverse order: at a shutdown the daemon goes first, and tells the managers.
+    // Units stop in reverse order, so at shutdown the daemon stops first and notifies the managers.
     command.args(own_unit(".service").map(|unit| format!("--property=Before={unit}")));
     command.arg("--").arg(program);
     Some(command)
@@ -82,7 +85,7 @@ fn own_unit(suffix: &str) -> Option<String> {
     unit_in(&groups, suffix).map(str::to_owned)
 }
 
-/// The innermost unit of this kind in the hierarchy by which systemd tracks processes. `groups` is as `/proc/PID/cgroup`.
+/// The innermost unit of this kind in systemd's tracking hierarchy. `groups` has the format of `/proc/PID/cgroup`.
 fn unit_in<'a>(groups: &'a str, suffix: &str) -> Option<&'a str> {
     let tracked = |line: &&str| line.starts_with("0::") || line.contains(":name=systemd:");
     let mut names = groups

@@ -1,34 +1,34 @@
-//! The finer limits of a container, in Docker's units. Zero and empty leave the kernel's default.
+//! A container's advanced resource limits, in Docker's units. Zero and empty values keep the kernel's default.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// What is asked of control groups beside CPUs, memory and processes.
+/// The cgroup settings other than the basic CPU, memory and PID limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tuning {
-    /// Its weight when CPUs are short; others have 1024.
+    /// The relative CPU weight under contention. The default is 1024.
     pub cpu_shares: u64,
-    /// Microseconds over which its CPU time is limited.
+    /// The CPU quota period, in microseconds.
     pub cpu_period: u64,
     /// Microseconds of CPU time in each period; -1 is unlimited.
     pub cpu_quota: i64,
     /// The CPUs on which it runs: `0-2,5`.
     pub cpuset_cpus: String,
-    /// The nodes whose memory it gets.
+    /// The allowed memory nodes.
     pub cpuset_mems: String,
-    /// Bytes that it keeps when memory is short.
+    /// The bytes that the container keeps under memory pressure.
     pub memory_reservation: u64,
     /// Bytes of memory and swap together; -1 is unlimited, 0 twice its memory.
     pub memory_swap: i64,
     /// 0 to 100. Only in cgroup v1.
     pub swappiness: Option<u64>,
-    /// At the limit of memory its processes wait instead of being killed. Only in cgroup v1.
+    /// Whether processes block at the memory limit instead of being killed. Only in cgroup v1.
     pub oom_kill_disable: bool,
-    /// Its weight on busy disks, 10 to 1000.
+    /// The relative block I/O weight, 10 to 1000.
     pub disk_weight: u16,
-    /// Limits on single disks.
+    /// Per-disk limits.
     pub disks: Vec<DiskLimit>,
 }
 
@@ -39,7 +39,7 @@ pub struct DiskLimit {
     pub path: PathBuf,
     /// What is limited.
     pub kind: DiskRate,
-    /// So many per second.
+    /// The limit per second.
     pub rate: u64,
 }
 

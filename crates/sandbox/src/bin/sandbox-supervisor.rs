@@ -1,5 +1,4 @@
-//! A program that is only a supervisor, for the tests of this crate: the real one is `starling
-//! supervisor`.
+//! A supervisor-only binary for this crate's tests. The real supervisor is `starling supervisor`.
 
 fn main() {
     sandbox::supervisor_main(std::env::args_os().skip(2))

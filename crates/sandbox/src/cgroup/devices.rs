@@ -5,27 +5,27 @@ use std::fmt;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
-/// Kinds as in `struct bpf_cgroup_dev_ctx`.
+/// Device types, as in `struct bpf_cgroup_dev_ctx`.
 const BLOCK: u32 = 1;
 const CHARACTER: u32 = 2;
-/// Accesses as in `struct bpf_cgroup_dev_ctx`.
+/// Access types, as in `struct bpf_cgroup_dev_ctx`.
 const MKNOD: u32 = 1;
 const READ: u32 = 2;
 const WRITE: u32 = 4;
 const ANY_ACCESS: u32 = MKNOD | READ | WRITE;
 
-/// What a container may do with devices.
+/// The devices that a container may access.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DeviceAccess<'a> {
     /// Docker's default list.
     Default,
-    /// These, too.
+    /// The default list plus these rules.
     More(&'a [Rule]),
-    /// Whatever the groups above allow.
+    /// Everything that the parent cgroups allow.
     All,
 }
 
-/// Devices that may be used; `None` stands for any number.
+/// A rule that allows access to devices. `None` matches any number.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rule {
     kind: u32,
@@ -35,7 +35,7 @@ pub(crate) struct Rule {
 }
 
 impl Rule {
-    /// For one device; `permissions` are letters of `rwm`.
+    /// A rule for one device. `permissions` is a subset of `rwm`.
     pub(crate) fn device(block: bool, major: u32, minor: u32, permissions: &str) -> Rule {
         let letters = [('r', READ), ('w', WRITE), ('m', MKNOD)];
         let asked = letters.iter().filter(|(l, _)| permissions.contains(*l));
@@ -48,7 +48,7 @@ impl Rule {
     }
 }
 
-/// Reads Docker's `--device-cgroup-rule`.
+/// Parses Docker's `--device-cgroup-rule`.
 pub(crate) fn parse_rules(texts: &[String]) -> Result<Vec<Rule>, String> {
     let mut rules = Vec::new();
     for text in texts {
@@ -110,13 +110,13 @@ pub(super) const ALLOWED: &[Rule] = &[
     usable(5, Some(0)), // tty
     usable(5, Some(1)), // console
     usable(5, Some(2)), // ptmx
-    // For VPNs; it does something only with CAP_NET_ADMIN.
+    // For VPNs. It is only usable with CAP_NET_ADMIN.
     usable(10, Some(200)), // net/tun
     usable(136, None),     // pseudo-terminals
 ];
 
 impl fmt::Display for Rule {
-    /// As `devices.allow` reads it.
+    /// Uses the format of `devices.allow`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.kind == BLOCK { 'b' } else { 'c' };
         let number = |n: Option<u32>| n.map_or("*".to_owned(), |n| n.to_string());
@@ -176,7 +176,7 @@ fn program(rules: &[Rule]) -> Vec<Instruction> {
     for rule in rules {
         let mut block = vec![instruction(JUMP_NOT_EQUAL, 2, 0, 0, rule.kind as i32)];
         if rule.access != ANY_ACCESS {
-            // Something of the asked access is not in the rule's: not this rule.
+            // Skip this rule if it does not cover all of the requested access.
             block.push(instruction(MOVE, 6, 3, 0, 0));
             block.push(instruction(AND_IMMEDIATE, 6, 0, 0, !rule.access as i32));
             block.push(instruction(JUMP_NOT_EQUAL, 6, 0, 0, 0));
@@ -203,7 +203,7 @@ const BPF_PROG_LOAD: libc::c_int = 5;
 const BPF_PROG_ATTACH: libc::c_int = 8;
 const BPF_PROG_TYPE_CGROUP_DEVICE: u32 = 15;
 const BPF_CGROUP_DEVICE: u32 = 6;
-/// Programs of groups above ours (a systemd unit's, a host container's) stay in force.
+/// Keeps the programs of parent cgroups (of a systemd unit or an outer container) in effect.
 const BPF_F_ALLOW_MULTI: u32 = 2;
 
 /// The head of `union bpf_attr` for loading.
@@ -230,8 +230,8 @@ struct AttachAttributes {
 }
 
 fn bpf<T>(command: libc::c_int, attributes: &T) -> io::Result<i32> {
-    // SAFETY: `attributes` is the head of `union bpf_attr`; the kernel reads so many bytes of it, and what
-    // it points at lives in the caller.
+    // SAFETY: `attributes` is a prefix of `union bpf_attr`. The kernel reads only the given size, and the caller keeps
+    // the referenced data alive.
     let result = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -246,12 +246,12 @@ fn bpf<T>(command: libc::c_int, attributes: &T) -> io::Result<i32> {
     Ok(result as i32)
 }
 
-/// Loads the program for Docker's default list once; it is attached to each container's group.
+/// Loads the program for Docker's default list once. It is attached to each container's cgroup.
 pub(crate) fn load() -> io::Result<OwnedFd> {
     load_program(&program(ALLOWED))
 }
 
-/// Restricts one group to the default list and `more`.
+/// Restricts one cgroup to the default list and `more`.
 pub(super) fn restrict(group: &OwnedFd, more: &[Rule]) -> io::Result<()> {
     let program = load_program(&program(&[ALLOWED, more].concat()))?;
     attach(&program, group)
@@ -274,7 +274,7 @@ fn load_program(program: &[Instruction]) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Puts the program into force for a group.
+/// Attaches the program to a cgroup.
 pub(super) fn attach(program: &OwnedFd, group: &OwnedFd) -> io::Result<()> {
     let attributes = AttachAttributes {
         target: group.as_raw_fd() as u32,
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn asked_devices_come_on_top() {
+    fn requested_devices_extend_the_defaults() {
         let more = [
             Rule::device(true, 7, 3, "r"),
             Rule::device(false, 10, 229, "rwm"),
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_in_the_words_of_v1() {
+    fn rules_in_the_v1_format() {
         let rules: Vec<String> = ALLOWED.iter().map(Rule::to_string).collect();
         assert_eq!(rules[..3], ["c *:* m", "b *:* m", "c 1:3 rwm"]);
         assert_eq!(rules.last().map(String::as_str), Some("c 136:* rwm"));

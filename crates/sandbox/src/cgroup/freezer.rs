@@ -1,11 +1,11 @@
-//! Freezing a group: by v2 wherever that is mounted, since it needs no controller and its frozen processes can be killed.
+//! Freezes a cgroup. Prefers v2 if it is mounted, since it needs no controller and frozen processes can be killed.
 
 use std::path::{Path, PathBuf};
 
 use super::{CgroupError, Group, Layout, V1Controller, write};
 
 impl Group {
-    /// Asks the kernel to freeze it, and says whether all its processes stand still by now. Ask again until they do.
+    /// Requests a freeze and returns whether all processes are frozen yet. Call it again until they are.
     pub(crate) fn freeze(&self, layout: &Layout) -> Result<bool, CgroupError> {
         if let Some(path) = self.v2_path(layout) {
             write(&path.join("cgroup.freeze"), "1")?;
@@ -16,7 +16,7 @@ impl Group {
         has_line(&file, "FROZEN")
     }
 
-    /// Lets its processes go on. One that is not frozen is no error.
+    /// Resumes the cgroup's processes. Succeeds if the cgroup is not frozen.
     pub(crate) fn thaw(&self, layout: &Layout) -> Result<(), CgroupError> {
         match (self.v2_path(layout), self.v1_freezer(layout)) {
             (Some(path), _) => write(&path.join("cgroup.freeze"), "0"),

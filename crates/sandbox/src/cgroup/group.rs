@@ -1,4 +1,4 @@
-//! One container's group in all hierarchies: reading, killing, removing.
+//! Reads, kills and removes one container's cgroup in all hierarchies.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use super::{CgroupError, Layout, V1Controller};
 
-/// How often, and how long apart, the removal of a left-over group is tried after its processes
-/// were killed: they leave it within milliseconds.
+/// The number of attempts, and the pause between them, to remove a leftover cgroup after its processes were killed.
+/// They exit within milliseconds.
 const LEFT_OVER_TRIES: u32 = 100;
 const LEFT_OVER_PAUSE: Duration = Duration::from_millis(5);
-/// Rounds of killing in a hierarchy without `cgroup.kill`: processes that fork may escape a round.
+/// The number of kill rounds in a hierarchy without `cgroup.kill`, where a forking process may escape a round.
 const KILL_ROUNDS: u32 = 10;
 
-/// `<cgroup_parent>/<id>`, with a slash in front.
+/// A container's cgroup: `<cgroup_parent>/<id>`, with a leading slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
     name: String,
 }
 
 impl Group {
-    /// Fails in words when the parent is not a plain path.
+    /// Fails with a message for the user if the parent is not a plain path.
     pub(crate) fn new(parent: &str, id: &str) -> Result<Group, String> {
         let plain = Path::new(parent)
             .components()
@@ -40,7 +40,7 @@ impl Group {
         })
     }
 
-    /// From the name that [`Group::name`] gave.
+    /// The inverse of [`Group::name`].
     pub(crate) fn from_name(name: &str) -> Group {
         Group {
             name: name.to_owned(),
@@ -59,8 +59,8 @@ impl Group {
         layout.v2_root().map(|root| self.path(root))
     }
 
-    /// The v2 group, at or below this one, that its process `pid` is in. An init that enables controllers for groups of its
-    /// own (systemd, Docker in Docker) moves down, and the group above then takes no process.
+    /// The v2 cgroup, at or below this one, that contains the process `pid`. An init that enables controllers for child
+    /// cgroups (systemd, Docker in Docker) moves into one of them, and the parent then accepts no processes.
     pub(crate) fn v2_path_of(&self, layout: &Layout, pid: i32) -> io::Result<Option<PathBuf>> {
         let Some(own) = self.v2_path(layout) else {
             return Ok(None);
@@ -75,13 +75,13 @@ impl Group {
         Ok(Some(own.join(below.unwrap_or(Path::new("")))))
     }
 
-    /// Its directories, in each hierarchy that is used.
+    /// The cgroup's directory in each hierarchy that is used.
     pub(super) fn paths(&self, layout: &Layout) -> BTreeSet<PathBuf> {
         let roots = layout.v1().map(|(_, root)| root).chain(layout.v2_root());
         roots.map(|root| self.path(root)).collect()
     }
 
-    /// Whether the kernel killed a process of the group for want of memory.
+    /// Whether the OOM killer has killed a process in the cgroup.
     pub(crate) fn oom_killed(&self, layout: &Layout) -> bool {
         let file = match layout.v1_root(V1Controller::Memory) {
             Some(root) => Some(self.path(root).join("memory.oom_control")),
@@ -91,8 +91,8 @@ impl Group {
             .is_some_and(|text| count(&text, "oom_kill") > 0)
     }
 
-    /// Sends SIGKILL to every process of the group. Without a v2 hierarchy it works through the
-    /// lists of processes; the end of a container's init ends what escapes from that.
+    /// Sends SIGKILL to every process in the cgroup. Without a v2 hierarchy, it iterates over the process lists; any
+    /// process that escapes is killed when the container's init exits.
     pub(crate) fn kill(&self, layout: &Layout) -> Result<(), CgroupError> {
         if let Some(path) = self.v2_path(layout) {
             let file = path.join("cgroup.kill");
@@ -110,17 +110,17 @@ impl Group {
                     break;
                 }
                 for pid in pids {
-                    // SAFETY: kill takes no pointers. The pid was read from the group just now.
+                    // SAFETY: kill takes no pointers. The pid was just read from the cgroup.
                     unsafe { libc::kill(pid, libc::SIGKILL) };
                 }
             }
         }
-        // What v1 has frozen dies only when it goes on. A group that is gone needs nothing.
+        // A process frozen by v1 dies only after it is thawed. A removed cgroup needs no thaw.
         let _ = self.thaw(layout);
         Ok(())
     }
 
-    /// Whether a living process is in the group.
+    /// Whether the cgroup contains a live process.
     pub(crate) fn populated(&self, layout: &Layout) -> bool {
         if let Some(path) = self.v2_path(layout)
             && let Ok(events) = std::fs::read_to_string(path.join("cgroup.events"))
@@ -132,7 +132,7 @@ impl Group {
             .any(|path| !processes(path).is_empty())
     }
 
-    /// Removes it everywhere; absent ones are no error. Fails while a process lives in it.
+    /// Removes the cgroup from all hierarchies in which it exists. Fails while it contains a process.
     pub(crate) fn remove(&self, layout: &Layout) -> Result<(), CgroupError> {
         for path in self.paths(layout) {
             remove_tree(&path).map_err(|source| CgroupError::file("remove", &path, source))?;
@@ -141,14 +141,14 @@ impl Group {
     }
 }
 
-/// A new, empty group. One that an earlier container left is emptied and removed first, because its
-/// counters would speak of that one.
+/// Creates an empty cgroup. A leftover from an earlier container is emptied and removed first, because its counters
+/// would describe that container.
 pub(super) fn create(path: &Path) -> Result<(), CgroupError> {
     let error = |source| CgroupError::file("create", path, source);
     match std::fs::create_dir(path) {
         Err(source) if source.kind() == io::ErrorKind::AlreadyExists => {
             for pid in processes(path) {
-                // SAFETY: kill takes no pointers. The pid was read from the left-over group just now.
+                // SAFETY: kill takes no pointers. The pid was just read from the leftover cgroup.
                 unsafe { libc::kill(pid, libc::SIGKILL) };
             }
             remove_left_over(path)
@@ -169,7 +169,7 @@ fn remove_left_over(path: &Path) -> io::Result<()> {
     remove_tree(path)
 }
 
-/// Groups that the container made inside its own go first.
+/// Removes a cgroup, after any child cgroups that the container created.
 fn remove_tree(path: &Path) -> io::Result<()> {
     match std::fs::remove_dir(path) {
         Ok(()) => return Ok(()),
@@ -187,12 +187,12 @@ fn remove_tree(path: &Path) -> io::Result<()> {
 
 pub(super) fn processes(path: &Path) -> Vec<i32> {
     let text = std::fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
-    // A 0 stands for a process outside our PID namespace: kill(0) would hit ourselves.
+    // 0 stands for a process outside our PID namespace, and kill(0) would kill this process.
     let pids = text.lines().filter_map(|line| line.parse().ok());
     pids.filter(|pid| *pid > 0).collect()
 }
 
-/// The number behind a name in a file of `name number` lines; 0 when absent.
+/// The value for a name in a file of `name number` lines, or 0 if it is absent.
 fn count(text: &str, name: &str) -> u64 {
     text.lines()
         .filter_map(|line| line.split_once(' '))

@@ -1,4 +1,4 @@
-//! Which hierarchies this host has, and where.
+//! Detects this host's cgroup hierarchies and their mount points.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ pub(crate) enum V1Controller {
     Devices,
     Freezer,
     Cpuset,
-    /// For the figures that programs read of themselves, as the next.
+    /// Used, like `Blkio`, for the usage statistics that processes read about themselves.
     Cpuacct,
     Blkio,
 }
@@ -53,7 +53,7 @@ impl V1Controller {
 /// Mounted hierarchies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Layout {
-    /// By controller; several controllers may share a directory.
+    /// Mount points by controller. Several controllers may share one.
     v1: Vec<(V1Controller, PathBuf)>,
     v2: Option<PathBuf>,
     v2_controllers: Vec<String>,
@@ -70,7 +70,7 @@ impl Layout {
         Ok(layout)
     }
 
-    /// `text` is in the format of `/proc/PID/mountinfo`. A later mount of the same hierarchy does not count.
+    /// Parses the format of `/proc/PID/mountinfo`. Only the first mount of each hierarchy is used.
     fn parse(text: &str) -> Layout {
         let mut layout = Layout::default();
         for line in text.lines() {

@@ -1,4 +1,4 @@
-//! What a container uses, by the counters of its groups. A counter that this kernel does not have is 0.
+//! A container's resource usage, from its cgroup counters. A counter that this kernel lacks is 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,7 +8,7 @@ use super::group::processes;
 use super::{Group, Layout, V1Controller};
 
 const NANOS_PER_MICRO: u64 = 1000;
-/// What the kernel counts processor time in where it speaks of ticks: USER_HZ is 100 on all our architectures.
+/// The length of a kernel tick. USER_HZ is 100 on all supported architectures.
 pub const NANOS_PER_TICK: u64 = 10_000_000;
 
 /// Reads one container's counters.
@@ -21,47 +21,47 @@ pub struct Meter {
 /// The counters at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time.
+    /// CPU time.
     pub cpu: Cpu,
     /// Memory.
     pub memory: Memory,
-    /// Bytes from and to block devices.
+    /// Bytes read from and written to block devices.
     pub disk_bytes: Vec<DiskCounter>,
-    /// Requests to them.
+    /// Requests to block devices.
     pub disk_requests: Vec<DiskCounter>,
-    /// Processes and threads.
+    /// The number of processes and threads.
     pub pids: u64,
-    /// How many there may be; 0 without a limit.
+    /// The PID limit, or 0 if there is none.
     pub pids_limit: u64,
 }
 
-/// Processor time, in nanoseconds.
+/// CPU time, in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cpu {
-    /// All of it.
+    /// The total time.
     pub total: u64,
-    /// By processor; only v1 knows.
+    /// The time per CPU. Only v1 reports it.
     pub each: Vec<u64>,
-    /// In programs.
+    /// The time in user mode.
     pub user: u64,
-    /// In the kernel.
+    /// The time in kernel mode.
     pub kernel: u64,
-    /// Periods of its limit that have passed.
+    /// The number of elapsed quota periods.
     pub periods: u64,
-    /// Those in which it was held back.
+    /// The number of periods in which the container was throttled.
     pub throttled_periods: u64,
-    /// For how long.
+    /// The total throttled time.
     pub throttled: u64,
 }
 
 /// Memory, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// With cached files.
+    /// The current usage, including the page cache.
     pub used: u64,
-    /// The most that it was.
+    /// The peak usage.
     pub peak: u64,
-    /// 0, or more than any host has, without a limit.
+    /// The limit. If there is none, this is 0 or more than any host has.
     pub limit: u64,
     /// How often the limit was hit.
     pub failures: u64,
@@ -74,13 +74,13 @@ pub struct Memory {
 pub struct DiskCounter {
     /// Major and minor number.
     pub device: (u64, u64),
-    /// `read` or `write`; v1's words are `Read`, `Write`, `Total` and others.
+    /// `read` or `write`. v1 uses `Read`, `Write`, `Total` and others.
     pub operation: String,
     /// The count.
     pub value: u64,
 }
 
-/// Where a controller's files are.
+/// The directory of a controller's files.
 enum Files {
     V1(PathBuf),
     V2(PathBuf),
@@ -88,10 +88,10 @@ enum Files {
 }
 
 impl Meter {
-    /// Of the container `id` below this cgroup parent.
+    /// Creates a meter for the container `id` below this cgroup parent.
     ///
     /// # Errors
-    /// When the host's hierarchies cannot be found out.
+    /// Fails if the host's hierarchies cannot be detected.
     pub fn new(parent: &str, id: &str) -> io::Result<Meter> {
         Ok(Meter {
             layout: Layout::detect()?,
@@ -99,7 +99,7 @@ impl Meter {
         })
     }
 
-    /// Its processes, also those in groups that it has made inside its own.
+    /// The container's processes, including those in child cgroups.
     pub fn processes(&self) -> BTreeSet<i32> {
         let mut left = Vec::from_iter(self.group.paths(&self.layout));
         let mut found = BTreeSet::new();
@@ -112,7 +112,7 @@ impl Meter {
         found
     }
 
-    /// The counters now.
+    /// Reads the current counters.
     pub fn read(&self) -> Usage {
         usage(|controller| match self.layout.v1_root(controller) {
             Some(root) => Files::V1(self.group.path(root)),
@@ -230,7 +230,7 @@ fn text(group: &Path, file: &str) -> String {
     std::fs::read_to_string(group.join(file)).unwrap_or_default()
 }
 
-/// `max` is 0.
+/// Reads a number. `max` yields 0.
 fn number(group: &Path, file: &str) -> u64 {
     text(group, file).trim().parse().unwrap_or(0)
 }
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_say_the_same() {
+    fn both_versions_report_the_same_usage() {
         let v1 = read(
             Files::V1,
             &[

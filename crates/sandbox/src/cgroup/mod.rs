@@ -1,6 +1,6 @@
-//! Cgroups of both versions. Each container has one group of the same name in every hierarchy that
-//! is used: limits and devices in v1 where v1 controllers are mounted, in v2 otherwise; and
-//! wherever a v2 hierarchy is mounted, even a bare one beside v1, a group there for `cgroup.kill`.
+//! Cgroups v1 and v2. Each container has a cgroup with the same name in every hierarchy that is used. Limits and
+//! device rules use v1 if its controllers are mounted, and v2 otherwise. If a v2 hierarchy is mounted, even one
+//! without controllers beside v1, the container also gets a cgroup there for `cgroup.kill`.
 
 pub(crate) mod devices;
 mod freezer;
@@ -23,7 +23,7 @@ use thiserror::Error;
 
 use crate::spec::Resources;
 
-/// Why a container's cgroup cannot be made.
+/// Why a container's cgroup cannot be set up.
 #[derive(Debug, Error)]
 pub(crate) enum CgroupError {
     #[error("cannot {action} {}: {source}", path.display())]
@@ -34,7 +34,7 @@ pub(crate) enum CgroupError {
         source: std::io::Error,
     },
     #[error(
-        "a limit of {what} was asked for, but this host has no cgroup controller \"{controller}\""
+        "a limit on {what} was requested, but this host has no cgroup controller \"{controller}\""
     )]
     NoController {
         what: &'static str,
@@ -44,11 +44,13 @@ pub(crate) enum CgroupError {
         "no cgroup hierarchy can restrict devices: mount cgroup2 or the v1 controller \"devices\""
     )]
     NoDevices,
-    #[error("this host's kernel has no {0}: do without that limit")]
+    #[error("this host's kernel has no {0}: remove that limit")]
     NoControl(&'static str),
-    #[error("no cgroup hierarchy can freeze: mount cgroup2 or the v1 controller \"freezer\"")]
+    #[error(
+        "no cgroup hierarchy can freeze processes: mount cgroup2 or the v1 controller \"freezer\""
+    )]
     NoFreezer,
-    #[error("cannot load the program that restricts devices: {0}")]
+    #[error("cannot load the BPF program that restricts devices: {0}")]
     DeviceProgram(#[source] std::io::Error),
     #[error(
         "the device \"{rule}\" cannot be allowed: the cgroup of this host's daemon does not allow it"
@@ -86,9 +88,9 @@ fn write_limit(group: &Path, file: &values::ControlFile) -> Result<(), CgroupErr
     }
 }
 
-/// Called by the container's first process: makes the v1 groups, sets all limits and enters.
-/// The v2 group was made, and entered, by the supervisor, which has restricted it to the default
-/// devices where v1 does not and no others were asked for.
+/// Creates the v1 cgroups, sets all limits and enters the cgroups. Called by the container's first process.
+/// The supervisor has already created the v2 cgroup and cloned the process into it. It has also restricted that cgroup
+/// to the default devices, unless v1 does so or other devices were requested.
 pub(crate) fn enter(
     layout: &Layout,
     group: &Group,
@@ -112,13 +114,12 @@ pub(crate) fn enter(
     Ok(())
 }
 
-/// Called by a process that joins a container which runs: enters its v1 groups. The v2 group was
-/// entered by the clone.
+/// Enters a running container's v1 cgroups. Called by an exec process, which was cloned into the v2 cgroup.
 pub(crate) fn join(layout: &Layout, group: &Group) -> Result<(), CgroupError> {
     for (_, root) in layout.v1() {
         let path = group.path(root).join("tasks");
         match write(&path, "0") {
-            // A hierarchy in which the container has no group of its own.
+            // The container has no cgroup of its own in this hierarchy.
             Err(CgroupError::File { source, .. })
                 if source.kind() == std::io::ErrorKind::NotFound => {}
             other => other?,
@@ -127,10 +128,10 @@ pub(crate) fn join(layout: &Layout, group: &Group) -> Result<(), CgroupError> {
     Ok(())
 }
 
-/// Changes the limits of the container `id` below this cgroup parent, which runs.
+/// Changes the limits of the running container `id` below this cgroup parent.
 ///
 /// # Errors
-/// In words for the user. Some of the limits may have been changed then.
+/// Returns a message for the user. Some limits may already have been changed.
 pub fn change_limits(parent: &str, id: &str, resources: &Resources) -> Result<(), String> {
     let layout = Layout::detect().map_err(|error| format!("cannot find the cgroups: {error}"))?;
     let group = Group::new(parent, id)?;

@@ -1,4 +1,4 @@
-//! Which of the limits that only some kernels have this one has.
+//! Detects which optional resource limits this kernel supports.
 
 use std::sync::LazyLock;
 
@@ -9,7 +9,7 @@ use crate::spec::Resources;
 const NO_MEMORY: &str =
     "No memory limit support: add cgroup_enable=memory to the kernel's command line, and reboot";
 
-/// What this host's control groups can do.
+/// The features that this host's cgroups support.
 #[derive(Clone, Copy, Debug)]
 pub struct Support {
     /// Memory can be limited.
@@ -22,9 +22,9 @@ pub struct Support {
     pub disks: bool,
     /// Swap is accounted for.
     pub swap: bool,
-    /// Swappiness and the OOM killer are set by group: in v1 only.
+    /// Swappiness and the OOM killer can be set per cgroup (v1 only).
     pub memory_switches: bool,
-    /// CPUs can be chosen.
+    /// Containers can be pinned to CPUs.
     pub cpuset: bool,
 }
 
@@ -39,7 +39,7 @@ impl Support {
         cpuset: true,
     };
 
-    /// Found out once. When the host cannot be read, no limit is discarded: a start then says what it cannot set.
+    /// Detected once. If detection fails, no limit is discarded, and a start reports any limit that it cannot set.
     pub fn of_host() -> Support {
         static FOUND: LazyLock<Support> =
             LazyLock::new(|| Layout::detect().map_or(Support::ALL, |it| Support::of(&it)));
@@ -48,7 +48,7 @@ impl Support {
 
     fn of(layout: &Layout) -> Support {
         let memory = layout.v1_root(V1Controller::Memory);
-        // The root of v2 has no limits: a group below it tells, if there is one.
+        // The v2 root has no limit files, so check a child cgroup if there is one.
         let groups = layout.v2_root().and_then(|root| root.read_dir().ok());
         let mut groups = groups.into_iter().flatten().flatten().map(|it| it.path());
         let has = |it: V1Controller| layout.v1_root(it).is_some() || layout.v2_has(it.v2_name());
@@ -69,7 +69,7 @@ impl Support {
         }
     }
 
-    /// In words, the controllers that this host lacks.
+    /// Warnings about the controllers that this host lacks.
     pub fn warnings(self) -> Vec<String> {
         let controllers = [
             (self.memory, NO_MEMORY),
@@ -94,7 +94,7 @@ impl Support {
         missing.map(|(_, text)| text.to_owned()).collect()
     }
 
-    /// Takes out what cannot be had, with a warning for each. Docker does not refuse these, and files are written for it.
+    /// Removes unsupported limits, with a warning for each. Docker accepts them, and existing files rely on that.
     pub fn discard(self, resources: &mut Resources) -> Vec<String> {
         let (mut lacks, tuning) = (Vec::new(), &mut resources.tuning);
         if !self.memory {
@@ -132,10 +132,10 @@ impl Support {
             lacks.extend(clear(&mut tuning.oom_kill_disable, "--oom-kill-disable"));
         }
         let warning =
-            |flag| format!("Your kernel's control groups do not support {flag}: it is discarded.");
+            |flag| format!("Your kernel's cgroups do not support {flag}: it is discarded.");
         let mut warnings: Vec<String> = lacks.into_iter().map(warning).collect();
         warnings.extend(lacks_memory.then(|| NO_MEMORY.to_owned()));
-        // They still have the file, and take any value.
+        // These kernels still have the file and accept any value.
         if self.memory_switches && tuning.memory_reservation > 0 {
             warnings.push(
                 "This host has cgroup v1, where recent kernels ignore --memory-reservation.".into(),
@@ -145,7 +145,7 @@ impl Support {
     }
 }
 
-/// Resets a limit; gives its flag if it was set.
+/// Resets a limit and returns its flag if it was set.
 fn clear<T: Default + PartialEq>(limit: &mut T, flag: &'static str) -> Option<&'static str> {
     (std::mem::take(limit) != T::default()).then_some(flag)
 }

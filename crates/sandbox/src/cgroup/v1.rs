@@ -1,4 +1,4 @@
-//! Groups of the v1 hierarchies.
+//! Cgroups in the v1 hierarchies.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -9,10 +9,10 @@ use super::group::{create, processes};
 use super::values::Limits;
 use super::{CgroupError, DeviceAccess, Group, Layout, V1Controller, devices, write, write_limit};
 
-/// Rounds of moving processes into a group: one that forks may leave a child behind in a round.
+/// The number of rounds of moving processes into a cgroup. A forking process may leave a child behind in a round.
 const GATHER_ROUNDS: u32 = 10;
 
-/// Makes the container's group in one hierarchy, sets its limits and enters it.
+/// Creates the container's cgroup in one hierarchy, sets its limits and enters it.
 pub(super) fn enter(
     controller: V1Controller,
     root: &Path,
@@ -23,7 +23,7 @@ pub(super) fn enter(
     let path = group.path(root);
     let parent = path.parent().unwrap_or(root);
     if controller == V1Controller::Cpuset {
-        // Who did not make a cpuset group of the parent's name does not restrict it.
+        // Without a cpuset cgroup for the parent, there is no restriction to inherit.
         if !limits.has_v1(controller) && (parent == root || !parent.is_dir()) {
             return Ok(());
         }
@@ -41,13 +41,12 @@ pub(super) fn enter(
     for (_, file) in limits.v1.iter().filter(|(c, _)| *c == controller) {
         write_limit(&path, file)?;
     }
-    // 0 stands for the writer. Into "tasks", not "cgroup.procs": a thread that moves itself alone
-    // does not need the kernel's lock on all thread groups, which waits for a grace period (up to
-    // 14 ms). We have one thread.
+    // 0 stands for the writer. Write to "tasks", not "cgroup.procs": a thread that moves only itself does not need the
+    // kernel's global thread group lock, which waits for a grace period (up to 14 ms). This process has one thread.
     write(&path.join("tasks"), "0")
 }
 
-/// Writes the limits of a container that runs.
+/// Writes the limits of a running container.
 pub(super) fn change(layout: &Layout, group: &Group, limits: &Limits) -> Result<(), CgroupError> {
     for (controller, root) in layout.v1().filter(|(it, _)| limits.has_v1(*it)) {
         let path = group.path(root);
@@ -62,7 +61,7 @@ pub(super) fn change(layout: &Layout, group: &Group, limits: &Limits) -> Result<
     Ok(())
 }
 
-/// Moves a container's processes into a group that it did not have so far.
+/// Moves a container's processes into a newly created cgroup.
 fn gather(layout: &Layout, group: &Group, path: &Path) {
     for _ in 0..GATHER_ROUNDS {
         let all = group
@@ -75,14 +74,14 @@ fn gather(layout: &Layout, group: &Group, path: &Path) {
             return;
         }
         for pid in outside {
-            // It may have ended meanwhile.
+            // The process may have exited.
             let _ = write(&path.join("cgroup.procs"), pid.to_string());
         }
     }
 }
 
-/// Controllers may share a hierarchy: then the second finds the group that the first has just made,
-/// with this process in it.
+/// Creates the cgroup. If two controllers share a hierarchy, the second finds that it already exists and contains
+/// this process.
 fn make(path: &Path) -> Result<(), CgroupError> {
     let own_pid = std::process::id().to_string();
     let made_already = std::fs::read_to_string(path.join("cgroup.procs"))
@@ -93,8 +92,7 @@ fn make(path: &Path) -> Result<(), CgroupError> {
     create(path)
 }
 
-/// Makes each group from the root down to `path`, and gives it its parent's CPUs and memory nodes
-/// where it has none.
+/// Creates each cgroup from the root down to `path`. One without CPUs or memory nodes inherits its parent's.
 fn inherit_cpuset(root: &Path, path: &Path) -> Result<(), CgroupError> {
     if path == root {
         return Ok(());
@@ -105,7 +103,7 @@ fn inherit_cpuset(root: &Path, path: &Path) -> Result<(), CgroupError> {
     copy_cpuset(parent, path)
 }
 
-/// A new cpuset group has none of both, and nothing can enter it then.
+/// A new cpuset cgroup has no CPUs or memory nodes, so no process can enter it until they are set.
 fn copy_cpuset(from: &Path, to: &Path) -> Result<(), CgroupError> {
     let read = |path: &Path| -> Result<String, CgroupError> {
         std::fs::read_to_string(path).map_err(|source| CgroupError::file("read", path, source))
@@ -118,7 +116,7 @@ fn copy_cpuset(from: &Path, to: &Path) -> Result<(), CgroupError> {
     Ok(())
 }
 
-/// A new group has what its parent has.
+/// Restricts device access. A new cgroup starts with its parent's rules.
 fn restrict_devices(path: &Path, access: DeviceAccess<'_>) -> Result<(), CgroupError> {
     let more = match access {
         DeviceAccess::Default => &[],
@@ -131,7 +129,7 @@ fn restrict_devices(path: &Path, access: DeviceAccess<'_>) -> Result<(), CgroupE
     let mut file = OpenOptions::new().write(true).open(&path).map_err(error)?;
     for rule in devices::ALLOWED {
         match file.write_all(rule.to_string().as_bytes()) {
-            // The parent allows less than we do: that must stay so.
+            // The parent denies this device, and that restriction must stay.
             Err(source) if source.kind() == io::ErrorKind::PermissionDenied => {}
             other => other.map_err(error)?,
         }

@@ -1,4 +1,4 @@
-//! Groups of the v2 hierarchy.
+//! Cgroups in the v2 hierarchy.
 
 use std::fs::File;
 use std::io;
@@ -9,8 +9,8 @@ use super::group::create;
 use super::values::Limits;
 use super::{CgroupError, Group, Layout, V1Controller, devices, write, write_limit};
 
-/// Makes the container's v2 group, ready for `CLONE_INTO_CGROUP`; `None` when no v2 hierarchy is mounted.
-/// `device_program` restricts devices where v1 does not.
+/// Creates the container's v2 cgroup for `CLONE_INTO_CGROUP`. Returns `None` if no v2 hierarchy is mounted.
+/// `device_program` restricts devices if v1 does not.
 pub(crate) fn prepare(
     layout: &Layout,
     group: &Group,
@@ -33,13 +33,13 @@ pub(crate) fn prepare(
     Ok(Some(directory))
 }
 
-/// Writes the limits of a group that is there.
+/// Writes the limits of an existing cgroup.
 pub(super) fn limit(layout: &Layout, group: &Group, limits: &Limits) -> Result<(), CgroupError> {
     let Some(root) = layout.v2_root() else {
         return Ok(());
     };
     let path = group.path(root);
-    // Only on demand: with this controller every start and end of a container is slower.
+    // Enabled only on demand, because this controller slows down every container start and exit.
     if limits
         .v2
         .iter()
@@ -53,9 +53,8 @@ pub(super) fn limit(layout: &Layout, group: &Group, limits: &Limits) -> Result<(
         .try_for_each(|file| write_limit(&path, file))
 }
 
-/// Makes the groups from the root down to `parent` and hands the controllers down through them.
-/// Cheap when it was done before; it must be done each time because another program may remove an
-/// empty parent.
+/// Creates the cgroups from the root down to `parent` and enables the controllers in each. This is cheap to repeat,
+/// and must run every time because another process may remove an empty parent.
 fn enable_controllers(wanted: &[&str], root: &Path, parent: &Path) -> Result<(), CgroupError> {
     let below = parent.strip_prefix(root).unwrap_or(Path::new(""));
     let mut path = root.to_owned();
@@ -72,8 +71,8 @@ fn enable_controllers(wanted: &[&str], root: &Path, parent: &Path) -> Result<(),
     Ok(())
 }
 
-/// Fails where processes live directly in a group that should hand controllers down (v2's rule of
-/// no inner processes): put the daemon into a group beside the parent.
+/// Fails if the cgroup directly contains processes (v2's "no internal processes" rule). The fix is to run the daemon
+/// in a sibling cgroup of the parent.
 fn enable(path: &Path, wanted: &[&str]) -> Result<(), CgroupError> {
     if wanted.is_empty() {
         return Ok(());

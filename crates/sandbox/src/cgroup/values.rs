@@ -1,4 +1,4 @@
-//! From limits to the values of control files.
+//! Converts resource limits to the values of cgroup control files.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
@@ -12,12 +12,12 @@ const CPU_PERIOD: u64 = 100_000;
 /// The kernel refuses a quota below one millisecond.
 const MIN_CPU_QUOTA: u64 = 1_000;
 
-/// The least and the most CPU shares that the kernel takes.
+/// The minimum and maximum CPU shares that the kernel accepts.
 const CPU_SHARES: (u64, u64) = (2, 1 << 18);
-/// v1's limit of memory and swap together.
+/// The v1 file for the combined memory and swap limit.
 const V1_SWAP: &str = "memory.memsw.limit_in_bytes";
 
-/// Control files and their values, in the order of writing.
+/// Control files and their values, in the order in which they are written.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Limits {
     pub(super) v1: Vec<(V1Controller, ControlFile)>,
@@ -28,7 +28,7 @@ pub(super) struct Limits {
 pub(super) struct ControlFile {
     pub(super) name: &'static str,
     pub(super) value: String,
-    /// Swap is not accounted on every host: its file may be absent.
+    /// Whether the file may be absent, as on hosts without swap accounting.
     pub(super) optional: bool,
 }
 
@@ -49,13 +49,13 @@ impl ControlFile {
     }
 }
 
-/// CPU time in microseconds per period for so many billionths of a CPU.
+/// Converts billionths of a CPU to microseconds of CPU time per period.
 pub(super) fn cpu_quota(nano_cpus: u64) -> u64 {
     let quota = u128::from(nano_cpus) * u128::from(CPU_PERIOD) / 1_000_000_000;
     u64::try_from(quota).unwrap_or(u64::MAX).max(MIN_CPU_QUOTA)
 }
 
-/// v2's weight for v1's shares, on a curve through the least, the default and the most of both, as in runc.
+/// Converts v1 shares to a v2 weight, on a curve through the minimum, default and maximum of both, as in runc.
 fn cpu_weight(shares: u64) -> u64 {
     let bits = (shares as f64).log2();
     10_f64
@@ -63,7 +63,7 @@ fn cpu_weight(shares: u64) -> u64 {
         .round() as u64
 }
 
-/// What to write where on this host, into a new group. A limit for which no controller is there is an error.
+/// The control files to write for a new cgroup on this host. Fails if a limit's controller is missing.
 pub(super) fn limits(layout: &Layout, resources: &Resources) -> Result<Limits, CgroupError> {
     let mut limits = Limits::default();
     let mut pids = Files::default();
@@ -88,10 +88,10 @@ pub(super) fn limits(layout: &Layout, resources: &Resources) -> Result<Limits, C
     Ok(limits)
 }
 
-/// The same for a group that has other limits so far: those that it is not to have are lifted.
+/// The control files to write for an existing cgroup. Limits that are no longer requested are lifted.
 pub(super) fn changes(layout: &Layout, resources: &Resources) -> Result<Limits, CgroupError> {
     let mut limits = limits(layout, resources)?;
-    // v1 refuses memory above the sum of memory and swap, and a sum below the memory.
+    // v1 rejects any write that would leave the memory limit above the memory+swap limit.
     let lifted = ControlFile::new(V1_SWAP, -1).optional();
     limits.v1.insert(0, (V1Controller::Memory, lifted));
     for (controller, v1, v2) in [
@@ -180,7 +180,7 @@ fn memory(resources: &Resources) -> Files {
             both => u64::try_from(both).ok(),
         };
         let swap = or_word(both.map(|both| both.saturating_sub(memory)), "max");
-        // Memory first: v1 refuses a sum of memory and swap below the memory limit.
+        // Write memory first: v1 rejects a memory+swap limit below the memory limit.
         files.v1("memory.limit_in_bytes", memory);
         files
             .v1
@@ -223,7 +223,7 @@ fn disks(tuning: &Tuning) -> Result<Files, CgroupError> {
         files
             .v2
             .push(ControlFile::new("io.bfq.weight", weight).optional());
-        // From 10 to 1000 onto 1 to 10000.
+        // Map 10..=1000 to 1..=10000.
         files.v2("io.weight", 1 + (weight - 10) * 9999 / 990);
     }
     for limit in &tuning.disks {
@@ -242,7 +242,7 @@ fn disks(tuning: &Tuning) -> Result<Files, CgroupError> {
     Ok(files)
 }
 
-/// `8:16`.
+/// The disk's major and minor number, such as `8:16`.
 fn disk_number(limit: &DiskLimit) -> std::io::Result<String> {
     let node = limit.path.metadata()?;
     if !node.file_type().is_block_device() {

@@ -11,17 +11,18 @@ use super::Supervisor;
 use super::error::{ClientError, unexpected};
 use crate::protocol::{Reply, Request, Target};
 use crate::streams::{
-    MAX_PIECE, PIECE_HEADER, Process, STDIN, StreamName, TerminalSize, Wanted, piece_of, put_piece,
+    CHUNK_HEADER, MAX_PIECE, Process, STDIN, StreamName, TerminalSize, Wanted, parse_chunk_header,
+    put_chunk,
 };
 
-/// A connection to the streams of one process. Dropping it leaves the process as it is.
+/// A connection to the streams of one process. Dropping it does not affect the process.
 #[derive(Debug)]
 pub struct Attachment {
-    /// To the process. When this is dropped while the process is not there, the output ends.
+    /// The process's input. If this is dropped while the process is not running, the output ends.
     pub input: Input,
-    /// From the process, which has to wait while this is not read.
+    /// The process's output. The process blocks while this is not read.
     pub output: Output,
-    /// When it began, in nanoseconds since 1970. What the log has from before does not come here.
+    /// When the attachment started, in nanoseconds since 1970. Earlier output is only in the log.
     pub since: u64,
 }
 
@@ -34,7 +35,7 @@ pub struct Input(OwnedWriteHalf);
 pub struct Output(BufReader<OwnedReadHalf>);
 
 impl Input {
-    /// Waits while the process does not read. Who gives up waiting can write nothing more.
+    /// Waits while the process is not reading. Not cancel safe: after a cancellation, nothing more can be written.
     pub async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         for part in bytes.chunks(MAX_PIECE) {
             self.send(part).await?;
@@ -42,25 +43,25 @@ impl Input {
         Ok(())
     }
 
-    /// Ends it for this run and all clients. A terminal has no such end.
+    /// Closes the input for this run and all clients. A terminal's input cannot be closed.
     pub async fn close(&mut self) -> io::Result<()> {
         self.send(&[]).await
     }
 
     async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let mut piece = Vec::with_capacity(PIECE_HEADER + bytes.len());
-        put_piece(&mut piece, STDIN, bytes);
-        self.0.write_all(&piece).await
+        let mut chunk = Vec::with_capacity(CHUNK_HEADER + bytes.len());
+        put_chunk(&mut chunk, STDIN, bytes);
+        self.0.write_all(&chunk).await
     }
 }
 
 impl Output {
-    /// `None` after the last bytes of a process that has ended, or when the supervisor is lost. Who gives up waiting can read
-    /// nothing more.
+    /// Returns `None` after the last bytes of an exited process, or when the supervisor is lost. Not cancel safe:
+    /// after a cancellation, nothing more can be read.
     pub async fn read(&mut self) -> Option<(StreamName, Vec<u8>)> {
-        let mut header = [0; PIECE_HEADER];
+        let mut header = [0; CHUNK_HEADER];
         self.0.read_exact(&mut header).await.ok()?;
-        let (stream, length) = piece_of(header);
+        let (stream, length) = parse_chunk_header(header);
         let mut bytes = (length <= MAX_PIECE).then(|| vec![0; length])?;
         self.0.read_exact(&mut bytes).await.ok()?;
         Some(match stream == StreamName::Stderr as u8 {
@@ -71,7 +72,7 @@ impl Output {
 }
 
 impl Supervisor {
-    /// Attaches to a process of a container. One that is not there is waited for, and none of its bytes is missed.
+    /// Attaches to a container's process. If it has not started yet, waits for it and misses none of its output.
     pub async fn attach(
         &self,
         container: &str,
@@ -85,8 +86,8 @@ impl Supervisor {
             container: container.into(),
             process,
         };
-        // In a task: the descriptor's number must not become another's before the supervisor has taken it, even when the caller
-        // gives up.
+        // Use a task, so that the descriptor stays open and its number is not reused before the supervisor has copied
+        // it, even if the caller cancels.
         let asked = tokio::spawn(async move {
             let descriptor = theirs.as_raw_fd();
             link.request(Request::Attach {
@@ -108,7 +109,7 @@ impl Supervisor {
         })
     }
 
-    /// Gives the terminal of a process another size. Having none is no error.
+    /// Resizes a process's terminal. Succeeds if it has none.
     pub async fn resize(
         &self,
         container: &str,

@@ -1,7 +1,7 @@
-//! Finding the host's supervisors, or starting one.
+//! Finds the host's supervisors, or starts one.
 //!
-//! Each has a place of its own: exec-root itself, as the first version knew it, and `supervisors/N` below it for those
-//! that were started while that was taken.
+//! Each supervisor has its own directory: the exec root itself, as in the first version, or `supervisors/N` below it
+//! if the exec root was in use when the supervisor started.
 
 use std::ffi::OsString;
 use std::io;
@@ -16,36 +16,36 @@ use tokio::net::UnixStream;
 use super::link::{Events, Hello, Link, ReadError, read_frame};
 use super::{ClientError, ConnectError};
 use crate::identity::FileIdentity;
-use crate::places;
 use crate::protocol::{NEWEST_PROTOCOL, OLDEST_PROTOCOL, Request, SOCKET_NAME, ServerFrame};
 use crate::state::ContainerState;
 use crate::stopping::ABSENCE_LIMIT;
 use crate::supervisor::EXIT_RUNNING;
+use crate::supervisor_dirs;
 use crate::systemd;
 
-/// How long a new supervisor may take until it listens. It takes milliseconds; when it has to kill
-/// the containers of a dead predecessor, it waits for these up to 10 s.
+/// How long a new supervisor may take to start listening. It normally takes milliseconds, but it waits up to 10 s
+/// when it has to kill the containers of a dead predecessor.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a supervisor that accepted a connection may take to greet.
+/// How long a supervisor may take to send its hello after it accepts a connection.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often, and how long apart, connecting is tried while a supervisor is just coming or going:
-/// one that was killed holds its lock until the kernel has taken it down.
+/// The number of connection attempts, and the pause between them, while a supervisor is starting or exiting. A killed
+/// supervisor holds its lock until the kernel has torn it down.
 const CONNECT_TRIES: u32 = 100;
 const CONNECT_PAUSE: Duration = Duration::from_millis(20);
-/// Most bytes that are read from a supervisor that could not start: its error.
+/// The maximum number of bytes of error output read from a supervisor that failed to start.
 const MAX_START_OUTPUT: u64 = 16 << 10;
 
-/// Where the supervisor lives and how to start one.
+/// Where the supervisor runs and how to start one.
 #[derive(Clone, Debug)]
 pub struct SupervisorConfig {
-    /// Directory on a tmpfs for its socket and its records; created (0700) when absent. Empty after
-    /// a restart of the host.
+    /// A directory on a tmpfs for the socket and the records, created with mode 0700 if absent. It is empty after a
+    /// reboot.
     pub exec_root: PathBuf,
-    /// Executable that contains [`crate::supervisor_main`]: usually this program.
+    /// The executable that contains [`crate::supervisor_main`], usually the current one.
     pub binary: PathBuf,
-    /// Arguments that select it, before `--exec-root DIR`: usually `supervisor`.
+    /// The arguments that select it, before `--exec-root DIR`. Usually `supervisor`.
     pub args: Vec<OsString>,
-    /// How long containers that are replaced elsewhere run on without a daemon.
+    /// How long containers that are rescheduled elsewhere keep running without a daemon.
     pub absence_limit: Duration,
 }
 
@@ -61,18 +61,18 @@ impl SupervisorConfig {
     }
 }
 
-/// A connection whose supervisor has greeted.
+/// A connection on which the supervisor's hello has been received.
 pub(super) type Connected = (Link, Events);
 
 /// The supervisors of a host.
 pub(super) struct Found {
-    /// Of this daemon's program.
+    /// The supervisor that runs this daemon's executable.
     pub(super) current: Connected,
-    /// Others, with what they hold.
+    /// The other supervisors and their containers.
     pub(super) older: Vec<(Connected, Vec<ContainerState>)>,
 }
 
-/// Connects to all that run, and starts one where it is needed; again and again while one is coming or going.
+/// Connects to all running supervisors and starts one if needed. Retries while one is starting or exiting.
 pub(super) async fn connect_or_start(config: &SupervisorConfig) -> Result<Found, ConnectError> {
     make_exec_root(&config.exec_root)?;
     let mut tries = 1;
@@ -85,29 +85,29 @@ pub(super) async fn connect_or_start(config: &SupervisorConfig) -> Result<Found,
     }
 }
 
-/// One look at all places.
+/// Scans all supervisor directories once.
 async fn find(config: &SupervisorConfig) -> Result<Found, Attempt> {
-    let places = places::taken(&config.exec_root).map_err(|source| {
+    let dirs = supervisor_dirs::taken(&config.exec_root).map_err(|source| {
         Attempt::Failed(ConnectError::Connect {
             path: config.exec_root.clone(),
             source,
         })
     })?;
-    // A program that cannot be looked at cannot be started either, which says why.
+    // If the executable cannot be read, starting it fails too and reports the reason.
     let program = FileIdentity::of(&config.binary).ok();
     let (mut current, mut older, mut free) = (None, Vec::new(), None);
-    for place in places {
-        let connected = match connect(&place).await.map_err(Attempt::Failed)? {
+    for dir in dirs {
+        let connected = match connect(&dir).await.map_err(Attempt::Failed)? {
             Some(connected) => connected,
-            // It has died, and its successor looks after what it left.
-            None if places::has_records(&place) => start(config, &place).await?,
+            // The supervisor has died. A successor cleans up what it left.
+            None if supervisor_dirs::has_records(&dir) => start(config, &dir).await?,
             None => {
-                free.get_or_insert(place);
+                free.get_or_insert(dir);
                 continue;
             }
         };
         let hello = connected.0.hello;
-        greet_back(&connected.0, config).await?;
+        send_greeting(&connected.0, config).await?;
         if current.is_none() && hello.program.is_some() && hello.program == program {
             current = Some(connected);
             continue;
@@ -117,37 +117,37 @@ async fn find(config: &SupervisorConfig) -> Result<Found, Attempt> {
             tracing::info!(
                 pid = hello.pid,
                 containers = held.len(),
-                "a supervisor of another version keeps its containers until they end"
+                "a supervisor of another version keeps its containers until they exit"
             );
             older.push((connected, held));
             continue;
         }
         match connected.0.done(Request::Shutdown).await {
-            // It may be faster than its answer.
-            Ok(()) | Err(ClientError::Lost) => free.get_or_insert(place),
+            // It may exit before its reply arrives.
+            Ok(()) | Err(ClientError::Lost) => free.get_or_insert(dir),
             Err(error) => return Err(lost(error)),
         };
     }
     let current = match (current, free) {
         (Some(current), _) => current,
         (None, free) => {
-            let place = free.unwrap_or_else(|| places::next(&config.exec_root));
-            make_exec_root(&place).map_err(Attempt::Failed)?;
-            let connected = start(config, &place).await?;
-            greet_back(&connected.0, config).await?;
+            let dir = free.unwrap_or_else(|| supervisor_dirs::next(&config.exec_root));
+            make_exec_root(&dir).map_err(Attempt::Failed)?;
+            let connected = start(config, &dir).await?;
+            send_greeting(&connected.0, config).await?;
             connected
         }
     };
     Ok(Found { current, older })
 }
 
-/// It went while it was spoken to.
+/// The supervisor exited during a request.
 fn lost(error: ClientError) -> Attempt {
     Attempt::Again(ConnectError::Start(error.to_string()))
 }
 
-/// Tells a supervisor that negotiates what is spoken from now on.
-async fn greet_back(link: &Link, config: &SupervisorConfig) -> Result<(), Attempt> {
+/// Sends the negotiated protocol version to a supervisor that supports negotiation.
+async fn send_greeting(link: &Link, config: &SupervisorConfig) -> Result<(), Attempt> {
     if link.hello.protocol == OLDEST_PROTOCOL {
         return Ok(());
     }
@@ -171,24 +171,24 @@ fn make_exec_root(path: &Path) -> Result<(), ConnectError> {
         })
 }
 
-/// `None` when nobody listens.
-pub(super) async fn connect(place: &Path) -> Result<Option<Connected>, ConnectError> {
-    let path = place.join(SOCKET_NAME);
+/// Returns `None` if no supervisor is listening.
+pub(super) async fn connect(dir: &Path) -> Result<Option<Connected>, ConnectError> {
+    let path = dir.join(SOCKET_NAME);
     let error = |source| ConnectError::Connect {
         path: path.clone(),
         source,
     };
-    let directory = match std::fs::File::open(place) {
+    let directory = match std::fs::File::open(dir) {
         Ok(directory) => directory,
         Err(source) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(error(source)),
     };
-    // Through /proc, because a socket's address holds only 108 bytes.
+    // Connect through /proc, because a socket address holds only 108 bytes.
     let short = format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd());
     match UnixStream::connect(short).await {
         Ok(stream) => match greet(stream, &path).await {
             Ok(connected) => Ok(Some(connected)),
-            // It was just going.
+            // The supervisor was exiting.
             Err(Attempt::Again(_)) => Ok(None),
             Err(Attempt::Failed(error)) => Err(error),
         },
@@ -204,10 +204,10 @@ pub(super) async fn connect(place: &Path) -> Result<Option<Connected>, ConnectEr
     }
 }
 
-/// How an attempt to get a supervisor failed.
+/// Why an attempt to connect to or start a supervisor failed.
 #[derive(Debug)]
 pub(super) enum Attempt {
-    /// A supervisor was just coming or going: another attempt will find it there, or gone.
+    /// A supervisor was starting or exiting, so another attempt may succeed.
     Again(ConnectError),
     Failed(ConnectError),
 }
@@ -220,43 +220,42 @@ impl Attempt {
     }
 }
 
-/// Starts a supervisor in a place where none runs, and connects to it.
-async fn start(config: &SupervisorConfig, place: &Path) -> Result<Connected, Attempt> {
-    let directly = || spawn(Command::new(&config.binary), config, place);
+/// Starts a supervisor in a directory that has none running, and connects to it.
+async fn start(config: &SupervisorConfig, dir: &Path) -> Result<Connected, Attempt> {
+    let directly = || spawn(Command::new(&config.binary), config, dir);
     match systemd::in_own_scope(&config.binary) {
         None => directly().await?,
-        Some(scoped) => match spawn(scoped, config, place).await {
+        Some(scoped) => match spawn(scoped, config, dir).await {
             Err(Attempt::Failed(error)) => {
-                tracing::warn!(%error, "systemd-run gives the supervisor no scope: it stays in the daemon's unit");
+                tracing::warn!(%error, "systemd-run cannot create a scope for the supervisor: it stays in the daemon's unit");
                 directly().await?;
             }
             other => other?,
         },
     }
-    match connect(place).await.map_err(Attempt::Failed)? {
+    match connect(dir).await.map_err(Attempt::Failed)? {
         Some(connected) => Ok(connected),
         None => Err(Attempt::Again(ConnectError::Start(
-            "it ended right after it had started".into(),
+            "it exited immediately after starting".into(),
         ))),
     }
 }
 
-/// Starts a supervisor and waits until it listens. It says `ready`, or why not, on its standard
-/// output.
-async fn spawn(program: Command, config: &SupervisorConfig, place: &Path) -> Result<(), Attempt> {
+/// Starts a supervisor and waits until it listens. It prints `ready` or an error to its standard output.
+async fn spawn(program: Command, config: &SupervisorConfig, dir: &Path) -> Result<(), Attempt> {
     let spawn_error = |source| {
         Attempt::Failed(ConnectError::Spawn {
             binary: config.binary.clone(),
             source,
         })
     };
-    // Nothing here may need a fork (no pre_exec, no working directory): std then uses posix_spawn,
-    // which does not copy the daemon's page tables. tokio reaps the child whenever it ends.
+    // Avoid options that need a fork (pre_exec, a working directory), so that std uses posix_spawn, which does not
+    // copy the daemon's page tables. tokio reaps the child when it exits.
     let mut child = tokio::process::Command::from(program)
         .args(&config.args)
         .arg("--exec-root")
-        .arg(place)
-        // It is no service of the daemon's service manager.
+        .arg(dir)
+        // The supervisor is not a service of the daemon's service manager.
         .env_remove("NOTIFY_SOCKET")
         .env_remove("LISTEN_FDS")
         .env_remove("LISTEN_PID")
@@ -266,13 +265,13 @@ async fn spawn(program: Command, config: &SupervisorConfig, place: &Path) -> Res
         .spawn()
         .map_err(spawn_error)?;
     let output = child.stdout.take().expect("standard output is a pipe");
-    let mut said = String::new();
+    let mut printed = String::new();
     let mut output = output.take(MAX_START_OUTPUT);
     let start = async {
-        output.read_to_string(&mut said).await?;
-        match said.trim_end() {
+        output.read_to_string(&mut printed).await?;
+        match printed.trim_end() {
             "ready" => Ok(None),
-            // It closed its output without that word, so it ends.
+            // It closed its output without printing `ready`, so it is exiting.
             _ => child.wait().await.map(|status| status.code()),
         }
     };
@@ -280,14 +279,14 @@ async fn spawn(program: Command, config: &SupervisorConfig, place: &Path) -> Res
     let ended = match started {
         Err(_) => {
             let seconds = START_TIMEOUT.as_secs();
-            let text = format!("it does not listen after {seconds} s");
+            let text = format!("it is not listening after {seconds} s");
             return Err(Attempt::Failed(ConnectError::Start(text)));
         }
         Ok(result) => result.map_err(spawn_error)?,
     };
-    let error = ConnectError::Start(match said.trim() {
+    let error = ConnectError::Start(match printed.trim() {
         "ready" => return Ok(()),
-        "" => "it ended without a word".to_owned(),
+        "" => "it exited without a message".to_owned(),
         words => words.to_owned(),
     });
     Err(match ended {
@@ -305,7 +304,7 @@ pub(super) async fn greet(stream: UnixStream, path: &Path) -> Result<Connected, 
     let mut reader = BufReader::new(reader);
     let hello = tokio::time::timeout(HELLO_TIMEOUT, read_frame(&mut reader)).await;
     let hello = match hello {
-        Err(_) => Err(Attempt::Failed(protocol_error("it does not greet".into()))),
+        Err(_) => Err(Attempt::Failed(protocol_error("it sent no hello".into()))),
         Ok(Err(error @ ReadError::Io(_))) => Err(Attempt::Again(protocol_error(error.to_string()))),
         Ok(Err(error)) => Err(Attempt::Failed(protocol_error(error.to_string()))),
         Ok(Ok(ServerFrame::Hello {
@@ -319,7 +318,7 @@ pub(super) async fn greet(stream: UnixStream, path: &Path) -> Result<Connected, 
             let protocol = newest.min(NEWEST_PROTOCOL);
             if protocol < oldest.max(OLDEST_PROTOCOL) {
                 return Err(Attempt::Failed(protocol_error(format!(
-                    "it speaks versions {oldest} to {newest}, this daemon {OLDEST_PROTOCOL} to {NEWEST_PROTOCOL}; \
+                    "it supports versions {oldest} to {newest}, this daemon {OLDEST_PROTOCOL} to {NEWEST_PROTOCOL}; \
                      stop its containers with a daemon of its own version"
                 ))));
             }
@@ -331,7 +330,7 @@ pub(super) async fn greet(stream: UnixStream, path: &Path) -> Result<Connected, 
             })
         }
         Ok(Ok(other)) => Err(Attempt::Failed(protocol_error(format!(
-            "it greets with {other:?}"
+            "it sent {other:?} instead of a hello"
         )))),
     }?;
     Ok(Link::new(hello, reader, writer))
@@ -354,11 +353,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_protocol_that_both_know_is_spoken() {
+    async fn the_newest_common_protocol_is_used() {
         let first = r#"{"Hello":{"protocol":1,"pid":7}}"#;
         let (link, _events) = check(first).await.unwrap();
         assert_eq!((link.hello.protocol, link.hello.pid), (1, 7));
-        // It would ignore what it does not know, so it is not asked.
+        // An old supervisor would ignore unknown fields, so the request is not sent.
         let exec = link.start_exec("a", ExecSpec::default()).await;
         assert!(matches!(exec, Err(ExecError::InvalidSpec(_))), "{exec:?}");
         let later = r#"{"Hello":{"protocol":2,"newest":9,"pid":7,"level":9,"more":[]}}"#;

@@ -1,4 +1,4 @@
-//! Why the supervisor cannot be had, or did not do what was asked.
+//! Errors from connecting to the supervisor and from its requests.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,38 +10,38 @@ use crate::protocol::{Refusal, RefusalKind, Reply};
 /// Why there is no connection to a supervisor.
 #[derive(Debug, Error)]
 pub enum ConnectError {
-    /// The directory for its socket cannot be made.
+    /// The directory for its socket cannot be created.
     #[error("cannot create the directory {path}")]
     ExecRoot {
         /// The directory.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The socket is there but does not accept.
+    /// The socket exists but does not accept connections.
     #[error("cannot connect to the supervisor's socket {path}")]
     Connect {
         /// The socket.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The program cannot be executed.
+    /// The supervisor binary cannot be executed.
     #[error("cannot execute {binary} as supervisor")]
     Spawn {
-        /// The program.
+        /// The binary.
         binary: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The new supervisor said why it cannot work.
+    /// The new supervisor reported a startup error.
     #[error("the supervisor did not start: {0}")]
     Start(String),
-    /// What answers on the socket is not a supervisor that we can talk to.
-    #[error("the supervisor on {path} does not speak our protocol: {reason}")]
+    /// The peer on the socket is not a compatible supervisor.
+    #[error("the supervisor on {path} uses an incompatible protocol: {reason}")]
     Protocol {
         /// The socket.
         path: PathBuf,
@@ -53,14 +53,13 @@ pub enum ConnectError {
 /// Why a request to the supervisor failed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ClientError {
-    /// The connection broke; whether the request was done is unknown until
-    /// [`list`](super::Supervisor::list).
+    /// The connection broke. Call [`list`](super::Supervisor::list) to learn whether the request took effect.
     #[error("the connection to the supervisor is lost")]
     Lost,
     /// The supervisor holds no such container.
     #[error("{0}")]
     NoSuchContainer(String),
-    /// Not in the container's present state.
+    /// The request is not allowed in the container's current state.
     #[error("{0}")]
     Conflict(String),
     /// The request cannot be sent.
@@ -68,25 +67,24 @@ pub enum ClientError {
     Unsendable(String),
 }
 
-/// Why a container did not start. Nothing of it is left.
+/// Why a container did not start. A failed start leaves nothing behind.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum StartError {
-    /// The supervisor holds a container of this id.
+    /// The supervisor already has a container with this ID.
     #[error("{0}")]
     AlreadyExists(String),
-    /// The spec asks for something that cannot be; nothing was tried.
+    /// The spec is invalid, so nothing was attempted.
     #[error("{0}")]
     InvalidSpec(String),
-    /// Set-up failed, or its program cannot be executed; the text says which and why.
+    /// Setup failed, or the command cannot be executed. The message gives the reason.
     #[error("{message}")]
     Failed {
-        /// In Docker's words where Docker has them.
+        /// Docker's message, where there is one.
         message: String,
-        /// Docker's: 127 not found, 126 not executable, 128 anything else.
+        /// Docker's exit code: 127 not found, 126 not executable, 128 anything else.
         exit_code: i32,
     },
-    /// The connection failed; whether the container runs is unknown until
-    /// [`list`](super::Supervisor::list).
+    /// The connection failed. Call [`list`](super::Supervisor::list) to learn whether the container is running.
     #[error(transparent)]
     Client(ClientError),
 }
@@ -101,24 +99,24 @@ impl StartError {
     }
 }
 
-/// Why a program does not run in a container, or is not known to have ended.
+/// Why an exec process did not start, or why its exit is unknown.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ExecError {
-    /// The container is being set up, or has ended.
+    /// The container is being set up, or has exited.
     #[error("{0}")]
     NotRunning(String),
-    /// The spec asks for something that cannot be; nothing was tried.
+    /// The spec is invalid, so nothing was attempted.
     #[error("{0}")]
     InvalidSpec(String),
-    /// The program cannot be executed; the text says why.
+    /// The command cannot be executed. The message gives the reason.
     #[error("{message}")]
     Failed {
-        /// In Docker's words where Docker has them.
+        /// Docker's message, where there is one.
         message: String,
-        /// Docker's: 127 not found, 126 not executable, 128 anything else.
+        /// Docker's exit code: 127 not found, 126 not executable, 128 anything else.
         exit_code: i32,
     },
-    /// There is no such container, or the connection failed; with it the program is killed.
+    /// The container does not exist, or the connection failed, which kills the process.
     #[error(transparent)]
     Client(ClientError),
 }
@@ -142,7 +140,7 @@ pub(super) fn unexpected(reply: Result<Reply, Refusal>) -> ClientError {
         }
         Err(refusal) => ClientError::Conflict(refusal.message),
         Ok(reply) => {
-            ClientError::Conflict(format!("the supervisor's answer does not fit: {reply:?}"))
+            ClientError::Conflict(format!("unexpected reply from the supervisor: {reply:?}"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Programs that run in containers beside the container's own, as long as their asker waits: health checks.
+//! Exec processes that run only as long as the caller waits for them, such as health checks.
 
 use tokio::sync::oneshot;
 
@@ -9,20 +9,20 @@ use crate::protocol::{FEATURE_LEVEL, Reply, Request};
 use crate::spec::ExecSpec;
 use crate::state::ExecResult;
 
-/// Why something is not asked of an older supervisor, which would ignore what it does not know.
-const TOO_OLD: &str = "this container was started by an earlier version of Starling, whose supervisor cannot run programs in it: start \
-     it anew (a service's with service update --force)";
+/// The error for an exec under an older supervisor, which would ignore the fields that it does not know.
+const TOO_OLD: &str = "this container was started by an earlier version of Starling, whose supervisor cannot run commands in it: \
+     restart it (for a service, use service update --force)";
 
-/// A program that was executed in a container. Dropping it before its end kills the program.
+/// A process executed in a container. Dropping the handle kills the process if it is still running.
 #[derive(Debug)]
 pub struct ExecHandle {
-    /// Process id, in the supervisor's PID namespace.
+    /// The process ID, in the supervisor's PID namespace.
     pub pid: i32,
     link: Link,
     end: End,
 }
 
-/// Where its end comes to; forgets itself.
+/// Receives the process's result, and unregisters itself when dropped.
 #[derive(Debug)]
 struct End {
     seq: u64,
@@ -36,14 +36,14 @@ impl Drop for End {
         if let Some(execs) = lock(&self.link.execs).as_mut()
             && execs.remove(&self.seq).is_some()
         {
-            // Nobody waits for it any more.
+            // The caller no longer waits for the process.
             self.link.send_soon(Request::KillExec { exec: self.seq });
         }
     }
 }
 
 impl ExecHandle {
-    /// Waits for its end. May be given up (a time-out) and called again, also after the end.
+    /// Waits for the process to exit. Cancel safe, and may be called again after the exit.
     pub async fn wait(&mut self) -> Result<ExecResult, ExecError> {
         if let Some(result) = &self.end.result {
             return Ok(result.clone());
@@ -54,8 +54,8 @@ impl ExecHandle {
         Ok(result)
     }
 
-    /// Kills it, with its process group; [`ExecHandle::wait`] then yields exit code 137 and what it
-    /// wrote. A program that ended already is no error.
+    /// Kills the process and its process group. [`ExecHandle::wait`] then returns exit code 137 and the output so far.
+    /// Succeeds if the process has already exited.
     pub async fn kill(&self) -> Result<(), ClientError> {
         let exec = self.end.seq;
         self.link.done(Request::KillExec { exec }).await
@@ -63,16 +63,14 @@ impl ExecHandle {
 }
 
 impl Supervisor {
-    /// Runs a program in a container to its end, see [`Supervisor::start_exec`]. Giving up (a
-    /// time-out) kills it.
+    /// Runs a command in a container until it exits, see [`Supervisor::start_exec`]. Cancelling the future kills it.
     pub async fn exec(&self, container_id: &str, spec: ExecSpec) -> Result<ExecResult, ExecError> {
         self.start_exec(container_id, spec).await?.wait().await
     }
 
-    /// Runs a program in a container that runs, with the namespaces, cgroup, capabilities and filter
-    /// of the container. Returns when it has been executed; giving up before that kills it. The
-    /// container's end ends it, and so does the end of this connection. A seccomp profile that forbids
-    /// `clone` forbids this, too.
+    /// Runs a command in a running container, with the container's namespaces, cgroup, capabilities and seccomp filter.
+    /// Returns once it has been executed; cancelling before that kills it. It is also killed when the container exits
+    /// or this connection closes. Fails under a seccomp profile that forbids `clone`.
     pub async fn start_exec(
         &self,
         container_id: &str,

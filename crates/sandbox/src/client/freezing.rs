@@ -6,14 +6,14 @@ use super::Supervisor;
 use super::error::{ClientError, unexpected};
 use crate::protocol::{Reply, Request};
 
-/// How long processes may take to stand still. They take microseconds, but for one that waits for a disk or a server of files.
+/// How long processes may take to freeze. It takes microseconds, unless one is waiting for a disk or a file server.
 const FREEZE_LIMIT: Duration = Duration::from_secs(20);
-/// How long apart it is asked whether they do: v1 of cgroups has no event for that.
+/// The interval for polling the freezer state, because cgroup v1 has no event for it.
 const FREEZE_POLL: Duration = Duration::from_millis(2);
 
 impl Supervisor {
-    /// Freezes all processes of a container; returns when they stand still. Its stop signal, SIGKILL and
-    /// [`Supervisor::kill_all`] thaw it; other signals wait.
+    /// Freezes all of a container's processes and returns once they are frozen. The stop signal, SIGKILL and
+    /// [`Supervisor::kill_all`] thaw the container; other signals stay pending.
     pub async fn freeze(&self, id: &str) -> Result<(), ClientError> {
         let link = self.modern_link_of(id)?;
         let begun = Instant::now();
@@ -26,11 +26,11 @@ impl Supervisor {
         }
         self.thaw(id).await?;
         Err(ClientError::Conflict(format!(
-            "container {id} cannot be paused: one of its processes waits in the kernel, perhaps for a disk"
+            "container {id} cannot be paused: one of its processes is blocked in the kernel, possibly on a disk"
         )))
     }
 
-    /// Lets a frozen container go on. One that runs is no error.
+    /// Resumes a frozen container. Succeeds if it is not frozen.
     pub async fn thaw(&self, id: &str) -> Result<(), ClientError> {
         let request = Request::Thaw { id: id.into() };
         self.modern_link_of(id)?.done(request).await

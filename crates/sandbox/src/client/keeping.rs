@@ -1,4 +1,4 @@
-//! Sockets that one daemon leaves to the next.
+//! Sockets that the supervisor keeps open across daemon restarts.
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
@@ -10,24 +10,24 @@ use super::error::{ClientError, unexpected};
 use super::link::Link;
 use crate::protocol::{Reply, Request};
 
-/// The first protocol whose supervisors hold sockets.
-const HOLDS_SOCKETS: u32 = 3;
+/// The first protocol version in which supervisors hold sockets.
+const KEEP_SOCKETS_PROTOCOL: u32 = 3;
 
 impl Supervisor {
-    /// Has a copy of a socket held under a name until it is forgotten, or no supervisor is left: what comes to it while no
-    /// daemon is there waits for the next one.
+    /// Makes the supervisor hold a copy of a socket under a name, until it is forgotten or no supervisor is left.
+    /// Traffic that arrives while no daemon is running is queued for the next one.
     pub async fn keep(&self, name: &str, socket: BorrowedFd<'_>) -> Result<(), ClientError> {
         self.hold(name, socket, false).await
     }
 
-    /// The same for a socket that listens. The supervisor takes every connection to it and closes it: by that others see that
-    /// it lives.
+    /// Like [`Supervisor::keep`], for a listening socket. The supervisor accepts and closes every connection, which
+    /// shows other nodes that it is alive.
     pub async fn answer_on(&self, name: &str, socket: BorrowedFd<'_>) -> Result<(), ClientError> {
         self.hold(name, socket, true).await
     }
 
-    /// The same for a socket on which daemons accept. While none is there, the supervisor closes every connection to it, so
-    /// that clients fail and do not hang.
+    /// Like [`Supervisor::keep`], for a socket on which the daemon accepts. While no daemon is running, the supervisor
+    /// closes every connection, so that clients fail instead of hanging.
     pub async fn keep_listener(
         &self,
         name: &str,
@@ -54,12 +54,12 @@ impl Supervisor {
         self.0.current.done(request).await
     }
 
-    /// Copies of what earlier daemons left, by name.
+    /// Returns copies of the sockets that earlier daemons left, by name.
     pub async fn kept(&self) -> Result<Vec<(String, OwnedFd)>, ClientError> {
         self.kept_under("").await
     }
 
-    /// Those whose names begin with `prefix`.
+    /// Like [`Supervisor::kept`], for the names that start with `prefix`.
     pub async fn kept_under(&self, prefix: &str) -> Result<Vec<(String, OwnedFd)>, ClientError> {
         let mut kept = Vec::new();
         for link in self.holding() {
@@ -72,7 +72,7 @@ impl Supervisor {
                 match copy(link.hello.pid, descriptor) {
                     Ok(socket) => {
                         if older {
-                            // It may end sooner than the others.
+                            // Move the socket to the current supervisor, because the older one may exit first.
                             self.keep(&name, socket.as_fd()).await?;
                             let name = name.clone();
                             link.done(Request::Forget { name }).await?;
@@ -80,7 +80,7 @@ impl Supervisor {
                         kept.push((name, socket));
                     }
                     Err(error) => {
-                        tracing::warn!(%error, name, "a socket of an earlier daemon is lost");
+                        tracing::warn!(%error, name, "cannot recover a socket of an earlier daemon");
                     }
                 }
             }
@@ -88,7 +88,7 @@ impl Supervisor {
         Ok(kept)
     }
 
-    /// Gives up what is held under a name. Nothing there is no error.
+    /// Releases the socket held under a name. Succeeds if there is none.
     pub async fn forget(&self, name: &str) -> Result<(), ClientError> {
         let name = name.to_owned();
         self.0.current.done(Request::Forget { name }).await
@@ -97,11 +97,11 @@ impl Supervisor {
     fn holding(&self) -> impl Iterator<Item = &Link> {
         let older = self.0.older_ones().map(|older| &older.link);
         let all = older.chain([&self.0.current]);
-        all.filter(|link| link.hello.protocol >= HOLDS_SOCKETS)
+        all.filter(|link| link.hello.protocol >= KEEP_SOCKETS_PROTOCOL)
     }
 }
 
-/// Of a descriptor of the supervisor.
+/// Duplicates one of the supervisor's descriptors.
 fn copy(supervisor: i32, descriptor: i32) -> io::Result<OwnedFd> {
     let pid = Pid::from_raw(supervisor).ok_or(io::ErrorKind::NotFound)?;
     let process = pidfd_open(pid, PidfdFlags::empty())?;

@@ -19,12 +19,12 @@ use crate::protocol::{
 use crate::spec::ContainerSpec;
 use crate::state::{ContainerState, Event, ExecResult};
 
-/// Requests that may wait to be written; more make the callers wait.
+/// The capacity of the request queue. Callers wait when it is full.
 const WRITE_QUEUE: usize = 64;
 
 type ReplySender = oneshot::Sender<Result<Reply, Refusal>>;
 
-/// Who waits for what, by the request's number; `None` once the connection is lost.
+/// The waiting callers by request number, or `None` once the connection is lost.
 pub(super) type Waiting<T> = Arc<Mutex<Option<HashMap<u64, T>>>>;
 type Pending = Waiting<ReplySender>;
 pub(super) type Execs = Waiting<oneshot::Sender<ExecResult>>;
@@ -34,21 +34,21 @@ pub(super) type Execs = Waiting<oneshot::Sender<ExecResult>>;
 pub(super) struct Link {
     requests: mpsc::Sender<Vec<u8>>,
     pending: Pending,
-    /// Programs in containers whose end is awaited.
+    /// The exec processes whose exit is awaited.
     pub(super) execs: Execs,
     next_seq: Arc<AtomicU64>,
     pub(super) hello: Hello,
 }
 
-/// What a supervisor said first.
+/// The contents of a supervisor's first message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hello {
-    /// Its process id, in its own PID namespace.
+    /// The supervisor's process ID, in its own PID namespace.
     pub(super) pid: i32,
-    /// The newest protocol that it and this daemon know.
+    /// The newest protocol version that both sides support.
     pub(super) protocol: u32,
     pub(super) level: u32,
-    /// The file that it was started from; the first ones did not say.
+    /// The supervisor's executable. The earliest versions did not report it.
     pub(super) program: Option<FileIdentity>,
 }
 
@@ -79,7 +79,7 @@ impl Link {
         }
     }
 
-    /// A request that has no other answer than that it was done.
+    /// Sends a request whose only successful reply is `Done`.
     pub(super) async fn done(&self, request: Request) -> Result<(), ClientError> {
         match self.request(request).await? {
             Ok(Reply::Done) => Ok(()),
@@ -107,7 +107,7 @@ impl Link {
             .map_err(|error| ClientError::Unsendable(error.to_string()))?;
         let (sender, receiver) = oneshot::channel();
         self.expect_reply(seq, sender)?;
-        // Forgets the waiting entry also when the caller gives up.
+        // Removes the pending entry even if the caller cancels.
         let _entry = PendingEntry {
             pending: &self.pending,
             seq,
@@ -121,7 +121,7 @@ impl Link {
 }
 
 impl Link {
-    /// Over a connection whose greeting was read.
+    /// Wraps a connection whose hello has been read.
     pub(super) fn new(
         hello: Hello,
         reader: BufReader<OwnedReadHalf>,
@@ -143,7 +143,7 @@ impl Link {
         (link, event_receiver)
     }
 
-    /// From where nobody can wait, and nobody asks for the answer.
+    /// Sends a request from a context that cannot wait, and ignores the reply.
     pub(super) fn send_soon(&self, request: Request) {
         let seq = self.next_seq();
         let Ok(frame) = protocol::encode(&RequestFrame { seq, request }) else {
@@ -152,7 +152,7 @@ impl Link {
         let Err(refused) = self.requests.try_send(frame) else {
             return;
         };
-        // The queue is full, or the connection has ended.
+        // The queue is full, or the connection is closed.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let requests = self.requests.clone();
             runtime.spawn(async move { requests.send(refused.into_inner()).await });
@@ -204,7 +204,7 @@ pub(super) async fn read_frame(
     Ok(serde_json::from_slice(&body).map_err(FrameError::Json)?)
 }
 
-/// Runs until the connection ends.
+/// Runs until the connection closes.
 async fn read_frames(
     mut reader: BufReader<OwnedReadHalf>,
     pending: Pending,
@@ -216,7 +216,7 @@ async fn read_frames(
             Ok(ServerFrame::Reply { seq, result }) => {
                 let waiting = lock(&pending).as_mut().and_then(|p| p.remove(&seq));
                 if let Some(waiting) = waiting {
-                    // The asker may have given up.
+                    // The caller may have cancelled.
                     let _ = waiting.send(result);
                 }
             }
@@ -227,7 +227,7 @@ async fn read_frames(
             Ok(ServerFrame::ExecEnded { exec, result }) => {
                 let waiting = lock(&execs).as_mut().and_then(|e| e.remove(&exec));
                 if let Some(waiting) = waiting {
-                    // The asker may have given up.
+                    // The caller may have cancelled.
                     let _ = waiting.send(result);
                 }
             }

@@ -1,16 +1,16 @@
 //! The daemon's side: connections to the host's supervisors, on tokio.
 //!
-//! [`Supervisor::connect_or_start`] finds what an earlier daemon left, or starts a supervisor. After it,
-//! [`Supervisor::list`] says what runs and what ended in the meantime. When [`Event::SupervisorLost`] comes, call
-//! `connect_or_start` again: a new supervisor kills by cgroup what its predecessor left and reports it as exited, so
-//! the daemon needs no second path for that.
+//! [`Supervisor::connect_or_start`] finds the supervisors that an earlier daemon left, or starts one.
+//! [`Supervisor::list`] then returns the containers that are running or have exited in the meantime. On
+//! [`Event::SupervisorLost`], call `connect_or_start` again: a new supervisor kills its predecessor's containers by
+//! cgroup and reports them as exited, so the daemon needs no separate recovery path.
 //!
-//! Usually there is one supervisor. After an upgrade an older one keeps its containers until they end, since their
-//! parent cannot be another process; what is started from then on is under a new one. Callers do not notice:
+//! Usually there is one supervisor. After an upgrade, an older one keeps its containers until they exit, because they
+//! cannot be reparented, and new containers start under a new one. This is transparent to callers:
 //!
 //! ```text
-//! Supervisor --start--------------> link to the one of this daemon's program
-//!            --signal, exec, ...--> link to the one that holds the container
+//! Supervisor --start--------------> link to the supervisor that runs this daemon's executable
+//!            --signal, exec, ...--> link to the supervisor that holds the container
 //! ```
 
 mod attach;
@@ -36,24 +36,24 @@ pub use exec::ExecHandle;
 
 use link::{Events, Link};
 
-use crate::protocol::{Request, Ward};
+use crate::protocol::{Request, WatchedContainer};
 use crate::spec::ContainerSpec;
 use crate::state::{ContainerState, Event};
 use crate::stopping::StopRule;
 
-/// The first protocol whose supervisors stop containers by themselves.
-const STOPS_ALONE: u32 = 2;
-/// The first one that knows pauses and streams.
-const INTERACTS: u32 = 4;
+/// The first protocol version in which supervisors stop containers on their own.
+const AUTONOMOUS_STOP_PROTOCOL: u32 = 2;
+/// The first protocol version that supports pausing and streams.
+const STREAMS_PROTOCOL: u32 = 4;
 
-/// A container whose program has been executed.
+/// A container whose command has been executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Started {
-    /// Process id of its init, in the supervisor's PID namespace.
+    /// The process ID of its init, in the supervisor's PID namespace.
     pub pid: i32,
     /// Start time of that process, see [`ContainerState::start_time`].
     pub start_time: u64,
-    /// When its program was executed, in nanoseconds since 1970.
+    /// When its command was executed, in nanoseconds since 1970.
     pub started_at: u64,
 }
 
@@ -63,24 +63,24 @@ pub struct Supervisor(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// It starts containers.
+    /// The supervisor that starts new containers.
     current: Link,
-    /// They keep what they have until that ends.
+    /// Older supervisors, which keep their containers until those exit.
     older: Vec<Older>,
-    /// Which of the older ones holds a container.
+    /// The index in `older` of the supervisor that holds each container.
     holders: Mutex<HashMap<String, usize>>,
 }
 
 #[derive(Debug)]
 struct Older {
     link: Link,
-    /// It has nothing left, and was asked to end.
+    /// Whether it has no containers left and was asked to shut down.
     retired: Arc<AtomicBool>,
 }
 
 impl Supervisor {
-    /// Connects to the supervisors of `config.exec_root`, and starts one when none of them is of this program. The
-    /// receiver first yields the exits that nobody acknowledged yet.
+    /// Connects to the supervisors of `config.exec_root`, and starts one if none runs this executable. The receiver
+    /// first yields the exits that have not been acknowledged.
     pub async fn connect_or_start(
         config: &SupervisorConfig,
     ) -> Result<(Supervisor, mpsc::UnboundedReceiver<Event>), ConnectError> {
@@ -102,7 +102,7 @@ impl Supervisor {
         Ok((Supervisor::of(current, older, holders), receiver))
     }
 
-    /// Connects to the first supervisor of `exec_root`, if one runs.
+    /// Connects to the first supervisor of `exec_root`, if it is running.
     pub async fn connect(
         exec_root: &Path,
     ) -> Result<Option<(Supervisor, mpsc::UnboundedReceiver<Event>)>, ConnectError> {
@@ -118,13 +118,13 @@ impl Supervisor {
         }))
     }
 
-    /// Process id of the supervisor that starts containers, in its own PID namespace.
+    /// The process ID of the supervisor that starts containers, in its own PID namespace.
     pub fn pid(&self) -> i32 {
         self.0.current.hello.pid
     }
 
-    /// All containers that they hold: those that run or are being set up, and those that ended and
-    /// nobody acknowledged yet.
+    /// Lists the containers of all supervisors: those that are running or being set up, and those whose exit has not
+    /// been acknowledged.
     pub async fn list(&self) -> Result<Vec<ContainerState>, ClientError> {
         let mut all = self.0.current.list().await?;
         for older in self.0.older_ones() {
@@ -133,22 +133,21 @@ impl Supervisor {
         Ok(all)
     }
 
-    /// Starts a container; returns when its program has been executed. A caller that gives up
-    /// waiting, or whose connection breaks, may have started it all the same: [`Supervisor::list`]
-    /// tells.
+    /// Starts a container and returns once its command has been executed. If the caller cancels or the connection
+    /// breaks, the container may have started anyway: check with [`Supervisor::list`].
     pub async fn start(&self, spec: ContainerSpec) -> Result<Started, StartError> {
         if spec.run > 1 && self.0.holders().contains_key(&spec.id) {
-            // It is refused while the earlier run lasts, and so is the start then.
+            // This fails while the earlier run is still running, and then so does the start.
             let _ = self.acknowledge(&spec.id, spec.run - 1).await;
         }
         if self.0.holders().contains_key(&spec.id) {
-            let text = format!("container {} is there already", spec.id);
+            let text = format!("container {} already exists", spec.id);
             return Err(StartError::AlreadyExists(text));
         }
         self.0.current.start(spec).await
     }
 
-    /// Sends a signal to the container's init. A container that ended already is no error.
+    /// Sends a signal to the container's init. Succeeds if the container has already exited.
     pub async fn signal(&self, id: &str, signal: i32) -> Result<(), ClientError> {
         let (link, id) = (self.link_of(id), id.to_owned());
         link.done(Request::Signal { id, signal }).await
@@ -160,44 +159,44 @@ impl Supervisor {
         link.done(Request::KillAll { id }).await
     }
 
-    /// The exit was recorded durably by the daemon: forget the container. Refused while it runs;
-    /// an unknown id is no error, and a later run stays.
+    /// Makes the supervisor forget a container after the daemon has durably recorded its exit. Fails while it is
+    /// running. Succeeds for an unknown ID, and does not affect a later run.
     pub async fn acknowledge(&self, id: &str, run: u64) -> Result<(), ClientError> {
         let request = Request::Acknowledge {
             id: id.to_owned(),
             run,
         };
         self.link_of(id).done(request).await?;
-        self.0.let_go(id).await;
+        self.0.release(id).await;
         Ok(())
     }
 
-    /// This daemon ends. Containers that are replaced elsewhere are stopped unless it or another one is back within
-    /// [`SupervisorConfig::absence_limit`] from now.
+    /// Announces that this daemon is exiting. Containers that are rescheduled elsewhere are stopped unless a daemon
+    /// connects within [`SupervisorConfig::absence_limit`].
     pub async fn leave(&self) -> Result<(), ClientError> {
         self.all_that_stop_alone(|| Request::Leave).await
     }
 
-    /// The host shuts down: every container is stopped, by its own [`StopRule`], and none is started any more.
-    /// Returns when they have been told; their exits are reported as usual.
+    /// Stops every container by its own [`StopRule`] for a host shutdown, and rejects further starts. Returns once the
+    /// supervisors have accepted the request. Exits are reported as usual.
     pub async fn stop_all(&self) -> Result<(), ClientError> {
         self.all_that_stop_alone(|| Request::StopAll).await
     }
 
-    /// How containers that run are stopped without a daemon. Those that were started under this version know it
-    /// already; for those under an older supervisor, the present one does it.
+    /// Sets how running containers are stopped when no daemon is connected. Containers started under this version
+    /// already have their rule. The current supervisor stops those that run under an older one.
     pub async fn watch_over(
         &self,
         running: Vec<(ContainerState, StopRule)>,
     ) -> Result<(), ClientError> {
         let stays = |state: &ContainerState| {
             let link = self.link_of(&state.id);
-            link.hello.protocol < STOPS_ALONE
+            link.hello.protocol < AUTONOMOUS_STOP_PROTOCOL
         };
-        let wards: Vec<Ward> = running
+        let watched_containers: Vec<WatchedContainer> = running
             .into_iter()
             .filter(|(state, _)| stays(state))
-            .map(|(state, stop)| Ward {
+            .map(|(state, stop)| WatchedContainer {
                 id: state.id,
                 pid: state.pid,
                 start_time: state.start_time,
@@ -205,10 +204,13 @@ impl Supervisor {
                 stop,
             })
             .collect();
-        self.0.current.done(Request::Watch(wards)).await?;
-        // One that was the present one before has them no more: they are to be stopped once.
+        self.0
+            .current
+            .done(Request::Watch(watched_containers))
+            .await?;
+        // Clear the lists of previously current supervisors, so that each container is stopped only once.
         for older in self.0.older_ones() {
-            if older.link.hello.protocol >= STOPS_ALONE
+            if older.link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL
                 && let Err(error) = older.link.done(Request::Watch(Vec::new())).await
             {
                 tracing::debug!(%error, "an older supervisor is gone");
@@ -217,8 +219,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Ends the supervisors. Refused while containers run. Exits that nobody acknowledged are kept
-    /// for the next one.
+    /// Shuts down the supervisors. Fails while containers are running. Unacknowledged exits are kept for the next
+    /// supervisor.
     pub async fn shutdown(&self) -> Result<(), ClientError> {
         for older in self.0.older_ones() {
             older.link.done(Request::Shutdown).await?;
@@ -230,29 +232,29 @@ impl Supervisor {
     async fn all_that_stop_alone(&self, request: impl Fn() -> Request) -> Result<(), ClientError> {
         let older = self.0.older_ones().map(|older| &older.link);
         for link in older.chain([&self.0.current]) {
-            if link.hello.protocol >= STOPS_ALONE {
+            if link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL {
                 link.done(request()).await?;
             }
         }
         Ok(())
     }
 
-    /// For what earlier supervisors do not know: they would end the connection.
+    /// The link for requests that older supervisors do not support. They would close the connection.
     fn modern_link_of(&self, id: &str) -> Result<&Link, ClientError> {
         let link = self.link_of(id);
-        if link.hello.protocol < INTERACTS {
+        if link.hello.protocol < STREAMS_PROTOCOL {
             return Err(ClientError::Conflict(format!(
-                "container {id} was started by an earlier version of Starling, which cannot do this: start it anew (a service's \
-                 with service update --force)"
+                "container {id} was started by an earlier version of Starling, which cannot do this: restart it \
+                 (for a service, use service update --force)"
             )));
         }
         Ok(link)
     }
 
-    /// To the supervisor that holds the container.
+    /// The link to the supervisor that holds the container.
     fn link_of(&self, id: &str) -> &Link {
         let holder = self.0.holders().get(id).copied();
-        holder.map_or(&self.0.current, |place| &self.0.older[place].link)
+        holder.map_or(&self.0.current, |index| &self.0.older[index].link)
     }
 }
 
@@ -266,30 +268,30 @@ impl Inner {
         self.older.iter().filter(there)
     }
 
-    /// An older supervisor ends with its last container.
-    async fn let_go(&self, id: &str) {
+    /// Forgets a container, and shuts down its older supervisor if that has no others.
+    async fn release(&self, id: &str) {
         let empty = {
             let mut holders = self.holders();
-            let Some(place) = holders.remove(id) else {
+            let Some(index) = holders.remove(id) else {
                 return;
             };
-            (!holders.values().any(|holder| *holder == place)).then(|| &self.older[place])
+            (!holders.values().any(|holder| *holder == index)).then(|| &self.older[index])
         };
         if let Some(older) = empty
             && !older.retired.swap(true, Ordering::AcqRel)
         {
             match older.link.done(Request::Shutdown).await {
-                // It may be faster than its answer.
+                // It may exit before its reply arrives.
                 Ok(()) | Err(ClientError::Lost) => {
-                    tracing::info!("the supervisor of an earlier version has ended");
+                    tracing::info!("the supervisor of an earlier version has exited");
                 }
-                Err(error) => tracing::warn!(%error, "an older supervisor does not end"),
+                Err(error) => tracing::warn!(%error, "cannot shut down an older supervisor"),
             }
         }
     }
 }
 
-/// Until the connection ends, which is no news of a supervisor that has nothing left.
+/// Forwards events until the connection closes. The loss of a retired supervisor is not reported.
 async fn forward(mut events: Events, to: mpsc::UnboundedSender<Event>, retired: Arc<AtomicBool>) {
     while let Some(event) = events.recv().await {
         let lost = event == Event::SupervisorLost;

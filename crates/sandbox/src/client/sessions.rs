@@ -1,14 +1,14 @@
-//! Programs in containers that outlive the daemon: `docker exec`.
+//! Exec sessions (`docker exec`), which outlive the daemon.
 
 use super::error::{ClientError, ExecError, exec_error, unexpected};
-use super::{INTERACTS, Supervisor};
+use super::{STREAMS_PROTOCOL, Supervisor};
 use crate::protocol::{Reply, Request};
 use crate::spec::ExecSpec;
 use crate::streams::{Session, SessionState};
 
 impl Supervisor {
-    /// As [`Supervisor::start_exec`], but only the container's end ends it, and its streams are for those who attach. Returns
-    /// its process id.
+    /// Like [`Supervisor::start_exec`], but the process is killed only when the container exits, and clients attach to
+    /// its streams. Returns its process ID.
     pub async fn start_session(
         &self,
         container: &str,
@@ -28,7 +28,7 @@ impl Supervisor {
         }
     }
 
-    /// Waits for the end of a session that was started, and returns its exit code.
+    /// Waits for a started session to exit and returns its exit code.
     pub async fn await_session(&self, container: &str, id: &str) -> Result<i32, ClientError> {
         let request = Request::AwaitSession { id: id.into() };
         match self.modern_link_of(container)?.request(request).await? {
@@ -37,13 +37,13 @@ impl Supervisor {
         }
     }
 
-    /// Those that run, and the last ones that ended.
+    /// Lists the running sessions and the most recently exited ones.
     pub async fn sessions(&self) -> Result<Vec<SessionState>, ClientError> {
         let older = self.0.older_ones().map(|older| &older.link);
         let links: Vec<_> = older.chain([&self.0.current]).collect();
         let mut all = Vec::new();
         for link in links {
-            if link.hello.protocol >= INTERACTS {
+            if link.hello.protocol >= STREAMS_PROTOCOL {
                 match link.request(Request::Sessions).await? {
                     Ok(Reply::Sessions(list)) => all.extend(list),
                     other => return Err(unexpected(other)),

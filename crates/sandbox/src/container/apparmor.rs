@@ -1,5 +1,5 @@
-//! Docker's default AppArmor profile. Where the host has the module and its `apparmor_parser`, containers run under it;
-//! it is loaded when the first one needs it, and again when somebody has unloaded it.
+//! Docker's default AppArmor profile. Containers run under it if the host has AppArmor and `apparmor_parser`. It is
+//! loaded when the first container needs it, and again if it has been unloaded.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -7,44 +7,44 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Docker's name: where dockerd has loaded its own, that one holds.
+/// Docker's profile name. If dockerd has already loaded its own profile, that one is used.
 pub(super) const DEFAULT_PROFILE: &str = "docker-default";
 /// `Y` while the module is active.
 const ENABLED: &str = "sys/module/apparmor/parameters/enabled";
 /// One line for each profile: `name (mode)`.
 const LOADED: &str = "sys/kernel/security/apparmor/profiles";
 const PARSERS: [&str; 2] = ["usr/sbin/apparmor_parser", "sbin/apparmor_parser"];
-/// Where distributions keep definitions that profiles include.
+/// The directory of the definitions that profiles include.
 const DEFINITIONS: &str = "etc/apparmor.d";
 
-/// The module of a host.
+/// A host's AppArmor module.
 pub(crate) struct AppArmor {
     root: PathBuf,
 }
 
-/// What a container without a profile of its own runs under.
+/// The confinement of a container that has no profile of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Default {
     Profile,
     /// The module is not active.
     NoModule,
-    /// Its profiles cannot be seen: the file system `securityfs` is not mounted.
+    /// The profiles cannot be listed, because `securityfs` is not mounted.
     NoProfiles,
-    /// Nothing can load a profile, and Docker's is not there.
+    /// Docker's profile is not loaded, and there is no parser to load it.
     NoParser,
 }
 
 /// What confines containers on this host besides namespaces and capabilities.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Confinement {
-    /// As Docker's `info` lists it among the security options: `name=apparmor` and so on.
+    /// The security options as Docker's `info` lists them, such as `name=apparmor`.
     pub options: Vec<String>,
-    /// In words, what this host lacks.
+    /// Warnings about what this host lacks.
     pub warnings: Vec<String>,
 }
 
 impl Confinement {
-    /// Looks at this host now.
+    /// Inspects the host's current state.
     pub fn of_host() -> Confinement {
         AppArmor::new().confinement()
     }
@@ -71,12 +71,12 @@ impl AppArmor {
         }
     }
 
-    /// This host's.
+    /// This host's module.
     pub(crate) fn new() -> AppArmor {
         AppArmor::at(Path::new("/"))
     }
 
-    /// Of the host whose root this is.
+    /// The module of the host with this root directory.
     pub(super) fn at(root: &Path) -> AppArmor {
         AppArmor { root: root.into() }
     }
@@ -96,7 +96,7 @@ impl AppArmor {
         }
     }
 
-    /// Loads the profile if it is not there. In words, why it cannot be.
+    /// Loads the profile if it is missing. The error is a message for the user.
     pub(super) fn ensure_loaded(&self) -> Result<(), String> {
         if self.is_loaded().is_ok_and(|loaded| loaded) {
             return Ok(());
@@ -124,7 +124,7 @@ impl AppArmor {
 
     fn load(&self) -> io::Result<()> {
         let parser = self.parser().ok_or(io::ErrorKind::NotFound)?;
-        // In place of one of the same name, and without its cache, whose place may be read-only.
+        // Replace a profile of the same name, and skip the cache, whose directory may be read-only.
         let mut child = Command::new(parser)
             .args(["--replace", "--skip-cache"])
             .env_clear()
@@ -134,18 +134,18 @@ impl AppArmor {
             .spawn()?;
         let own = std::fs::read_to_string("/proc/self/attr/current").unwrap_or_default();
         if let Some(mut input) = child.stdin.take() {
-            // When it does not read to the end, it says why.
+            // If the parser stops reading early, it prints the reason.
             let _ = input.write_all(self.text(&own).as_bytes());
         }
         let done = child.wait_with_output()?;
         if !done.status.success() {
-            let said = String::from_utf8_lossy(&done.stderr);
-            return Err(io::Error::other(said.trim().to_owned()));
+            let stderr = String::from_utf8_lossy(&done.stderr);
+            return Err(io::Error::other(stderr.trim().to_owned()));
         }
         Ok(())
     }
 
-    /// The profile, with what this host's definitions offer. `own` is what the supervisor runs under.
+    /// Generates the profile, using the definitions that this host has. `own` is the supervisor's profile.
     fn text(&self, own: &str) -> String {
         let has = |name: &str| self.root.join(DEFINITIONS).join(name).exists();
         let own = own.trim_end_matches(['\n', '\0']);
@@ -155,7 +155,7 @@ impl AppArmor {
             None => own,
         };
         let mut text = String::new();
-        // From 4.0 on, rules for networks leave sockets of the host's file system out.
+        // From ABI 4.0 on, network rules do not cover Unix sockets.
         if has("abi/3.0") {
             text += "abi <abi/3.0>,\n";
         }
@@ -168,20 +168,21 @@ impl AppArmor {
         if has("abstractions/base") {
             text += "  include <abstractions/base>\n";
         }
-        // Capabilities, mounts and the filter of system calls are what confines a container; this is a second line.
+        // Capabilities, mounts and seccomp confine a container. This profile is a second line of defence.
         text +=
             "  capability,\n  file,\n  network,\n  deny network alg,\n  umount,\n  deny mount,\n";
-        // The supervisor, and other programs of the host, end containers; in a container processes see each other.
+        // The supervisor and other host processes stop containers. Processes in a container may signal each other.
         for peer in BTreeSet::from(["unconfined", own]) {
             let _ = writeln!(text, "  signal (receive) peer=\"{peer}\",");
         }
-        // With `apparmor_restrict_unprivileged_unconfined`, kernels that look for CAP_MAC_OVERRIDE at the exec stack the profile.
+        // With `apparmor_restrict_unprivileged_unconfined`, kernels that check CAP_MAC_OVERRIDE at exec stack
+        // the profile.
         for stacked in ["", "//&unconfined"] {
             let peer = format!("peer=\"{DEFAULT_PROFILE}{stacked}\"");
             let _ = writeln!(text, "  signal (send, receive) {peer},");
             let _ = writeln!(text, "  ptrace (trace, tracedby, read, readby) {peer},");
         }
-        // Of the kernel's own files a container writes those of its processes, its shared memory and its cgroups.
+        // In /proc and /sys, a container may write only the files of its processes, shared memory and cgroups.
         text += "  deny @{PROC}/[^1-9s]** w,\n";
         for rule in all_but("@{PROC}/", "sys/", 1).chain(all_but("@{PROC}/sys/", "kernel/shm", 0)) {
             let _ = writeln!(text, "  deny {rule} w,");
@@ -202,8 +203,8 @@ impl AppArmor {
     }
 }
 
-/// Patterns for all paths below `directory` but those that begin with `name`, of which the first `known` letters are
-/// given: patterns have no "not".
+/// Patterns that match all paths below `directory` except those that start with `name`, whose first `known` letters
+/// are taken as given. AppArmor patterns have no negation.
 fn all_but<'a>(
     directory: &'a str,
     name: &'a str,
@@ -217,7 +218,7 @@ fn all_but<'a>(
 pub(super) mod tests {
     use super::*;
 
-    /// A host whose parser notes what it is asked, and loads it.
+    /// A fake host whose parser records its arguments and marks the profile as loaded.
     pub(in super::super) fn host(loaded: &str) -> (tempfile::TempDir, AppArmor) {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
@@ -251,7 +252,7 @@ pub(super) mod tests {
         }
         let asked = std::fs::read_to_string(directory.path().join("asked")).unwrap();
         assert_eq!(asked, "--replace --skip-cache include <tunables/global>\n");
-        // Somebody has unloaded it, and it cannot be loaded any more.
+        // The profile was unloaded and can no longer be loaded.
         std::fs::write(directory.path().join(LOADED), "").unwrap();
         std::fs::write(directory.path().join("broken"), "").unwrap();
         let error = module.ensure_loaded().unwrap_err();
@@ -262,7 +263,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn hosts_without_it() {
+    fn hosts_without_apparmor() {
         let (directory, module) = host("");
         std::fs::remove_file(directory.path().join(PARSERS[0])).unwrap();
         assert_eq!(module.default(), Default::NoParser);
@@ -329,7 +330,7 @@ pub(super) mod tests {
         );
     }
 
-    /// Where the real parser is, it reads the text; nothing is loaded.
+    /// If the real parser is installed, it must accept the profile. Nothing is loaded.
     #[test]
     fn the_real_parser_reads_it() {
         let module = AppArmor::new();

@@ -1,4 +1,4 @@
-//! Capabilities: Docker's default set, adding and dropping, and putting a set into force.
+//! Capabilities: Docker's default set, adding and dropping, and applying a set.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::sys::check;
 #[repr(u8)]
 #[allow(
     dead_code,
-    reason = "the numbers follow from the order, so those that nothing names must stand here, too"
+    reason = "the numbers follow from the order, so unused variants must be listed too"
 )]
 pub(crate) enum Capability {
     Chown = 0,
@@ -128,7 +128,7 @@ impl CapabilitySet {
     }
 }
 
-/// What a container gets when nothing is asked: Docker's 14.
+/// Docker's 14 default capabilities.
 pub(crate) const DEFAULT: CapabilitySet = CapabilitySet::of(&[
     Capability::Chown,
     Capability::DacOverride,
@@ -146,8 +146,8 @@ pub(crate) const DEFAULT: CapabilitySet = CapabilitySet::of(&[
     Capability::AuditWrite,
 ]);
 
-/// The set that a container gets. `available` is what the supervisor itself has: `ALL` and the
-/// default ones are limited to it, what is asked by name and not available is an error.
+/// Computes a container's capabilities. `available` is the supervisor's own set. `ALL` and the defaults are limited
+/// to it, and adding an unavailable capability by name is an error.
 pub(crate) fn resolve(
     add: &[String],
     drop: &[String],
@@ -162,7 +162,7 @@ pub(crate) fn resolve(
             missing.names()
         ));
     }
-    // Docker's rule: adding ALL beats dropping ALL, and named ones are the exceptions.
+    // Docker's rule: adding ALL overrides dropping ALL, and named capabilities are exceptions.
     let set = match (add_all, drop_all) {
         (true, _) => available.0 & !drop.0,
         (false, true) => add.0,
@@ -171,7 +171,7 @@ pub(crate) fn resolve(
     Ok(CapabilitySet(set))
 }
 
-/// Whether ALL is among the names, and the others.
+/// Returns whether the names include ALL, and the set of the other names.
 fn parse(names: &[String]) -> Result<(bool, CapabilitySet), String> {
     let (mut all, mut set) = (false, CapabilitySet::default());
     for name in names {
@@ -190,14 +190,14 @@ fn short(name: &str) -> String {
     upper.strip_prefix("CAP_").unwrap_or(&upper).to_owned()
 }
 
-/// The set of one capability; with or without `CAP_`.
+/// The set with one capability, named with or without `CAP_`.
 pub(crate) fn by_name(name: &str) -> Option<CapabilitySet> {
     let short = short(name);
     let bit = NAMES.iter().position(|known| *known == short)?;
     Some(CapabilitySet(1 << bit))
 }
 
-/// What this process may give away: its permitted set, as far as it is in its bounding set.
+/// The capabilities that this process can grant: the intersection of its permitted and bounding sets.
 pub(crate) fn available() -> io::Result<CapabilitySet> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let field = |name: &str| {
@@ -210,7 +210,7 @@ pub(crate) fn available() -> io::Result<CapabilitySet> {
     Ok(CapabilitySet(field("CapPrm")? & field("CapBnd")?))
 }
 
-/// Drops everything else from the bounding set: no later program of the container can regain it.
+/// Drops all other capabilities from the bounding set, so that no later process in the container can regain them.
 pub(crate) fn limit_bounding_set(set: CapabilitySet) -> io::Result<()> {
     // From 0 up to the first number that the running kernel does not know.
     for capability in 0..64u32 {
@@ -245,8 +245,7 @@ struct Data {
 /// `_LINUX_CAPABILITY_VERSION_3`: 64 bits in two halves.
 const VERSION_3: u32 = 0x2008_0522;
 
-/// Sets the effective and permitted set of this thread; the inheritable and, with it, the ambient
-/// one become empty.
+/// Sets this thread's effective and permitted sets. Clears the inheritable set, and thereby the ambient set.
 pub(crate) fn apply(set: CapabilitySet) -> io::Result<()> {
     let half = |bits: u64| Data {
         effective: bits as u32,

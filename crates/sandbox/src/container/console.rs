@@ -1,4 +1,4 @@
-//! A terminal for the container, from its own devpts. Its master end goes to the supervisor.
+//! Creates a terminal from the container's own devpts and sends its master to the supervisor.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -15,24 +15,24 @@ use super::root::{Kind, Root, attach, clone_mount};
 use crate::streams::TerminalSize;
 use crate::sys::check;
 
-/// Master and other end of a new terminal of the container with this root.
+/// Opens the master and slave of a new terminal in the container with this root.
 fn open(root: impl AsFd, size: TerminalSize) -> Result<(OwnedFd, OwnedFd), SetupError> {
     let steps = || -> io::Result<(OwnedFd, OwnedFd)> {
         let flags = OFlags::RDWR | OFlags::NOCTTY;
         let master = rooted::open(root, "dev/pts/ptmx", flags, rooted::Links::InRoot)?;
         rustix::pty::unlockpt(&master)?;
         resize(&master, size)?;
-        // By the master's descriptor, not by a path of the container.
+        // Open the slave through the master's descriptor, not through a path in the container.
         let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
         // SAFETY: this ioctl takes flags and no pointers.
         let slave = check(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) })?;
         // SAFETY: the kernel has just given us this descriptor.
         Ok((master, unsafe { OwnedFd::from_raw_fd(slave as i32) }))
     };
-    steps().context(|| "cannot make a terminal in the container")
+    steps().context(|| "cannot create a terminal in the container")
 }
 
-/// The kernel tells the program in the foreground.
+/// Resizes the terminal. The kernel signals the foreground process.
 pub(crate) fn resize(master: &OwnedFd, size: TerminalSize) -> rustix::io::Result<()> {
     let size = rustix::termios::Winsize {
         ws_row: size.height,
@@ -43,18 +43,17 @@ pub(crate) fn resize(master: &OwnedFd, size: TerminalSize) -> rustix::io::Result
     rustix::termios::tcsetwinsize(master, size)
 }
 
-/// For a process that has joined a container, and whose standard input is the socket for the master: makes a terminal its
-/// standard streams.
+/// Creates a terminal for an exec process and makes it the standard streams. Standard input must be the socket on
+/// which to send the master.
 pub(super) fn make_inside(size: TerminalSize) -> Result<(), SetupError> {
     let root = std::fs::File::open("/").context(|| "cannot open the container's root")?;
     let (master, slave) = open(root, size)?;
     send(io::stdin().as_fd(), master.as_fd())
-        .context(|| "cannot give the terminal to the supervisor")?;
+        .context(|| "cannot send the terminal to the supervisor")?;
     make_standard(&slave)
 }
 
-/// Makes a terminal, mounts it on `/dev/console` and sends its master through `socket`. Returns
-/// its other end.
+/// Creates a terminal, mounts it on `/dev/console` and sends its master through `socket`. Returns the slave.
 pub(super) fn make(
     root: &Root,
     socket: BorrowedFd<'_>,
@@ -72,19 +71,19 @@ pub(super) fn make(
         .context(|| "cannot read the number of the container's terminal")?;
         number
     };
-    let place = || -> rustix::io::Result<()> {
+    let mount_console = || -> rustix::io::Result<()> {
         let node = root.open(Path::new(&format!("dev/pts/{number}")), OFlags::PATH)?;
         let mount = clone_mount(node.as_fd(), false)?;
         let console = root.target(Path::new("/dev/console"), Kind::File);
         let console = console.map_err(|_| rustix::io::Errno::NOENT)?;
         attach(mount.as_fd(), console.as_fd())
     };
-    place().context(|| "cannot mount /dev/console")?;
-    send(socket, master.as_fd()).context(|| "cannot give the terminal to the supervisor")?;
+    mount_console().context(|| "cannot mount /dev/console")?;
+    send(socket, master.as_fd()).context(|| "cannot send the terminal to the supervisor")?;
     Ok(slave)
 }
 
-/// Makes the terminal this session's, and standard input, output and error.
+/// Makes the terminal the controlling terminal, and standard input, output and error.
 pub(super) fn take(slave: &OwnedFd) -> Result<(), SetupError> {
     make_standard(slave)?;
     control()
@@ -94,14 +93,14 @@ fn make_standard(slave: &OwnedFd) -> Result<(), SetupError> {
     for target in 0..=2 {
         // SAFETY: dup3 takes no pointers; the targets are standard streams, looked up by number.
         check(unsafe { libc::dup3(slave.as_raw_fd(), target, 0) })
-            .context(|| "cannot take the terminal")?;
+            .context(|| "cannot redirect the standard streams to the terminal")?;
     }
     Ok(())
 }
 
-/// Makes the terminal on standard input this session's.
+/// Makes the terminal on standard input the controlling terminal.
 pub(super) fn control() -> Result<(), SetupError> {
-    rustix::process::ioctl_tiocsctty(io::stdin()).context(|| "cannot take the terminal")
+    rustix::process::ioctl_tiocsctty(io::stdin()).context(|| "cannot set the controlling terminal")
 }
 
 fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
@@ -114,8 +113,8 @@ fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
     Ok(())
 }
 
-/// The supervisor's side: the master, not blocking, or `None` when the other end was closed
-/// without one. EAGAIN when nothing has come yet.
+/// Receives the master in the supervisor and makes it non-blocking. Returns `None` if the peer closed the socket
+/// without sending it, and EAGAIN if nothing has arrived yet.
 pub(crate) fn receive(socket: BorrowedFd<'_>) -> rustix::io::Result<Option<OwnedFd>> {
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

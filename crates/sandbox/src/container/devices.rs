@@ -1,4 +1,4 @@
-//! Devices of the host in the container: Docker's `--device`, and all of them when privileged.
+//! Host devices in a container: those from Docker's `--device`, or all of them in privileged mode.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -13,17 +13,17 @@ use super::root::{Kind, Root};
 use crate::cgroup::DeviceRule;
 use crate::spec::ContainerSpec;
 
-/// Where the host's devices are.
+/// The host's device directory.
 const HOST_DEVICES: &str = "/dev";
-/// Directories below `/dev` that hold no devices of the host, or the container has its own of, as
-/// in Docker; as it has of `console` and `ptmx`.
+/// Directories below `/dev` that are skipped, as in Docker, because they hold no host devices or the container has
+/// its own. `console` and `ptmx` are skipped too.
 const OWN: [&str; 7] = ["pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev"];
-/// Directories inside each other that are looked through: udev makes three levels.
+/// The maximum directory depth that is scanned. udev creates three levels.
 const MAX_DEPTH: u32 = 8;
-/// Most devices of one container: hosts with many disks have some thousands.
+/// The maximum number of devices per container. Hosts with many disks have a few thousand.
 const MAX_DEVICES: usize = 16 << 10;
 
-/// A node to make in the container.
+/// A device node to create in the container.
 pub(super) struct Node {
     target: PathBuf,
     block: bool,
@@ -34,7 +34,7 @@ pub(super) struct Node {
     pub(super) rule: DeviceRule,
 }
 
-/// In words, what is wrong with the spec's devices; the host's nodes are looked at later.
+/// Validates the spec's devices. The host's nodes are checked later.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     crate::cgroup::devices::parse_rules(&spec.device_rules)?;
     for device in &spec.devices {
@@ -59,7 +59,7 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// Looks at the host's nodes, while this process still sees them.
+/// Inspects the host's nodes while this process can still see them.
 pub(super) fn gather(spec: &ContainerSpec) -> Result<Vec<Node>, SetupError> {
     let mut nodes = Vec::new();
     if spec.privileged {
@@ -85,7 +85,7 @@ pub(super) fn gather(spec: &ContainerSpec) -> Result<Vec<Node>, SetupError> {
     Ok(nodes)
 }
 
-/// Links are followed; of a directory, all nodes.
+/// Adds one node, or all nodes in a directory. Follows symlinks.
 fn add(host: &Path, target: &Path, permissions: &str, nodes: &mut Vec<Node>) -> io::Result<()> {
     let found = std::fs::metadata(host)?;
     if found.is_dir() {
@@ -109,7 +109,7 @@ fn walk(
         let entry = entry?;
         let name = entry.file_name();
         let (path, target) = (entry.path(), target.join(&name));
-        // Not through links; what has gone meanwhile is no device of this host.
+        // Do not follow symlinks, and skip entries that have disappeared.
         let Ok(found) = std::fs::symlink_metadata(&path) else {
             continue;
         };
@@ -129,7 +129,7 @@ fn walk(
     Ok(())
 }
 
-/// `None` for what is not a device.
+/// Returns `None` if the file is not a device.
 fn node(found: &std::fs::Metadata, target: &Path, permissions: &str) -> Option<Node> {
     let kind = found.file_type();
     if !kind.is_block_device() && !kind.is_char_device() {
@@ -148,8 +148,7 @@ fn node(found: &std::fs::Metadata, target: &Path, permissions: &str) -> Option<N
     })
 }
 
-/// Makes the nodes, with the owner and the mode that they have on the host. One that is there
-/// already, of the same device, stays as it is.
+/// Creates the nodes with the owner and mode that they have on the host. An existing node for the same device is kept.
 pub(super) fn make(root: &Root, nodes: &[Node]) -> Result<(), SetupError> {
     for node in nodes {
         let target = node.target.display();
@@ -184,7 +183,7 @@ pub(super) fn make(root: &Root, nodes: &[Node]) -> Result<(), SetupError> {
                 other => other,
             }
         };
-        make().context(|| format!("cannot make the device {target} in the container"))?;
+        make().context(|| format!("cannot create the device {target} in the container"))?;
     }
     Ok(())
 }

@@ -1,15 +1,15 @@
-//! Why a container could not be set up, in words for the user.
+//! Container setup errors, with messages for the user.
 
 use std::fmt::Display;
 
-/// Docker's exit code when the program is not there.
+/// Docker's exit code when the command is not found.
 pub(crate) const NOT_FOUND: i32 = 127;
-/// Docker's exit code when the program may not be executed.
+/// Docker's exit code when the command is not executable.
 pub(crate) const NOT_EXECUTABLE: i32 = 126;
 /// Docker's exit code for every other failure to start.
 pub(crate) const START_FAILED: i32 = 128;
 
-/// What went wrong between clone and exec. It crosses a pipe to the supervisor, so it is text.
+/// A failure between clone and exec. It is text because it is sent to the supervisor through a pipe.
 #[derive(Debug)]
 pub(crate) struct SetupError {
     pub(crate) exit_code: i32,
@@ -32,7 +32,7 @@ impl SetupError {
     }
 }
 
-/// Says what was being done when something failed.
+/// Adds the failed operation to an error message.
 pub(crate) trait Context<T> {
     fn context<D: Display>(self, doing: impl FnOnce() -> D) -> Result<T, SetupError>;
 }

@@ -1,19 +1,19 @@
-//! A program that joins a container which runs.
+//! Executes a process in a running container.
 
 use std::convert::Infallible;
 use std::os::fd::AsRawFd;
 
 use super::apparmor::AppArmor;
 use super::error::{Context, SetupError};
-use super::process::{self, Birth, ChildStreams, Given, Program};
+use super::process::{self, ChildFds, ChildStreams, ForkMode, Program};
 use super::userns::Users;
-use super::{Host, Plan, RootId, capabilities, console, labels};
+use super::{ContainerPlan, Host, RootId, capabilities, console, labels};
 use crate::cgroup;
 use crate::spec::ExecSpec;
 use crate::sys::check;
 
-/// All namespaces, also those that the container shares with the host, for which this changes nothing.
-/// Of the one of process ids only this process's children become members.
+/// The namespaces to enter. Entering one that the container shares with the host has no effect. The PID namespace
+/// applies only to this process's children.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWUTS
@@ -21,7 +21,7 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWNET
     | libc::CLONE_NEWCGROUP;
 
-/// In words, what is wrong with the request.
+/// Validates the request. The error is a message for the user.
 pub(crate) fn validate(exec: &ExecSpec) -> Result<(), String> {
     if exec.args.is_empty() {
         return Err("no command specified".into());
@@ -40,17 +40,17 @@ pub(crate) fn validate(exec: &ExecSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// The whole life of the child, which was born in the v2 cgroup of the container's first process. Its extra stream
-/// names that process.
-pub(crate) fn run(host: &Host, plan: &Plan, exec: &ExecSpec, streams: &ChildStreams) -> ! {
-    process::run(streams, |given| join(host, plan, exec, given))
+/// The child's entry point. It was cloned into the v2 cgroup of the container's first process, and its extra
+/// descriptor refers to that process.
+pub(crate) fn run(host: &Host, plan: &ContainerPlan, exec: &ExecSpec, streams: &ChildStreams) -> ! {
+    process::run(streams, |child_fds| join(host, plan, exec, child_fds))
 }
 
 fn join(
     host: &Host,
-    plan: &Plan,
+    plan: &ContainerPlan,
     exec: &ExecSpec,
-    given: &mut Given,
+    child_fds: &mut ChildFds,
 ) -> Result<Infallible, SetupError> {
     let spec = &plan.spec;
     process::prepare(host, spec)?;
@@ -61,13 +61,13 @@ fn join(
         true => capabilities::available().context(|| "cannot read the capabilities")?,
         false => plan.capabilities,
     };
-    let first = given.extra.take();
+    let first = child_fds.extra.take();
     let first = first.ok_or_else(|| SetupError::new("the container's process is not known"))?;
     // SAFETY: takes no pointers.
     check(unsafe { libc::setns(first.as_raw_fd(), NAMESPACES) })
         .context(|| "cannot enter the container's namespaces")?;
-    // Where the supervisor's own root is not the top of its mounts (it runs in a chroot), the container's
-    // is not the top of its own: this would be a place of the host.
+    // If the supervisor runs in a chroot, the container's root is not the root of its mount namespace, and this
+    // process would now be in a host directory.
     if plan.root != Some(RootId::own()?) {
         return Err(SetupError::new(
             "the container's root cannot be entered: it was mounted over, or Starling runs in a chroot",
@@ -77,9 +77,9 @@ fn join(
         console::make_inside(exec.terminal_size)?;
     }
     let env = environment(&spec.env, &exec.env);
-    // Before the container's filter is in force, which may forbid it.
+    // Create the pipe before the container's seccomp filter, which may forbid it, is installed.
     let pipe = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC);
-    let (known, tell) = pipe.context(|| "cannot make a pipe")?;
+    let (sync_reader, sync_writer) = pipe.context(|| "cannot create a pipe")?;
     let program = Program {
         args: &exec.args,
         env: &env,
@@ -96,16 +96,16 @@ fn join(
         without_input: !exec.tty && !exec.open_stdin,
         users,
         capabilities,
-        birth: Birth::Sibling {
-            known,
-            tell,
+        fork_mode: ForkMode::Sibling {
+            sync_reader,
+            sync_writer,
             terminal: exec.tty,
         },
     };
-    process::become_program(host, plan, program, given)
+    process::become_program(host, plan, program, child_fds)
 }
 
-/// The container's, with those of the request in place of the same names. A name alone removes.
+/// The container's environment, overridden by the request's. A name without a value removes the variable.
 fn environment(container: &[String], asked: &[String]) -> Vec<String> {
     let name = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
     let replaced: std::collections::HashSet<String> = asked.iter().map(|e| name(e)).collect();
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn asked_variables_replace_the_containers() {
+    fn requested_variables_override_the_containers() {
         let list = |entries: &[&str]| entries.iter().map(|e| e.to_string()).collect::<Vec<_>>();
         let container = list(&["A=1", "B=2", "AB=3"]);
         let both = environment(&container, &list(&["B=x=y", "C="]));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_requests_are_refused_in_words() {
+    fn invalid_requests_are_rejected() {
         let exec = ExecSpec {
             args: vec!["true".into()],
             ..ExecSpec::default()

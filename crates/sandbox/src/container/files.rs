@@ -1,5 +1,5 @@
-//! Files whose content comes with the request: secrets and configs. They are in one tmpfs, which
-//! exists only in the container's mount namespace and goes with it; nothing is written to a disk.
+//! Files whose content is in the request: secrets and configs. They are stored in one tmpfs that exists only in the
+//! container's mount namespace and is destroyed with it. Nothing is written to disk.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -18,19 +18,19 @@ use crate::kernel;
 use crate::spec::{ContainerSpec, InjectedFile};
 use crate::sys::{self, MountAttributes};
 
-/// Where the tmpfs is while its files are mounted from it, in the container's own `/dev`.
-const PLACE: &str = ".files";
-/// The tmpfs counts whole pages; the largest that our architectures have.
+/// The directory in the container's `/dev` on which the tmpfs is mounted while its files are bind mounted.
+const STAGING_DIR: &str = ".files";
+/// The largest page size of the supported architectures. A tmpfs counts whole pages.
 const PAGE: usize = 64 << 10;
-/// Most files of one container; each is a mount.
+/// The maximum number of files per container. Each is a mount.
 const MAX_FILES: usize = 1024;
 
-/// In words, what is wrong with the spec's files. Never what is in them.
+/// Validates the spec's files. Errors never include their content.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     if spec.files.len() > MAX_FILES {
         let count = spec.files.len();
         return Err(format!(
-            "{count} secrets and configs are more than {MAX_FILES}"
+            "{count} secrets and configs exceed the limit of {MAX_FILES}"
         ));
     }
     let mut targets = HashSet::new();
@@ -66,25 +66,25 @@ pub(super) fn mount(
     if files.is_empty() {
         return Ok(());
     }
-    let memory = write(files, users).context(|| "cannot keep secrets and configs in memory")?;
-    // Only what is attached can be cloned.
-    let place = || -> rustix::io::Result<()> {
-        rustix::fs::mkdirat(dev, PLACE, Mode::from_raw_mode(0o700))?;
+    let memory = write(files, users).context(|| "cannot store secrets and configs in memory")?;
+    // Only an attached mount can be cloned.
+    let stage = || -> rustix::io::Result<()> {
+        rustix::fs::mkdirat(dev, STAGING_DIR, Mode::from_raw_mode(0o700))?;
         let flags = OFlags::PATH | OFlags::CLOEXEC;
-        let place = rustix::fs::openat(dev, PLACE, flags, Mode::empty())?;
-        attach(memory.as_fd(), place.as_fd())
+        let mount_point = rustix::fs::openat(dev, STAGING_DIR, flags, Mode::empty())?;
+        attach(memory.as_fd(), mount_point.as_fd())
     };
-    place().context(|| "cannot mount secrets and configs")?;
+    stage().context(|| "cannot mount secrets and configs")?;
     for (number, file) in files.iter().enumerate() {
         bind(root, &memory, number, file)?;
     }
     let leave = || -> rustix::io::Result<()> {
         // The container's own /dev, through this process's descriptor of it.
-        let path = format!("/proc/self/fd/{}/{PLACE}", dev.as_raw_fd());
+        let path = format!("/proc/self/fd/{}/{STAGING_DIR}", dev.as_raw_fd());
         rustix::mount::unmount(path, UnmountFlags::DETACH)?;
-        rustix::fs::unlinkat(dev, PLACE, AtFlags::REMOVEDIR)
+        rustix::fs::unlinkat(dev, STAGING_DIR, AtFlags::REMOVEDIR)
     };
-    leave().context(|| "cannot hide the place of secrets and configs")
+    leave().context(|| "cannot unmount the staging directory of secrets and configs")
 }
 
 /// A detached, read-only tmpfs with the files, each named by its number.
@@ -94,16 +94,16 @@ fn write(files: &[InjectedFile], users: &Users<'_>) -> std::io::Result<OwnedFd> 
         .map(|file| file.data.len().div_ceil(PAGE).max(1))
         .sum();
     let size = (pages * PAGE).to_string();
-    // And the root directory.
+    // One more for the root directory.
     let inodes = (files.len() + 1).to_string();
     let options = [
         ("mode", "700"),
         ("size", size.as_str()),
         ("nr_inodes", inodes.as_str()),
     ];
-    // Not noexec: scripts come as configs, also entry points.
+    // No noexec, because configs can be scripts, including entrypoints.
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
-    // A secret must not come to a disk by way of swap; kernels before 6.4 do not know the option.
+    // A secret must not reach a disk through swap. Kernels before 6.4 do not support the option.
     let unswapped: Vec<(&str, &str)> = options.into_iter().chain([("noswap", "")]).collect();
     let best = match kernel::acts_old() {
         true => Err(Errno::INVAL),

@@ -1,5 +1,4 @@
-//! The kernel's file systems that every container gets, and what of them it must not see or change:
-//! Docker's defaults.
+//! The kernel filesystems that every container gets, and their masked and read-only paths, with Docker's defaults.
 
 use std::cell::OnceCell;
 use std::os::fd::{AsFd, OwnedFd};
@@ -45,7 +44,7 @@ const LINKS: [(&str, &str); 6] = [
     ("core", "/proc/kcore"),
 ];
 
-/// What tells of, or reaches, the whole host.
+/// Paths that expose information about, or access to, the whole host.
 pub const MASKED_PATHS: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
@@ -61,7 +60,7 @@ pub const MASKED_PATHS: [&str; 12] = [
     "/sys/firmware",
 ];
 
-/// What a container may read, and would change the whole host by.
+/// Paths that a container may read, but whose modification would affect the whole host.
 pub const READONLY_PATHS: [&str; 5] = [
     "/proc/bus",
     "/proc/fs",
@@ -70,19 +69,19 @@ pub const READONLY_PATHS: [&str; 5] = [
     "/proc/sysrq-trigger",
 ];
 
-/// What [`mount_all`] leaves for later steps.
+/// The mounts from [`mount_all`] that later steps need.
 pub(super) struct Mounted {
     /// Root of the container's own `/proc`.
     pub(super) proc: OwnedFd,
     /// Root of the container's own `/dev`.
     pub(super) dev: OwnedFd,
-    /// The node `/dev/null` that we made, to put over masked files.
+    /// The container's `/dev/null`, which is mounted over masked files.
     null: OwnedFd,
-    /// An empty file system that masks directories; made when the first one comes.
+    /// An empty filesystem that masks directories. It is created on first use.
     empty: OnceCell<OwnedFd>,
 }
 
-/// Mounts `/proc`, `/dev` with what is in it, `/sys` and the cgroups.
+/// Mounts `/proc`, `/dev` and its contents, `/sys` and the cgroups.
 pub(super) fn mount_all(
     root: &Root,
     spec: &ContainerSpec,
@@ -102,7 +101,7 @@ pub(super) fn mount_all(
         &[("mode", "755"), ("size", DEV_SIZE)],
         NOSUID | MountAttrFlags::MOUNT_ATTR_STRICTATIME,
     )?;
-    let null = fill_dev(&dev).context(|| "cannot make the devices in /dev")?;
+    let null = fill_dev(&dev).context(|| "cannot create the devices in /dev")?;
     let tty_group = users.gid(TTY_GROUP).to_string();
     let pts = [
         ("newinstance", ""),
@@ -146,7 +145,7 @@ fn mount(
     steps().context(|| format!("cannot mount {kind} on {path} in the container"))
 }
 
-/// Returns the node `null`.
+/// Populates `/dev` and returns its `null` node.
 fn fill_dev(dev: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     for (name, major, minor) in NODES {
         let device = rustix::fs::makedev(major, minor);
@@ -162,7 +161,7 @@ fn fill_dev(dev: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     rustix::fs::openat(dev, "null", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
 }
 
-/// The container's cgroup namespace makes its own group their root.
+/// Mounts the cgroup hierarchies. The cgroup namespace makes the container's own cgroup their root.
 fn mount_cgroups(
     root: &Root,
     layout: &Layout,
@@ -191,7 +190,7 @@ fn mount_cgroups(
             Err(Errno::EXIST) => {}
             other => {
                 other.context(|| format!("cannot create /sys/fs/cgroup/{name}"))?;
-                // A hierarchy is asked for by all its controllers, which are its name (`cpu,cpuacct`).
+                // Mounting a hierarchy requires all its controllers, which form its name (`cpu,cpuacct`).
                 let controllers = if name.contains(',') { name } else { controller };
                 let options: Vec<(&str, &str)> = controllers.split(',').map(|c| (c, "")).collect();
                 let path = format!("/sys/fs/cgroup/{name}");
@@ -210,7 +209,7 @@ fn mount_cgroups(
     sys::mount_setattr(top.as_fd(), change).context(|| "cannot make /sys/fs/cgroup read-only")
 }
 
-/// Hides and protects parts of `/proc` and `/sys`; what this kernel does not have is no error.
+/// Masks parts of `/proc` and `/sys` or makes them read-only. Paths that this kernel lacks are skipped.
 pub(super) fn protect(
     root: &Root,
     spec: &ContainerSpec,
@@ -226,7 +225,7 @@ pub(super) fn protect(
         return Ok(());
     }
     for cpu in 0.. {
-        // The throttling counters of each CPU tell what other containers do.
+        // The per-CPU throttling counters leak the activity of other containers.
         let directory = format!("/sys/devices/system/cpu/cpu{cpu}");
         if root.open(Path::new(&directory), OFlags::PATH).is_err() {
             break;
@@ -276,7 +275,7 @@ fn mask(root: &Root, path: &str, mounted: &Mounted) -> rustix::io::Result<()> {
     let attributes = NOSUID | NODEV | NOEXEC | RDONLY;
     let empty = new_mount("tmpfs", &[("nr_inodes", "1")], attributes)?;
     attach(empty.as_fd(), target.as_fd())?;
-    // Nothing else fills it.
+    // Cannot fail: nothing else sets the cell.
     let _ = mounted.empty.set(empty);
     Ok(())
 }

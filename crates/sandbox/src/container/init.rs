@@ -1,6 +1,5 @@
-//! Process 1 of a container that asked for an init (Docker's `--init`): a small static program, which `build.rs` compiles
-//! from `init/main.rs` and which comes with this one. It passes signals on, reaps what is left to it, and ends as the
-//! container's program does.
+//! PID 1 of a container with Docker's `--init`: a small static executable that `build.rs` compiles from `init/main.rs`
+//! and that is embedded here. It forwards signals, reaps orphans, and exits with the main process's status.
 
 use std::fs::File;
 use std::io::Write;
@@ -21,63 +20,63 @@ const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/docker-init"));
 const NAME: &str = "/sbin/docker-init";
 const FILE: &str = "docker-init";
 
-/// What the split of [`Init::split`] needs: made while this process may still do everything.
+/// The resources that [`Init::split`] needs, created while this process is still privileged.
 pub(super) struct Init {
     executable: OwnedFd,
-    /// Ends when the init runs; a byte says that it does not.
-    known: OwnedFd,
-    tell: OwnedFd,
+    /// Reaches EOF once the init has been executed. A byte means that the exec failed.
+    sync_reader: OwnedFd,
+    sync_writer: OwnedFd,
 }
 
 impl Init {
     pub(super) fn prepare() -> Result<Init, SetupError> {
-        let executable = keep().context(|| "cannot keep the container's init in memory")?;
+        let executable = keep().context(|| "cannot store the container's init in memory")?;
         let pipe = rustix::pipe::pipe_with(PipeFlags::CLOEXEC);
-        let (known, tell) = pipe.context(|| "cannot make a pipe")?;
+        let (sync_reader, sync_writer) = pipe.context(|| "cannot create a pipe")?;
         Ok(Init {
             executable,
-            known,
-            tell,
+            sync_reader,
+            sync_writer,
         })
     }
 
-    /// Makes the program's process and becomes the init; returns in the program's process only, once the init runs.
+    /// Forks the main process and executes the init. Returns only in the main process, once the init is running.
     pub(super) fn split(self, args: &[String], env: &[String]) -> Result<(), SetupError> {
-        // Process 1 loses signals that it neither handles nor blocks, and the init takes them one by one.
+        // PID 1 loses signals that it neither handles nor blocks, and the init dequeues them one by one.
         block_signals().context(|| "cannot block signals")?;
         // SAFETY: this process is a copy of the supervisor, which has one thread.
         let cloned = unsafe { sys::fork() };
-        let program = match cloned.context(|| "cannot make the program's process")? {
-            Cloned::Child => return self.go_on(),
+        let program = match cloned.context(|| "cannot fork the container's main process")? {
+            Cloned::Child => return self.continue_as_child(),
             Cloned::Parent(program) => program,
         };
         let mut all = vec![NAME.to_owned(), "--".to_owned()];
         all.extend_from_slice(args);
-        // The init reads there which of its children is the program: arguments would show in lists of processes.
+        // The init reads the main process's PID from this path, because arguments would show in process listings.
         let own = format!("/proc/{program}/../self/fd/{}", self.executable.as_raw_fd());
         let Err(error) = program::exec(&own, &all, env);
-        // Without a reader it is gone already.
-        let _ = rustix::io::write(&self.tell, b"x");
+        // If the write fails, the child has already exited.
+        let _ = rustix::io::write(&self.sync_writer, b"x");
         let text = format!("cannot execute the container's init: {}", error.message);
         Err(SetupError::new(text))
     }
 
-    /// A process group of its own, in the terminal's foreground if there is one.
-    fn go_on(self) -> Result<(), SetupError> {
-        drop(self.tell);
-        if !matches!(rustix::io::read(&self.known, &mut [0]), Ok(0)) {
-            // SAFETY: ends this process without running the supervisor's destructors in its copy.
+    /// Continues in the main process: creates its own process group, in the terminal's foreground if there is one.
+    fn continue_as_child(self) -> Result<(), SetupError> {
+        drop(self.sync_writer);
+        if !matches!(rustix::io::read(&self.sync_reader, &mut [0]), Ok(0)) {
+            // SAFETY: exits without running the supervisor's destructors in this copy of it.
             unsafe { libc::_exit(1) };
         }
         // SAFETY: takes no pointers.
         unsafe { libc::setpgid(0, 0) };
-        // SAFETY: takes no pointers. SIGTTOU is still blocked; without a terminal it fails, which is as good.
+        // SAFETY: takes no pointers. SIGTTOU is still blocked. Without a terminal, the call fails harmlessly.
         unsafe { libc::tcsetpgrp(0, libc::getpid()) };
         unblock_signals().context(|| "cannot unblock signals")
     }
 }
 
-/// A file system of its own in memory, which nobody can write to: a container reaches the file through `/proc/1/exe`.
+/// Stores the init in its own read-only tmpfs, because a container can reach the file through `/proc/1/exe`.
 fn keep() -> std::io::Result<OwnedFd> {
     let options = [("mode", "755"), ("nr_inodes", "2")];
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
@@ -109,7 +108,7 @@ fn block_signals() -> std::io::Result<()> {
 mod tests {
     use super::PROGRAM;
 
-    /// It runs in containers without any library: no program header may name an interpreter or ask for libraries.
+    /// The init runs in containers without libraries, so no program header may name an interpreter or a library.
     #[test]
     fn it_is_static_and_small() {
         assert!(

@@ -1,4 +1,4 @@
-//! The AppArmor label that the program gets when it is executed.
+//! The AppArmor label that a process gets at exec.
 
 use std::io;
 
@@ -8,8 +8,7 @@ use crate::spec::ContainerSpec;
 
 const UNCONFINED: &str = "unconfined";
 
-/// In words, why the spec's labels cannot be: nothing may run with less confinement than was asked
-/// for.
+/// Validates the spec's labels. A container must never run with less confinement than requested.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     if let Some(profile) = &spec.apparmor_profile {
         if profile.is_empty() || profile.contains(['\0', '\n']) {
@@ -24,23 +23,24 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks the kernel to change the profile at the next exec, also in children of this process. To be called while it sees the host
-/// and has all capabilities: without CAP_MAC_OVERRIDE, a host with `apparmor_restrict_unprivileged_unconfined` stacks the profile
-/// on `unconfined`, which a user's own profile may not expect. Later kernels look at the exec, and stack it all the same.
+/// Requests a profile change at the next exec, which also applies to this process's children. Call it while the process
+/// can see the host and has all capabilities: without CAP_MAC_OVERRIDE, a host with
+/// `apparmor_restrict_unprivileged_unconfined` stacks the profile on `unconfined`, which a custom profile may not
+/// expect. Later kernels check at exec, and stack it anyway.
 pub(super) fn request(spec: &ContainerSpec, module: &AppArmor) -> Result<(), SetupError> {
     let Some(profile) = choose(spec, module)? else {
         return Ok(());
     };
     let files = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"];
     match write(&files, &format!("exec {profile}")) {
-        // Then it stays under what the supervisor runs under.
+        // The process then keeps the supervisor's profile.
         Err(_) if profile == UNCONFINED => Ok(()),
         other => other
             .context(|| format!("cannot set the AppArmor profile \"{profile}\" (is it loaded?)")),
     }
 }
 
-/// Loads Docker's profile where it is chosen and missing.
+/// Selects the profile. Loads Docker's profile if it is selected and missing.
 fn choose<'a>(spec: &'a ContainerSpec, module: &AppArmor) -> Result<Option<&'a str>, SetupError> {
     Ok(match spec.apparmor_profile.as_deref() {
         _ if !module.is_active() => None,
@@ -54,7 +54,7 @@ fn choose<'a>(spec: &'a ContainerSpec, module: &AppArmor) -> Result<Option<&'a s
     })
 }
 
-/// To the first of the files that is there: older kernels have only one for all modules.
+/// Writes to the first of the files that exists. Older kernels have a single file for all security modules.
 fn write(files: &[&str], text: &str) -> io::Result<()> {
     let mut result = Err(io::ErrorKind::NotFound.into());
     for file in files {

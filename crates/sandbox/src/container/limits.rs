@@ -29,7 +29,7 @@ const RESOURCES: [(&str, u32); 16] = [
     ("stack", libc::RLIMIT_STACK),
 ];
 
-/// In Docker's kernels that have them: in namespaces of the container, so it may set them.
+/// The namespaced IPC sysctls that Docker allows a container to set.
 const IPC_SYSCTLS: [&str; 8] = [
     "kernel.msgmax",
     "kernel.msgmnb",
@@ -41,7 +41,7 @@ const IPC_SYSCTLS: [&str; 8] = [
     "kernel.shm_rmid_forced",
 ];
 
-/// What Docker sets in a container's own network namespace: root in it may open any port and ping.
+/// Docker's defaults for a container's own network namespace, which allow binding any port and using ping.
 const NETWORK_DEFAULTS: [(&str, &str); 2] = [
     ("net.ipv4.ip_unprivileged_port_start", "0"),
     ("net.ipv4.ping_group_range", "0 2147483647"),
@@ -54,7 +54,7 @@ fn resource(name: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("invalid ulimit type: {name}"))
 }
 
-/// In words, what is wrong with the spec's limits and sysctls.
+/// Validates the spec's limits and sysctls.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     for limit in &spec.rlimits {
         resource(&limit.name)?;
@@ -102,7 +102,7 @@ fn validate_sysctl(name: &str, network: &Network) -> Result<(), String> {
     Ok(())
 }
 
-/// Sets what is asked. Beyond the hard limit only CAP_SYS_RESOURCE helps, which a host may lack.
+/// Sets the requested limits. Raising a hard limit needs CAP_SYS_RESOURCE, which a host may lack.
 pub(super) fn apply_rlimits(limits: &[Rlimit]) -> Result<(), SetupError> {
     for limit in limits {
         let resource = resource(&limit.name).map_err(SetupError::new)?;
@@ -132,12 +132,12 @@ fn refusal(limit: &Rlimit, resource: u32, error: &io::Error) -> String {
     unsafe { libc::getrlimit(resource, &raw mut current) };
     format!(
         "cannot set ulimit {name}={soft}:{hard}: this host's hard limit is {}, and to raise it root needs \
-         CAP_SYS_RESOURCE (and for nofile a fs.nr_open as high): ask for less, or raise the daemon's own limit",
+         CAP_SYS_RESOURCE (and for nofile an equally high fs.nr_open): lower the ulimit, or raise the daemon's own limit",
         current.rlim_max
     )
 }
 
-/// The kernel's preference for this process when memory is short.
+/// Sets this process's OOM score adjustment.
 pub(super) fn apply_oom_score(score: Option<i32>) -> Result<(), SetupError> {
     let score = score.unwrap_or(0);
     std::fs::write("/proc/self/oom_score_adj", score.to_string()).context(|| {
@@ -145,13 +145,13 @@ pub(super) fn apply_oom_score(score: Option<i32>) -> Result<(), SetupError> {
     })
 }
 
-/// Sets the namespaces' own sysctls; `proc` is the container's `/proc`.
+/// Sets the namespaced sysctls. `proc` is the container's `/proc`.
 pub(super) fn apply_sysctls(spec: &ContainerSpec, proc: &OwnedFd) -> Result<(), SetupError> {
     if spec.network != Network::Host {
         for (name, value) in NETWORK_DEFAULTS {
             let asked = spec.sysctls.iter().any(|(other, _)| other == name);
             if !asked {
-                // Older kernels have not all of them.
+                // Older kernels lack some of them.
                 let _ = write(proc, name, value);
             }
         }
@@ -163,7 +163,7 @@ pub(super) fn apply_sysctls(spec: &ContainerSpec, proc: &OwnedFd) -> Result<(), 
 }
 
 fn write(proc: &OwnedFd, name: &str, value: &str) -> io::Result<()> {
-    // No dot is left, so the path cannot lead out of sys/.
+    // All dots are replaced, so the path cannot escape sys/.
     let path = format!("sys/{}", name.replace('.', "/"));
     let file = rustix::fs::openat(proc, path, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?;
     io::Write::write_all(&mut std::fs::File::from(file), value.as_bytes())

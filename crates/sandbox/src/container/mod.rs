@@ -1,8 +1,7 @@
-//! One container, from the clone to its program: what its first process does to itself.
+//! Sets up a container in its first process, from clone to exec.
 //!
-//! All of this runs in the child, so that the supervisor never waits for it. The child is a copy of
-//! the single-threaded supervisor; it keeps only its standard streams and the pipe on which it
-//! reports.
+//! All of this runs in the child, so that the supervisor never waits for it. The child is a copy of the
+//! single-threaded supervisor, and keeps only its standard streams and the pipe on which it reports.
 
 pub(crate) mod apparmor;
 pub(crate) mod capabilities;
@@ -10,6 +9,7 @@ pub(crate) mod console;
 pub(crate) mod devices;
 pub(crate) mod error;
 pub(crate) mod exec;
+mod exec_failure;
 pub(crate) mod files;
 pub(crate) mod filesystems;
 mod init;
@@ -21,7 +21,6 @@ mod network;
 mod process;
 pub(crate) mod program;
 mod propagation;
-mod refusal;
 mod root;
 mod user;
 mod userns;
@@ -44,43 +43,43 @@ use init::Init;
 use root::{Kind, Root};
 use userns::Users;
 
-use process::{Birth, Given, Program};
+use process::{ChildFds, ForkMode, Program};
 pub(crate) use process::{ChildStreams, REPORT_EXEC, REPORT_FAILURE, REPORT_PID};
 
 /// What all containers of this host have in common.
 pub(crate) struct Host {
     pub(crate) layout: Layout,
-    /// The limit of open files that the supervisor was started with; it may have raised its own.
+    /// The open file limit that the supervisor started with. It may have raised its own since.
     pub(crate) open_files: libc::rlimit,
     /// The filter for Docker's default capabilities, compiled once.
     pub(crate) default_filter: Filter,
     pub(crate) users: userns::Namespaces,
 }
 
-/// A container as it was checked: what its processes get.
-pub(crate) struct Plan {
+/// A validated container spec and the settings derived from it for the container's processes.
+pub(crate) struct ContainerPlan {
     pub(crate) spec: Box<ContainerSpec>,
     pub(crate) group: Group,
     pub(crate) capabilities: CapabilitySet,
     pub(crate) filter: FilterChoice,
-    /// Once its program was executed.
+    /// The container's root directory, known once its command has been executed.
     pub(crate) root: Option<RootId>,
 }
 
-/// Names a container's root directory: its device and inode.
+/// Identifies a container's root directory by device and inode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RootId(pub(crate) u64, pub(crate) u64);
 
 impl RootId {
-    /// Of the root directory of this process.
+    /// The ID of this process's root directory.
     fn own() -> Result<RootId, SetupError> {
         let status = rustix::fs::stat("/").context(|| "cannot read the root directory")?;
         Ok(RootId(status.st_dev, status.st_ino))
     }
 }
 
-/// In words, what of the spec cannot be, as far as it says itself; otherwise the capabilities and the filter of its
-/// processes. `available` is what the supervisor has.
+/// Runs the checks that need only the spec, and returns the capabilities and seccomp filter for its processes.
+/// `available` is the supervisor's own capability set.
 pub(crate) fn validate(
     spec: &ContainerSpec,
     available: CapabilitySet,
@@ -110,16 +109,16 @@ pub(crate) fn validate(
     Ok((capabilities, filter))
 }
 
-/// Which system call filter.
+/// The seccomp filter to install.
 pub(crate) enum FilterChoice {
     None,
-    /// Docker's, for the container's capabilities.
+    /// Docker's default filter for the container's capabilities.
     Default,
     Custom(Rc<Filter>),
 }
 
-impl Plan {
-    /// Lets go of what only the start needs, secrets among it.
+impl ContainerPlan {
+    /// Drops the data that only the start needs, including secrets.
     pub(crate) fn shrink(&mut self) {
         let spec = &mut self.spec;
         spec.files = Vec::new();
@@ -133,29 +132,33 @@ impl Plan {
     }
 }
 
-/// The whole life of the child. Its extra stream is the socket for the terminal, if it gets one.
-pub(crate) fn run(host: &Host, plan: &Plan, streams: &ChildStreams) -> ! {
-    process::run(streams, |given| set_up_and_exec(host, plan, given))
+/// The child's entry point. Its extra descriptor is the socket for the terminal, if it has one.
+pub(crate) fn run(host: &Host, plan: &ContainerPlan, streams: &ChildStreams) -> ! {
+    process::run(streams, |child_fds| set_up_and_exec(host, plan, child_fds))
 }
 
-fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infallible, SetupError> {
+fn set_up_and_exec(
+    host: &Host,
+    plan: &ContainerPlan,
+    child_fds: &mut ChildFds,
+) -> Result<Infallible, SetupError> {
     let spec = &plan.spec;
     process::prepare(host, spec)?;
     let devices = devices::gather(spec)?;
-    // Before the container's limits hold: this may start a program of the host.
+    // Do this before the container's limits apply, because it may run a host command.
     labels::request(spec, &AppArmor::new())?;
     enter_cgroups(host, plan, &devices)?;
     namespaces::settle(spec)?;
     match &spec.network {
         Network::Host => {}
         Network::Loopback => {
-            network::raise_loopback().context(|| "cannot raise the loopback device")?;
+            network::raise_loopback().context(|| "cannot bring up the loopback device")?;
         }
         Network::Joined(path) => network::join(path)
             .context(|| format!("cannot enter the network namespace {}", path.display()))?,
     }
     let init = spec.init.then(Init::prepare).transpose()?;
-    let socket = given.extra.take();
+    let socket = child_fds.extra.take();
     let users = Users::of(host, plan)?;
     if let Some(terminal) = build_root(host, spec, &users, &devices, socket)? {
         console::take(&terminal)?;
@@ -168,12 +171,12 @@ fn set_up_and_exec(host: &Host, plan: &Plan, given: &mut Given) -> Result<Infall
         without_input: !spec.tty && !spec.open_stdin,
         users,
         capabilities: plan.capabilities,
-        birth: init.map_or(Birth::Here, Birth::Init),
+        fork_mode: init.map_or(ForkMode::NoFork, ForkMode::Init),
     };
-    process::become_program(host, plan, program, given)
+    process::become_program(host, plan, program, child_fds)
 }
 
-fn enter_cgroups(host: &Host, plan: &Plan, devices: &[Node]) -> Result<(), SetupError> {
+fn enter_cgroups(host: &Host, plan: &ContainerPlan, devices: &[Node]) -> Result<(), SetupError> {
     let mut rules =
         cgroup::devices::parse_rules(&plan.spec.device_rules).map_err(SetupError::new)?;
     let access = if plan.spec.privileged {
@@ -191,7 +194,7 @@ fn enter_cgroups(host: &Host, plan: &Plan, devices: &[Node]) -> Result<(), Setup
     }
     // SAFETY: takes no pointers.
     check(unsafe { libc::unshare(libc::CLONE_NEWCGROUP) })
-        .context(|| "cannot make a cgroup namespace")?;
+        .context(|| "cannot create a cgroup namespace")?;
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The mounts that the spec asks for: binds, tmpfs and the host's files under `/etc`.
+//! The mounts in the spec: binds, tmpfs, and the host-provided files under `/etc`.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
@@ -13,7 +13,7 @@ use super::userns::Users;
 use crate::spec::{ContainerSpec, Mount, Propagation, ReadOnlyRecursion};
 use crate::sys::{self, MountAttributes};
 
-/// A mount whose source is at hand.
+/// A mount whose source has been opened.
 pub(super) struct Prepared {
     target: PathBuf,
     source: Source,
@@ -30,7 +30,7 @@ enum Source {
     Tmpfs(Tmpfs),
 }
 
-/// What a bind becomes.
+/// The options of a bind mount.
 #[derive(Clone, Copy)]
 struct BindOptions {
     readonly: bool,
@@ -39,9 +39,8 @@ struct BindOptions {
     propagation: Propagation,
 }
 
-/// Opens all sources on the host, before the host's mounts are cut off: only now they still belong
-/// to the host's peer groups, which `slave` and `shared` need. Sorted so that parents are mounted
-/// first.
+/// Opens all sources before the mounts are made private, while they still belong to the host's peer groups, which
+/// `slave` and `shared` need. The result is sorted so that parents are mounted first.
 pub(super) fn prepare(spec: &ContainerSpec) -> Result<Vec<Prepared>, SetupError> {
     let files = [
         ("/etc/hosts", &spec.hosts_file),
@@ -127,7 +126,7 @@ fn bind(source: &Path, target: &Path, options: BindOptions) -> Result<Prepared, 
 }
 
 impl BindOptions {
-    /// Changes the detached mounts.
+    /// Applies the options to the detached mounts.
     fn apply(self, mount: BorrowedFd<'_>) -> std::io::Result<()> {
         let (propagation, whole_tree) = propagation_flag(self.propagation);
         let travel = MountAttributes {
@@ -180,7 +179,7 @@ fn propagation_flag(propagation: Propagation) -> (u64, bool) {
 }
 
 impl Prepared {
-    /// Gives it the owners that the container is to see.
+    /// Maps the mount's owners for the container's user namespace.
     pub(super) fn for_users(mut self, users: &Users<'_>) -> Result<Prepared, SetupError> {
         match &mut self.source {
             Source::Bind { mount, source, .. } if users.owns(source) => users.map(mount.as_fd())?,
@@ -233,17 +232,17 @@ impl Prepared {
                 let target = root.target(&self.target, Kind::Directory)?;
                 check_target(root, target.as_fd())?;
                 if existed && tmpfs.mode.is_none() {
-                    // As runc: the directory that it hides keeps its mode.
+                    // As in runc, the tmpfs inherits the mode of the directory that it hides.
                     tmpfs.mode = stat(target.as_fd()).ok().map(|s| s.st_mode & 0o7777);
                 }
-                let mount = tmpfs.mount().context(|| "cannot make a tmpfs")?;
+                let mount = tmpfs.mount().context(|| "cannot create a tmpfs")?;
                 attach(mount.as_fd(), target.as_fd()).context(|| "cannot mount the tmpfs")
             }
         }
     }
 }
 
-/// What of `/proc` may be covered, as in runc: figures of the whole host, in whose place lxcfs has the container's.
+/// The files in `/proc` that may be mounted over, as in runc: host-wide statistics that lxcfs replaces.
 const COVERABLE: [&str; 10] = [
     "proc/cpuinfo",
     "proc/diskstats",
@@ -257,7 +256,7 @@ const COVERABLE: [&str; 10] = [
     "proc/sys/kernel/ns_last_pid",
 ];
 
-/// Nothing may be mounted over what the kernel says of processes: programs trust it.
+/// Rejects other mounts inside `/proc`, because processes trust its contents.
 pub(super) fn check_target(root: &Root, target: BorrowedFd<'_>) -> Result<(), SetupError> {
     let file_system = rustix::fs::fstatfs(target).context(|| "cannot read the mount point")?;
     if file_system.f_type != rustix::fs::PROC_SUPER_MAGIC {
@@ -276,7 +275,7 @@ pub(super) fn check_target(root: &Root, target: BorrowedFd<'_>) -> Result<(), Se
     Ok(())
 }
 
-/// In words, what is wrong with the spec's mounts; the sources are looked at later.
+/// Validates the spec's mounts. The sources are checked later.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     for mount in &spec.mounts {
         let target = mount.target();
@@ -328,7 +327,7 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// A tmpfs as asked for.
+/// The requested options of a tmpfs.
 #[derive(Debug, PartialEq, Eq)]
 struct Tmpfs {
     mode: Option<u32>,
@@ -337,7 +336,7 @@ struct Tmpfs {
 }
 
 impl Tmpfs {
-    /// Starts from Docker's `nosuid,nodev,noexec`; a later option beats an earlier one.
+    /// Starts from Docker's `nosuid,nodev,noexec`. A later option overrides an earlier one.
     fn parse(size: Option<u64>, mode: Option<u32>, options: &[String]) -> Result<Tmpfs, String> {
         let mut tmpfs = Tmpfs {
             mode,
@@ -373,7 +372,7 @@ impl Tmpfs {
             self.attributes.set(flag, set);
             return Ok(());
         }
-        // It is so anyway.
+        // These are already the defaults.
         if matches!(option, "defaults" | "relatime" | "private" | "rprivate") {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! The namespaces of processes, IPC and host name: a container's own, the host's, or another container's.
+//! The PID, IPC and UTS namespaces, which can be the container's own, the host's, or another container's.
 
 use std::fs::File;
 use std::io;
@@ -14,12 +14,12 @@ use crate::sys::{self, Cloned, check};
 /// The kernel's limit of a host name and of a domain name, in bytes.
 const MAX_NAME: usize = 64;
 
-/// In words, what is wrong with what the spec says of them.
+/// Validates the spec's namespace settings.
 pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     for name in [&spec.hostname, &spec.domain_name] {
         if name.len() > MAX_NAME || name.contains(char::is_control) {
             return Err(format!(
-                "invalid hostname or domain name {name:?}: it may have {MAX_NAME} bytes, and no control characters"
+                "invalid hostname or domain name {name:?}: it may have at most {MAX_NAME} bytes and no control characters"
             ));
         }
     }
@@ -29,10 +29,11 @@ pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// Clones the container's first process, with the namespaces that are its own. The cgroup one is made later, after
-/// entering the groups.
+/// Clones the container's first process into its new namespaces. The cgroup namespace is created later, after the
+/// process has entered its cgroups.
 ///
-/// # Safety As of [`sys::clone3`].
+/// # Safety
+/// The requirements of [`sys::clone3`] apply.
 pub(crate) unsafe fn clone(
     spec: &ContainerSpec,
     cgroup: Option<BorrowedFd<'_>>,
@@ -46,26 +47,26 @@ pub(crate) unsafe fn clone(
     ];
     let own = kinds.iter().filter(|(own, _)| *own);
     let flags = own.fold(libc::CLONE_NEWNS, |flags, (_, flag)| flags | flag);
-    // A PID namespace is entered by birth only: for a moment it is the one of this process's children.
+    // Only new processes can enter a PID namespace, so briefly make it the namespace for this process's children.
     let mut home = None;
     if let Namespace::Of { id, pid } = &asked.pid {
         home = Some(File::open("/proc/self/ns/pid")?);
         enter(open(id, *pid, "pid")?, libc::CLONE_NEWPID)?;
     }
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     let cloned = unsafe { sys::clone3(flags as u64, cgroup) };
     if let Some(home) = home
         && !matches!(cloned, Ok(Cloned::Child))
         && let Err(error) = enter(home, libc::CLONE_NEWPID)
     {
-        // Going on would put the processes of all later containers into that one.
+        // Continuing would put all later containers into that namespace.
         eprintln!("cannot return to the host's PID namespace: {error}");
         std::process::abort();
     }
     cloned
 }
 
-/// In the first process: enters those of other containers, and names its own host.
+/// Joins other containers' namespaces and sets the hostname. Runs in the container's first process.
 pub(super) fn settle(spec: &ContainerSpec) -> Result<(), SetupError> {
     for (name, namespace, kind) in [
         ("IPC", &spec.namespaces.ipc, libc::CLONE_NEWIPC),
@@ -80,7 +81,7 @@ pub(super) fn settle(spec: &ContainerSpec) -> Result<(), SetupError> {
         return Ok(());
     }
     let (host, domain) = (&spec.hostname, &spec.domain_name);
-    // SAFETY: the pointer is valid for so many bytes.
+    // SAFETY: the pointer is valid for the given length.
     check(unsafe { libc::sethostname(host.as_ptr().cast(), host.len()) })
         .context(|| format!("cannot set the hostname \"{host}\""))?;
     if !domain.is_empty() {
@@ -91,7 +92,7 @@ pub(super) fn settle(spec: &ContainerSpec) -> Result<(), SetupError> {
     Ok(())
 }
 
-/// A detached copy of the `/dev/shm` that goes with an IPC namespace of somebody else.
+/// A detached copy of the `/dev/shm` that belongs to the host's or another container's IPC namespace.
 pub(super) fn shared_memory(spec: &ContainerSpec) -> io::Result<Option<OwnedFd>> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     let copy = |flags| rustix::mount::open_tree(CWD, "/dev/shm", flags);
@@ -109,13 +110,13 @@ pub(super) fn shared_memory(spec: &ContainerSpec) -> io::Result<Option<OwnedFd>>
     }
 }
 
-/// A namespace of another container. Its first process may have ended, and its number be somebody else's: so the
-/// directory is opened first, and asked then whose it is.
+/// Opens a namespace of another container. Its first process may have exited and the PID been reused, so this opens the
+/// `/proc` directory first and then checks which container it belongs to.
 fn open(id: &str, pid: i32, kind: &str) -> io::Result<OwnedFd> {
     let process = File::open(format!("/proc/{pid}"))?;
     let open = |name: &str| rustix::fs::openat(&process, name, OFlags::CLOEXEC, Mode::empty());
     if !io::read_to_string(File::from(open("cgroup")?))?.contains(id) {
-        return Err(io::Error::other("it does not run any more"));
+        return Err(io::Error::other("it is no longer running"));
     }
     Ok(open(&format!("ns/{kind}"))?)
 }

@@ -1,4 +1,4 @@
-//! The container's network namespace: a new one, which has only a loopback device, or one that is there.
+//! The container's network namespace: a new one with only a loopback device, or an existing one.
 
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -14,7 +14,7 @@ pub(super) fn join(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Raises `lo` in this process's network namespace; the kernel gives it 127.0.0.1 and ::1 then.
+/// Brings up `lo` in this process's network namespace. The kernel then assigns 127.0.0.1 and ::1.
 pub(super) fn raise_loopback() -> io::Result<()> {
     // SAFETY: takes no pointers.
     let fd =

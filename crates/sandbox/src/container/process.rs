@@ -1,5 +1,5 @@
-//! What a container's first process and a program that joins the container later have in common:
-//! their streams, their report, and the way from the supervisor's rights to the program's.
+//! The steps shared by a container's first process and exec processes: setting up streams, reporting to the
+//! supervisor, and dropping the supervisor's privileges.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -13,25 +13,25 @@ use super::error::{Context, SetupError};
 use super::init::Init;
 use super::user::{self, User};
 use super::userns::Users;
-use super::{FilterChoice, Host, Plan, RootId, limits, program};
+use super::{ContainerPlan, FilterChoice, Host, RootId, limits, program};
 use crate::seccomp;
 use crate::spec::ContainerSpec;
 use crate::sys::{self, Cloned, check};
 
-/// First byte of the report: the program is about to be executed; its root's device and inode
-/// (little-endian u64) follow, and nothing else when that worked.
+/// Report tag: the command is about to be executed. It is followed by the root's device and inode (little-endian u64),
+/// and by nothing else if the exec succeeds.
 pub(crate) const REPORT_EXEC: u8 = b'E';
-/// First byte of the report, or of what follows that: an exit code (little-endian i32) and a text follow.
+/// Report tag, first or after the above: a failure. It is followed by an exit code (little-endian i32) and a message.
 pub(crate) const REPORT_FAILURE: u8 = b'F';
-/// Of a program that joins, behind the root: the process that executes it was made; its pid
-/// (little-endian i32) follows.
+/// Report tag, after the root, for exec processes: the process was created. It is followed by its PID (little-endian
+/// i32).
 pub(crate) const REPORT_PID: u8 = b'P';
-/// Where the report pipe is in the child, behind the standard streams.
+/// The descriptor of the report pipe in the child, after the standard streams.
 const REPORT_FD: i32 = 3;
-/// Where the extra descriptor is.
+/// The number of the extra descriptor in the child.
 const EXTRA_FD: i32 = 4;
 
-/// The child's ends.
+/// The child's ends of its streams.
 pub(crate) struct ChildStreams {
     pub(crate) stdin: OwnedFd,
     pub(crate) stdout: OwnedFd,
@@ -40,60 +40,60 @@ pub(crate) struct ChildStreams {
     pub(crate) extra: Option<OwnedFd>,
 }
 
-/// What the child has besides its standard streams; closed at exec.
-pub(super) struct Given {
+/// The child's descriptors other than the standard streams. They are closed at exec.
+pub(super) struct ChildFds {
     report: File,
     pub(super) extra: Option<OwnedFd>,
 }
 
-/// What is executed, as whom and where.
+/// The command to execute, with its user and working directory.
 pub(super) struct Program<'a> {
     pub(super) args: &'a [String],
     pub(super) env: &'a [String],
     pub(super) cwd: &'a str,
     pub(super) user: &'a str,
-    /// It has neither a terminal nor an open standard input.
+    /// Whether it has neither a terminal nor an open standard input.
     pub(super) without_input: bool,
     pub(super) users: Users<'a>,
     pub(super) capabilities: capabilities::CapabilitySet,
-    pub(super) birth: Birth,
+    pub(super) fork_mode: ForkMode,
 }
 
-/// Which process becomes the program.
-pub(super) enum Birth {
-    /// This one.
-    Here,
-    /// A child of an init, which this one becomes.
+/// Which process executes the command.
+pub(super) enum ForkMode {
+    /// The current process.
+    NoFork,
+    /// A child of the current process, which becomes the init.
     Init(Init),
-    /// One that is born now in the PID namespace for this one's children, a child of the supervisor; with
-    /// a pipe, whose ends are for it and for this one.
+    /// A new child of the supervisor, in the PID namespace for the current process's children. The two synchronize
+    /// through a pipe.
     Sibling {
-        known: OwnedFd,
-        tell: OwnedFd,
-        /// Its standard input is one, which it takes for its session.
+        sync_reader: OwnedFd,
+        sync_writer: OwnedFd,
+        /// Whether standard input is a terminal, which becomes the controlling terminal.
         terminal: bool,
     },
 }
 
-/// The whole life of a child. It must not return into the supervisor's code, nor unwind into it.
+/// Runs a child until it executes or exits. It must not return or unwind into the supervisor's code.
 pub(super) fn run(
     streams: &ChildStreams,
-    become_program: impl FnOnce(&mut Given) -> Result<Infallible, SetupError>,
+    become_program: impl FnOnce(&mut ChildFds) -> Result<Infallible, SetupError>,
 ) -> ! {
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        let mut given = match take_streams(streams) {
-            Ok(given) => given,
+        let mut child_fds = match take_streams(streams) {
+            Ok(child_fds) => child_fds,
             Err(_) => return,
         };
-        let Err(failure) = become_program(&mut given);
-        // Without its reader nobody is left to tell.
-        let _ = given.report.write_all(&failure_report(&failure));
+        let Err(failure) = become_program(&mut child_fds);
+        // If the write fails, the supervisor is gone.
+        let _ = child_fds.report.write_all(&failure_report(&failure));
     }));
-    // SAFETY: ends this process without running the supervisor's destructors in its copy.
+    // SAFETY: exits without running the supervisor's destructors in this copy of it.
     unsafe { libc::_exit(if outcome.is_ok() { 1 } else { 2 }) }
 }
 
-/// The bytes that tell the supervisor of a failure.
+/// Encodes a failure report for the supervisor.
 fn failure_report(failure: &SetupError) -> Vec<u8> {
     let mut message = vec![REPORT_FAILURE];
     message.extend(failure.exit_code.to_le_bytes());
@@ -101,9 +101,8 @@ fn failure_report(failure: &SetupError) -> Vec<u8> {
     message
 }
 
-/// Puts the streams where they belong and closes everything else, the supervisor's sockets
-/// included.
-fn take_streams(streams: &ChildStreams) -> io::Result<Given> {
+/// Moves the streams to their descriptor numbers and closes all others, including the supervisor's sockets.
+fn take_streams(streams: &ChildStreams) -> io::Result<ChildFds> {
     let sources = [
         Some(&streams.stdin),
         Some(&streams.stdout),
@@ -111,7 +110,7 @@ fn take_streams(streams: &ChildStreams) -> io::Result<Given> {
         Some(&streams.report),
         streams.extra.as_ref(),
     ];
-    // First above all targets, so that none is overwritten before it was copied.
+    // First copy the descriptors above all targets, so that none is overwritten before it is copied.
     let mut copies = [0; 5];
     for (copy, source) in copies.iter_mut().zip(sources.into_iter().flatten()) {
         // SAFETY: fcntl with these arguments takes no pointers.
@@ -132,8 +131,8 @@ fn take_streams(streams: &ChildStreams) -> io::Result<Given> {
         check(unsafe { libc::dup3(copy, target, flags) })?;
     }
     sys::close_from(last + 1)?;
-    Ok(Given {
-        // SAFETY: dup3 has just made this descriptor, and nobody else owns it.
+    Ok(ChildFds {
+        // SAFETY: dup3 has just created this descriptor, and nothing else owns it.
         report: unsafe { File::from_raw_fd(REPORT_FD) },
         extra: streams.extra.as_ref().map(|_| {
             // SAFETY: as above.
@@ -142,16 +141,16 @@ fn take_streams(streams: &ChildStreams) -> io::Result<Given> {
     })
 }
 
-/// From a copy of the supervisor to a process of its own.
+/// Resets the process state inherited from the supervisor.
 pub(super) fn prepare(host: &Host, spec: &ContainerSpec) -> Result<(), SetupError> {
     reset_signals().context(|| "cannot reset signals")?;
-    // SAFETY: takes no pointers. A new process is no group leader, so it does not fail.
+    // SAFETY: takes no pointers. A new process is not a group leader, so the call does not fail.
     unsafe { libc::setsid() };
-    // SAFETY: takes no pointers and cannot fail. All modes below are the ones that are written there.
+    // SAFETY: takes no pointers and cannot fail. With an empty umask, later file modes apply exactly as written.
     unsafe { libc::umask(0) };
-    // A key ring of its own, so that the host's session keys are not the container's. Kernels without keys and a full
-    // quota are no reason to fail: then there is nothing to share, or it stays as it was.
-    // SAFETY: a null name makes an anonymous ring.
+    // Join a new keyring, so that the container does not share the host's session keys. Failures are ignored: a kernel
+    // without keyrings has nothing to share, and with a full quota the keyring stays unchanged.
+    // SAFETY: a null name creates an anonymous keyring.
     unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, 0usize) };
     // SAFETY: the pointer is valid for the call.
     check(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const host.open_files) })
@@ -161,17 +160,17 @@ pub(super) fn prepare(host: &Host, spec: &ContainerSpec) -> Result<(), SetupErro
 
 const KEYCTL_JOIN_SESSION_KEYRING: libc::c_int = 1;
 
-/// Default actions and nothing blocked: the supervisor ignores and blocks some.
+/// Restores the default signal actions and mask, because the supervisor ignores and blocks some signals.
 fn reset_signals() -> io::Result<()> {
     for signal in 1..=64 {
-        // SAFETY: the default action runs no code. SIGKILL, SIGSTOP and the C library's own two refuse, rightly.
+        // SAFETY: the default action runs no code. It fails harmlessly for SIGKILL, SIGSTOP and libc's two signals.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
     unblock_signals()
 }
 
 pub(super) fn unblock_signals() -> io::Result<()> {
-    // SAFETY: an empty set is made by sigemptyset before it is used.
+    // SAFETY: sigemptyset initializes the set before it is used.
     unsafe {
         let mut none = std::mem::zeroed();
         libc::sigemptyset(&raw mut none);
@@ -184,12 +183,12 @@ pub(super) fn unblock_signals() -> io::Result<()> {
     Ok(())
 }
 
-/// Inside the container's root: takes the program's rights and becomes it.
+/// Drops privileges and executes the command. Runs inside the container's root.
 pub(super) fn become_program(
     host: &Host,
-    plan: &Plan,
+    plan: &ContainerPlan,
     program: Program<'_>,
-    given: &mut Given,
+    child_fds: &mut ChildFds,
 ) -> Result<Infallible, SetupError> {
     let spec = &plan.spec;
     limits::apply_rlimits(&spec.rlimits)?;
@@ -197,7 +196,7 @@ pub(super) fn become_program(
     let env = program::environment(spec, program.env, &user.home);
     program::enter_directory(program.cwd)?;
     if program.without_input {
-        // Where the container has removed or replaced its node, the empty pipe reads the same.
+        // If the container has removed or replaced /dev/null, the empty pipe behaves the same.
         let _ = read_from_own_null();
     }
     own_streams(program.users.uid(user.uid));
@@ -208,54 +207,58 @@ pub(super) fn become_program(
     let mut about_to = vec![REPORT_EXEC];
     about_to.extend(device.to_le_bytes());
     about_to.extend(inode.to_le_bytes());
-    given
+    child_fds
         .report
         .write_all(&about_to)
-        .context(|| "the supervisor does not listen")?;
-    match program.birth {
-        Birth::Here => {}
-        Birth::Sibling {
-            known,
-            tell,
+        .context(|| "cannot report to the supervisor")?;
+    match program.fork_mode {
+        ForkMode::NoFork => {}
+        ForkMode::Sibling {
+            sync_reader,
+            sync_writer,
             terminal,
         } => {
-            be_born(known, tell, &mut given.report)?;
+            fork_sibling(sync_reader, sync_writer, &mut child_fds.report)?;
             if terminal {
                 super::console::control()?;
             }
         }
-        Birth::Init(init) => init.split(program.args, &env)?,
+        ForkMode::Init(init) => init.split(program.args, &env)?,
     }
     program::exec(&path, program.args, &env)
 }
 
-/// Returns in a new process, and never in this one. It was not born before it has but the container's
-/// rights and root: those of its PID namespace see it from now on. It lives only if the supervisor
-/// knows of it.
-fn be_born(known: OwnedFd, tell: OwnedFd, report: &mut File) -> Result<(), SetupError> {
+/// Clones a new process and returns only in it. It is created only after the container's privileges and root are in
+/// effect, because other processes in its PID namespace can see it immediately. It survives only if its PID was
+/// reported to the supervisor.
+fn fork_sibling(
+    sync_reader: OwnedFd,
+    sync_writer: OwnedFd,
+    report: &mut File,
+) -> Result<(), SetupError> {
     // SAFETY: this process is a copy of the supervisor, which has one thread.
     let cloned = unsafe { sys::clone_sibling() };
-    match cloned.context(|| "cannot make a process in the container (has it ended?)")? {
+    match cloned.context(|| "cannot create a process in the container (has it exited?)")? {
         Cloned::Child => {
-            drop(tell);
-            if !matches!(rustix::io::read(&known, &mut [0]), Ok(1)) {
-                // SAFETY: ends this process without running the supervisor's destructors in its copy.
+            drop(sync_writer);
+            if !matches!(rustix::io::read(&sync_reader, &mut [0]), Ok(1)) {
+                // SAFETY: exits without running the supervisor's destructors in this copy of it.
                 unsafe { libc::_exit(1) };
             }
-            // SAFETY: takes no pointers. A new process is no group leader, so it does not fail.
+            // SAFETY: takes no pointers. A new process is not a group leader, so the call does not fail.
             unsafe { libc::setsid() };
             Ok(())
         }
         Cloned::Parent(pid) => {
             let mut message = vec![REPORT_PID];
             message.extend(pid.to_le_bytes());
-            let told = report.write_all(&message);
-            // The report must end when the program is executed, not when this process has ended.
+            let reported = report.write_all(&message);
+            // The report pipe must close when the command is executed, not when this process exits.
             // SAFETY: nothing uses the descriptor any more.
             unsafe { libc::close(REPORT_FD) };
-            if told.is_ok() {
-                // When it is gone, so much the better.
-                let _ = rustix::io::write(&tell, b"k");
+            if reported.is_ok() {
+                // The child may have exited already, which is fine.
+                let _ = rustix::io::write(&sync_writer, b"k");
             }
             // SAFETY: as above.
             unsafe { libc::_exit(0) }
@@ -263,8 +266,8 @@ fn be_born(known: OwnedFd, tell: OwnedFd, report: &mut File) -> Result<(), Setup
     }
 }
 
-/// Makes the container's `/dev/null` the standard input. The container may have put anything there: no link is followed, and
-/// the open does not wait.
+/// Makes the container's `/dev/null` the standard input. The container may have put anything there, so the open
+/// follows no symlinks and does not block.
 fn read_from_own_null() -> io::Result<()> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK;
     let null = rooted::open_real(File::open("/")?, b"dev/null", flags)?;
@@ -279,8 +282,8 @@ fn read_from_own_null() -> io::Result<()> {
     Ok(())
 }
 
-/// Gives the standard streams to the program's user, as runc does: it could not open
-/// `/dev/stdout` otherwise. Not `/dev/null`.
+/// Changes the owner of the standard streams to the process's user, as runc does, so that it can open `/dev/stdout`.
+/// `/dev/null` is not changed.
 fn own_streams(uid: u32) {
     if uid == 0 {
         return;
@@ -293,22 +296,21 @@ fn own_streams(uid: u32) {
         };
         let pipe = FileType::from_raw_mode(status.st_mode) == FileType::Fifo;
         if pipe || rustix::termios::isatty(stream) {
-            // It works without, too.
+            // Best effort.
             let _ = rustix::fs::fchown(stream, Some(Uid::from_raw(uid)), None);
         }
     }
 }
 
-/// Last of all, the order matters: the filter while we may install it without no_new_privs, then
-/// the bounding set while we have CAP_SETPCAP, the user while we have CAP_SETUID, and the
-/// capabilities at the end.
+/// The last step. The order matters: install the seccomp filter while that is allowed without no_new_privs, limit the
+/// bounding set while we have CAP_SETPCAP, switch the user while we have CAP_SETUID, and set the capabilities last.
 fn drop_privileges(
     host: &Host,
-    plan: &Plan,
+    plan: &ContainerPlan,
     user: &User,
     kept: capabilities::CapabilitySet,
 ) -> Result<(), SetupError> {
-    // SAFETY: takes no pointers and cannot fail; Docker's mask.
+    // SAFETY: takes no pointers and cannot fail. This is Docker's umask.
     unsafe { libc::umask(0o022) };
     if plan.spec.no_new_privileges {
         // SAFETY: prctl with this option takes no pointers.

@@ -1,4 +1,4 @@
-//! The container's program: environment, working directory, look-up in `PATH`, and exec.
+//! The container's command: environment, working directory, `PATH` lookup and exec.
 
 use std::convert::Infallible;
 use std::ffi::{CStr, CString};
@@ -9,16 +9,16 @@ use rustix::fs::{Access, AtFlags, CWD, FileType};
 use rustix::io::Errno;
 
 use super::error::{NOT_EXECUTABLE, NOT_FOUND, SetupError};
-use super::refusal;
+use super::exec_failure;
 use crate::spec::ContainerSpec;
 
-/// Docker's.
+/// Docker's default `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// `HOST_NAME_MAX`, in bytes.
 const MAX_HOSTNAME: usize = 64;
 
-/// The environment with what Docker adds when it is absent.
+/// The environment, with Docker's defaults for missing variables.
 pub(super) fn environment(spec: &ContainerSpec, asked: &[String], home: &str) -> Vec<String> {
     let has = |name: &str| {
         let value = |entry: &String| entry.strip_prefix(name)?.strip_prefix('=').map(str::len);
@@ -45,8 +45,8 @@ pub(super) fn environment(spec: &ContainerSpec, asked: &[String], home: &str) ->
     env
 }
 
-/// Enters the working directory. `chdir` may follow links only inside the root that was entered; a
-/// directory outside of it could only come from a leaked descriptor, which this refuses.
+/// Enters the working directory. `chdir` follows symlinks only inside the new root. A directory outside of it could
+/// only come from a leaked descriptor, and is rejected.
 pub(super) fn enter_directory(cwd: &str) -> Result<(), SetupError> {
     let cwd = if cwd.is_empty() { "/" } else { cwd };
     let fail = |error: &dyn std::fmt::Display| {
@@ -63,7 +63,7 @@ pub(super) fn enter_directory(cwd: &str) -> Result<(), SetupError> {
     Ok(())
 }
 
-/// Finds the program in the container, with the rights of its user.
+/// Finds the executable in the container, with the permissions of its user.
 pub(super) fn find(name: &str, env: &[String]) -> Result<String, SetupError> {
     if name.is_empty() {
         return Err(SetupError::with_code(
@@ -88,8 +88,7 @@ pub(super) fn find(name: &str, env: &[String]) -> Result<String, SetupError> {
             Err(_) => {}
         }
     }
-    // Go's exec.LookPath, which makes Docker's text, calls a file that may not be executed not
-    // found.
+    // Docker's message comes from Go's exec.LookPath, which reports a non-executable file as not found.
     let code = if denied { NOT_EXECUTABLE } else { NOT_FOUND };
     Err(SetupError::with_code(
         code,
@@ -120,7 +119,7 @@ fn exec_error(name: &str, error: Errno) -> SetupError {
     SetupError::with_code(code, format!("exec: \"{name}\": {reason}"))
 }
 
-/// Becomes the program; returns only when the kernel refuses it.
+/// Executes the command. Returns only if the kernel rejects it.
 pub(super) fn exec(path: &str, args: &[String], env: &[String]) -> Result<Infallible, SetupError> {
     let strings = |list: &[String]| -> Result<Vec<CString>, SetupError> {
         list.iter()
@@ -131,7 +130,7 @@ pub(super) fn exec(path: &str, args: &[String], env: &[String]) -> Result<Infall
     let (args, env) = (strings(args)?, strings(env)?);
     let program = strings(&[path.to_owned()])?.remove(0);
     let error = execve(&program, &args, &env);
-    let reason = refusal::explain(path, &error);
+    let reason = exec_failure::explain(path, &error);
     let code = if error.kind() == io::ErrorKind::NotFound {
         NOT_FOUND
     } else {
@@ -149,13 +148,13 @@ fn execve(program: &CStr, args: &[CString], env: &[CString]) -> io::Error {
         pointers.chain([std::ptr::null()]).collect()
     };
     let (args, env) = (pointers(args), pointers(env));
-    // SAFETY: `program` and all strings live until the call returns, which is when it failed; both lists end
-    // with a null pointer.
+    // SAFETY: `program` and all strings outlive the call, which returns only on failure. Both lists end with a null
+    // pointer.
     unsafe { libc::execve(program.as_ptr(), args.as_ptr(), env.as_ptr()) };
     io::Error::last_os_error()
 }
 
-/// In words, what is wrong with the spec's program.
+/// Validates the spec's command. The error is a message for the user.
 pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     if spec.args.is_empty() {
         return Err("no command specified".into());
@@ -177,7 +176,7 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     let (hostname, length) = (&spec.hostname, spec.hostname.len());
     if length > MAX_HOSTNAME {
         return Err(format!(
-            "invalid hostname: \"{hostname}\" has {length} characters, and the kernel takes {MAX_HOSTNAME}"
+            "invalid hostname: \"{hostname}\" has {length} characters, but the maximum is {MAX_HOSTNAME}"
         ));
     }
     if hostname.contains('\0') {

@@ -1,12 +1,12 @@
-//! Docker's demand on the source of a bind that is to take part in the host's mounts: its own mount must, too.
-//! Otherwise nothing would ever arrive, and nobody would say so.
+//! As in Docker, a bind with mount propagation requires a source whose own mount propagates. Otherwise it would
+//! silently never receive any mounts.
 
 use std::path::{Path, PathBuf};
 
 use super::error::{Context, SetupError};
 use crate::spec::Propagation;
 
-/// Refuses a source whose mount is not shared (or, for `slave`, not a slave either).
+/// Rejects a source whose mount is not shared (or, for `slave`, neither shared nor a slave).
 pub(super) fn check(source: &Path, propagation: Propagation) -> Result<(), SetupError> {
     let slave = match propagation {
         Propagation::Private | Propagation::Rprivate => return Ok(()),
@@ -30,7 +30,7 @@ fn judge(mounts: &str, source: &Path, slave: bool) -> Result<(), String> {
             continue;
         };
         let deeper = point.components().count() >= found.components().count();
-        // Of several mounts at one place the last one is on top.
+        // Of several mounts on one mount point, the last is on top.
         if deeper && source.starts_with(&point) {
             let takes_part = |field: &str| {
                 field.starts_with("shared:") || (slave && field.starts_with("master:"))
@@ -52,7 +52,7 @@ fn judge(mounts: &str, source: &Path, slave: bool) -> Result<(), String> {
     ))
 }
 
-/// Blanks and backslashes are written as three octal digits.
+/// Spaces and backslashes are escaped as three octal digits.
 fn unescape(text: &str) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -85,7 +85,7 @@ mod tests {
         24 23 0:23 / /top rw - tmpfs tmpfs rw\n";
 
     #[test]
-    fn the_mount_of_the_source_is_asked() {
+    fn the_mount_of_the_source_is_checked() {
         let judge = |path: &str, slave| judge(MOUNTS, Path::new(path), slave);
         assert_eq!(judge("/srv/data", false), Ok(()));
         assert_eq!(judge("/srv/data", true), Ok(()));

@@ -21,21 +21,21 @@ use crate::sys::{self, MountAttributes};
 
 /// fsconfig(2) takes values up to 255 bytes.
 const MAX_FSCONFIG_VALUE: usize = 255;
-/// As Docker: an index ties a writable layer to its lower ones as they were, while images' layers are shared and copied.
-/// With the other two it would only refer to what was renamed or got another owner, and a commit could not take it as it is.
-/// Some kernels have them on by default.
+/// Overlay features that are disabled, as in Docker. Some kernels enable them by default. `index` ties a writable layer
+/// to its original lower layers, but image layers are shared and copied. With the other two, the writable layer would
+/// only refer to files that were renamed or chowned, and a commit could not use it as it is.
 const TURNED_OFF: [&str; 3] = ["index", "redirect_dir", "metacopy"];
-/// Links that lead to something that is not there yet and is created: deeper is a loop.
+/// The maximum number of dangling symlinks to follow when creating a target. More count as a loop.
 const MAX_DANGLING_LINKS: u32 = 8;
 
-/// What a missing mount target becomes.
+/// The file type to create for a missing mount target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Directory,
     File,
 }
 
-/// The mounted root file system, as a descriptor: no path of the host is used on it.
+/// The mounted root filesystem. It is accessed only through a descriptor, never through a host path.
 pub(super) struct Root {
     fd: OwnedFd,
 }
@@ -66,12 +66,12 @@ impl Root {
         self.fd.as_fd()
     }
 
-    /// Opens a path inside the root; no link leads out of it.
+    /// Opens a path inside the root. Symlinks cannot escape it.
     pub(super) fn open(&self, path: &Path, flags: OFlags) -> rustix::io::Result<OwnedFd> {
         rooted::open(self.fd(), path, flags, Links::InRoot)
     }
 
-    /// Opens a mount point, which is created when it is absent, with its parents.
+    /// Opens a mount point, creating it and its parents if they are missing.
     pub(super) fn target(&self, path: &Path, kind: Kind) -> Result<OwnedFd, SetupError> {
         self.ensure(path, kind, MAX_DANGLING_LINKS)
             .context(|| format!("cannot create {} in the container", path.display()))
@@ -87,7 +87,7 @@ impl Root {
         };
         let directory = self.ensure(parent, Kind::Directory, links)?;
         match create(directory.as_fd(), name, kind) {
-            // There is a link of that name, and what it leads to is absent.
+            // The name is a dangling symlink.
             Err(Errno::EXIST) if links > 0 => {
                 if let Ok(link) = rustix::fs::readlinkat(&directory, name, Vec::new()) {
                     let link = Path::new(OsStr::from_bytes(link.as_bytes()));
@@ -100,8 +100,8 @@ impl Root {
         self.open(path, OFlags::PATH)
     }
 
-    /// Opens a directory of the root itself for a file system of the kernel. A link there would
-    /// move the mount, and what is masked below it, to another place: refused.
+    /// Opens a directory in the root as the mount point of a kernel filesystem. Symlinks are rejected, because they
+    /// would move the mount and the masked paths below it elsewhere.
     pub(super) fn plain_directory(&self, path: &str) -> Result<OwnedFd, SetupError> {
         let relative = Path::new(path.trim_start_matches('/'));
         let fd = match rooted::open(self.fd(), relative, rooted::DIRECTORY, Links::Refused) {
@@ -111,7 +111,7 @@ impl Root {
         Ok(fd)
     }
 
-    /// Makes everything but the mounts on it read-only.
+    /// Makes the root read-only, but not the mounts on it.
     pub(super) fn make_readonly(&self) -> Result<(), SetupError> {
         let change = MountAttributes {
             readonly: true,
@@ -120,7 +120,7 @@ impl Root {
         sys::mount_setattr(self.fd(), change).context(|| "cannot make the root read-only")
     }
 
-    /// Makes it `/` and lets go of the host's.
+    /// Pivots into this root and detaches the host's.
     pub(super) fn enter(self) -> Result<(), SetupError> {
         let steps = || -> rustix::io::Result<()> {
             rustix::process::fchdir(&self.fd)?;
@@ -133,7 +133,7 @@ impl Root {
     }
 }
 
-/// Later mounts of the host do not come here, and ours do not go there.
+/// Stops mount propagation to and from the host.
 pub(super) fn separate_from_host() -> Result<(), SetupError> {
     let flags =
         rustix::mount::MountPropagationFlags::PRIVATE | rustix::mount::MountPropagationFlags::REC;
@@ -158,13 +158,13 @@ fn create(directory: BorrowedFd<'_>, name: &OsStr, kind: Kind) -> rustix::io::Re
     }
 }
 
-/// Puts a detached mount onto an open target.
+/// Attaches a detached mount to an open target.
 pub(super) fn attach(mount: BorrowedFd<'_>, target: BorrowedFd<'_>) -> rustix::io::Result<()> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     rustix::mount::move_mount(mount, "", target, "", flags)
 }
 
-/// A detached copy of the mount at an open file or directory, from there downwards.
+/// A detached copy of the mount subtree at an open file or directory.
 pub(super) fn clone_mount(at: BorrowedFd<'_>, recursive: bool) -> rustix::io::Result<OwnedFd> {
     let mut flags = clone_flags() | OpenTreeFlags::AT_EMPTY_PATH;
     if recursive {
@@ -180,7 +180,7 @@ pub(super) fn new_mount(
     attributes: MountAttrFlags,
 ) -> rustix::io::Result<OwnedFd> {
     let context = rustix::mount::fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
-    // Only a name, which lists of mounts show.
+    // The source is only a name for mount listings.
     rustix::mount::fsconfig_set_string(context.as_fd(), "source", kind)?;
     for (key, value) in options {
         if value.is_empty() {
@@ -217,7 +217,7 @@ pub(super) fn overlay(
         }
     }
     if volatile {
-        // An earlier run's mark, with which the kernel refuses the mount; if it stays, that refusal is told.
+        // An earlier run's marker makes the kernel reject the mount. If the removal fails, the mount reports the error.
         let _ = rooted::remove_tree(&work.join("work/incompat"));
     }
     let detached = match kernel::takes_single_layers() {
@@ -262,7 +262,7 @@ fn overlay_by_context(
     )?)
 }
 
-/// mount(2): all layers in one page of options, so each goes by its descriptor's short name.
+/// mount(2): all layers must fit in one page of options, so each is named by its short descriptor path.
 fn overlay_by_mount(
     lower: &[PathBuf],
     upper: &Path,
@@ -288,8 +288,8 @@ fn overlay_by_mount(
         name(upper)?,
         name(work)?
     );
-    // On the work directory, whose place no one looks at; cloned from there it is detached as the
-    // other way's.
+    // Mount on the work directory, which nothing else uses, and clone a detached mount from there, like the one that
+    // the new API returns.
     let options = std::ffi::CString::new(options)?;
     rustix::mount::mount(
         "overlay",
@@ -314,8 +314,8 @@ pub(super) fn stat(fd: BorrowedFd<'_>) -> rustix::io::Result<rustix::fs::Stat> {
 mod tests {
     use super::*;
 
-    /// Runs it in a mount namespace of its own, which ends with it.
-    fn apart(work: impl FnOnce() + Send + 'static) {
+    /// Runs `work` in a temporary mount namespace.
+    fn in_own_thread(work: impl FnOnce() + Send + 'static) {
         let thread = std::thread::spawn(|| {
             // SAFETY: takes no pointers; only this thread changes.
             let done = sys::check(unsafe { libc::unshare(libc::CLONE_NEWNS) });
@@ -326,7 +326,7 @@ mod tests {
         thread.join().unwrap();
     }
 
-    /// This kernel takes one of the ways at least; the second is for those before 6.7, and all have it.
+    /// The kernel supports at least one of the two APIs. mount(2) is for kernels before 6.7, and works on all.
     #[test]
     fn both_ways_to_mount_many_layers() {
         type Way = fn(&[PathBuf], &Path, &Path, bool) -> io::Result<OwnedFd>;
@@ -342,16 +342,17 @@ mod tests {
                 std::fs::create_dir(layer).unwrap();
                 std::fs::write(layer.join(format!("file{number}")), "").unwrap();
             }
-            apart(move || {
+            in_own_thread(move || {
                 let name = |name: &str| {
                     let path = root.join(name);
                     std::fs::create_dir(&path).unwrap();
                     path
                 };
-                // The temporary directory may itself lie on an overlay, which takes no upper directory.
+                // The temporary directory may itself be on an overlay, which cannot hold an upper directory.
                 let memory = new_mount("tmpfs", &[], MountAttrFlags::empty()).unwrap();
-                let place = rustix::fs::open(name("memory"), path_flags(), Mode::empty()).unwrap();
-                attach(memory.as_fd(), place.as_fd()).unwrap();
+                let mount_point =
+                    rustix::fs::open(name("memory"), path_flags(), Mode::empty()).unwrap();
+                attach(memory.as_fd(), mount_point.as_fd()).unwrap();
                 let (upper, work) = (name("memory/upper"), name("memory/work"));
                 let mount = way(&lower, &upper, &work, true).unwrap();
                 for number in 0..60 {

@@ -1,16 +1,16 @@
-//! Docker's `--user`: names are those of the container's own `/etc/passwd` and `/etc/group`.
+//! Docker's `--user`. Names are resolved in the container's own `/etc/passwd` and `/etc/group`.
 
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 
 use super::error::{Context, SetupError};
 
-/// Most bytes that are read of `/etc/passwd` and `/etc/group`: the image's author chose their size.
+/// The read limit in bytes for `/etc/passwd` and `/etc/group`, whose size the image's author controls.
 const MAX_FILE: u64 = 4 << 20;
-/// `setgroups` takes no more on Linux.
+/// The limit of `setgroups` on Linux.
 const MAX_GROUPS: usize = 65536;
 
-/// Whom the container's program runs as.
+/// The user that the container's process runs as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) uid: u32,
@@ -20,7 +20,7 @@ pub(super) struct User {
     pub(super) home: String,
 }
 
-/// Resolves a user, and groups that it gets on top, in the root that this process has entered.
+/// Resolves a user and additional groups in the root that this process has entered.
 pub(super) fn resolve(user: &str, groups: &[String]) -> Result<User, SetupError> {
     let passwd = read("/etc/passwd").context(|| "cannot read the container's /etc/passwd")?;
     let group = read("/etc/group").context(|| "cannot read the container's /etc/group")?;
@@ -29,8 +29,7 @@ pub(super) fn resolve(user: &str, groups: &[String]) -> Result<User, SetupError>
     Ok(user)
 }
 
-/// An absent file is an empty one. The image may have put something else than a file there: it must
-/// not make us wait.
+/// Reads a file, treating a missing one as empty. The image may contain a special file there, so this must not block.
 pub(super) fn read(path: &str) -> io::Result<String> {
     let file = std::fs::OpenOptions::new()
         .read(true)
@@ -56,7 +55,7 @@ struct PasswdEntry<'a> {
     home: &'a str,
 }
 
-/// Lines that are not in the format are skipped.
+/// Malformed lines are skipped.
 fn passwd_entries(text: &str) -> impl Iterator<Item = PasswdEntry<'_>> {
     text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');
@@ -167,7 +166,7 @@ fn parse_id(text: &str) -> Result<Option<u32>, String> {
     }
 }
 
-/// Puts the user into force; capabilities stay permitted, for [`super::capabilities::apply`].
+/// Switches to the user. Capabilities stay permitted, for [`super::capabilities::apply`].
 pub(super) fn apply(user: &User) -> io::Result<()> {
     use crate::sys::check;
     let groups = &user.groups;
@@ -213,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_on_top() {
+    fn additional_groups() {
         let check = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
             let mut user = lookup("web:77", PASSWD, GROUP).unwrap();

@@ -1,10 +1,10 @@
-//! A container whose root is not the host's.
+//! User namespaces, for containers whose root user is not the host's.
 //!
-//! It is set up with the host's rights, and enters the user namespace just before its program. So its other namespaces
-//! belong to the host, and its capabilities count for its own files and processes only.
+//! The container is set up with the host's privileges and enters the user namespace just before exec. Its other
+//! namespaces therefore belong to the host, and its capabilities apply only to its own files and processes.
 //!
-//! Layers, volumes and the engine's files are shown through idmapped mounts. On disk they have the ids that the container
-//! sees, so nothing is copied or changes its owner when the setting does.
+//! Layers, volumes and the engine's files use idmapped mounts. On disk they have the IDs that the container sees, so
+//! changing the setting requires no copying or chown.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -18,22 +18,22 @@ use rustix::process::{DumpableBehavior, Pid, WaitOptions};
 use super::error::{Context, SetupError};
 use super::root::{attach, clone_mount};
 use super::user::User;
-use super::{Host, Plan};
+use super::{ContainerPlan, Host};
 use crate::remap::{IdRange, Remap};
 use crate::spec::{ContainerSpec, Rootfs};
 use crate::sys::{self, Cloned, MountAttributes, check};
 
-/// Capabilities that are only good for namespaces which stay the host's.
-const OF_NO_USE: [&str; 3] = ["NET_ADMIN", "NET_RAW", "SYS_ADMIN"];
-/// Of prctl(2): a change of the user for files leaves the capabilities alone.
+/// Capabilities that apply only to namespaces that the host still owns.
+const INEFFECTIVE: [&str; 3] = ["NET_ADMIN", "NET_RAW", "SYS_ADMIN"];
+/// From prctl(2): changing the filesystem UID does not change the capabilities.
 const SECBIT_NO_SETUID_FIXUP: libc::c_ulong = 1 << 2;
 
-/// The supervisor's user namespaces: one for all containers of a range, so that they can share their other ones.
+/// The supervisor's user namespaces. All containers with the same ID range use one, so they can share other namespaces.
 #[derive(Default)]
 pub(crate) struct Namespaces(RefCell<Vec<(IdRange, File, PathBuf)>>);
 
 impl Namespaces {
-    /// Makes the container's, unless it is there or needs none. Called by the supervisor.
+    /// Creates the container's user namespace if it needs one that does not exist yet. Called by the supervisor.
     pub(crate) fn provide(&self, spec: &ContainerSpec) -> Result<(), String> {
         let ids = spec.remap.as_ref().map(|remap| remap.ids);
         let Some(ids) = ids.filter(|ids| self.path(*ids).is_none()) else {
@@ -41,10 +41,10 @@ impl Namespaces {
         };
         let file = make(ids).map_err(|error| {
             format!(
-                "cannot make a user namespace for userns-remap (is the sysctl user.max_user_namespaces 0?): {error}"
+                "cannot create a user namespace for userns-remap (is the sysctl user.max_user_namespaces 0?): {error}"
             )
         })?;
-        // Children close all that they inherit.
+        // Children close all inherited descriptors, so they open it by path.
         let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
         self.0.borrow_mut().push((ids, file, path.into()));
         Ok(())
@@ -57,14 +57,14 @@ impl Namespaces {
     }
 }
 
-/// A namespace begins with a process, and outlives it while it is open.
+/// Creates a namespace with a temporary process. The open file keeps the namespace alive.
 fn make(ids: IdRange) -> io::Result<File> {
     let (wait, done) = rustix::pipe::pipe()?;
     // SAFETY: the supervisor has one thread.
     let Cloned::Parent(pid) = unsafe { sys::clone3(libc::CLONE_NEWUSER as u64, None) }? else {
         drop(done);
         let _ = rustix::io::read(&wait, &mut [0]);
-        // SAFETY: ends this process without running the supervisor's destructors in its copy.
+        // SAFETY: exits without running the supervisor's destructors in this copy of it.
         unsafe { libc::_exit(0) }
     };
     let map = |file, first| {
@@ -81,7 +81,7 @@ fn make(ids: IdRange) -> io::Result<File> {
     made
 }
 
-/// In words, what of the spec cannot be in a user namespace.
+/// Rejects options that are incompatible with a user namespace.
 pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
     if spec.remap.is_none() {
         return Ok(());
@@ -92,20 +92,20 @@ pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
             .into());
     }
     let mut added = spec.cap_add.iter().map(|name| name.to_uppercase());
-    match added.find(|name| OF_NO_USE.contains(&name.trim_start_matches("CAP_"))) {
+    match added.find(|name| INEFFECTIVE.contains(&name.trim_start_matches("CAP_"))) {
         Some(name) => Err(format!(
-            "the capability {name} has no effect under userns-remap: add --userns host, or do without it"
+            "the capability {name} has no effect under userns-remap: add --userns host, or remove the capability"
         )),
         None => Ok(()),
     }
 }
 
-/// A container's users, for a process on its way into it. Without a remap they are the host's, and nothing is done.
+/// A container's user mapping, for a process that is entering it. Without a remap, all methods leave IDs unchanged.
 pub(super) struct Users<'a>(Option<(&'a Remap, File)>);
 
 impl<'a> Users<'a> {
-    /// While this process still sees the host's `/proc`.
-    pub(super) fn of(host: &Host, plan: &'a Plan) -> Result<Users<'a>, SetupError> {
+    /// Must be called while this process can still see the host's `/proc`.
+    pub(super) fn of(host: &Host, plan: &'a ContainerPlan) -> Result<Users<'a>, SetupError> {
         let Some(remap) = &plan.spec.remap else {
             return Ok(Users(None));
         };
@@ -114,12 +114,12 @@ impl<'a> Users<'a> {
         Ok(Users(Some((remap, file))))
     }
 
-    /// Who a user of the container is on the host. One that it does not have is nobody there either.
+    /// Maps a container UID to a host UID. An ID outside the range maps to `nobody`.
     pub(super) fn uid(&self, inside: u32) -> u32 {
         self.outside(inside, |ids| ids.uid)
     }
 
-    /// The same of a group.
+    /// Maps a container GID to a host GID.
     pub(super) fn gid(&self, inside: u32) -> u32 {
         self.outside(inside, |ids| ids.gid)
     }
@@ -133,13 +133,13 @@ impl<'a> Users<'a> {
         }
     }
 
-    /// Whether the bind mount of this source has the container's ids on disk.
+    /// Whether this bind source has the container's IDs on disk.
     pub(super) fn owns(&self, source: &Path) -> bool {
         let mut own = self.0.iter().flat_map(|(remap, _)| &remap.own_sources);
         own.any(|own| own == source)
     }
 
-    /// Lets the container see the ids that a detached mount has on disk.
+    /// Idmaps a detached mount, so that the container sees the IDs that are on disk.
     pub(super) fn map(&self, mount: BorrowedFd<'_>) -> Result<(), SetupError> {
         let Some((_, namespace)) = &self.0 else {
             return Ok(());
@@ -153,7 +153,7 @@ impl<'a> Users<'a> {
         })
     }
 
-    /// Covers the layers with mapped mounts of themselves, in this process's private mount namespace.
+    /// Covers the layers with idmapped mounts of themselves, in this process's private mount namespace.
     pub(super) fn map_layers(&self, rootfs: &Rootfs) -> Result<(), SetupError> {
         if self.0.is_none() {
             return Ok(());
@@ -162,16 +162,16 @@ impl<'a> Users<'a> {
         // The writable layer and the work directory beside it have to be on one mount.
         for path in lower.iter().map(PathBuf::as_path).chain(upper.parent()) {
             let failed = || format!("cannot map the owners of {}", path.display());
-            let place = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-            let place = place.context(failed)?;
-            let mount = clone_mount(place.as_fd(), false).context(failed)?;
+            let mount_point = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+            let mount_point = mount_point.context(failed)?;
+            let mount = clone_mount(mount_point.as_fd(), false).context(failed)?;
             self.map(mount.as_fd())?;
-            attach(mount.as_fd(), place.as_fd()).context(failed)?;
+            attach(mount.as_fd(), mount_point.as_fd()).context(failed)?;
         }
         Ok(())
     }
 
-    /// Adds the likely cause to the failure of the root's mount.
+    /// Adds the likely cause to an error from mounting the root.
     pub(super) fn explain(&self, mut error: SetupError) -> SetupError {
         if self.0.is_some() {
             error.message += " (userns-remap needs Linux 5.19 or later)";
@@ -179,7 +179,7 @@ impl<'a> Users<'a> {
         error
     }
 
-    /// What this process makes from now on belongs to the container's root. It keeps its rights.
+    /// Makes the container's root user the owner of the files that this process creates. Keeps its capabilities.
     pub(super) fn create_as_root(&self) -> Result<(), SetupError> {
         let Some((remap, _)) = &self.0 else {
             return Ok(());
@@ -204,12 +204,12 @@ impl<'a> Users<'a> {
         let mut ids = user.groups.iter().chain([&user.uid, &user.gid]);
         if let Some(id) = ids.find(|id| **id >= count) {
             return Err(SetupError::new(format!(
-                "userns-remap has {count} ids, so {id} is none: choose a lower one, or widen the ranges in /etc/subuid and /etc/subgid"
+                "userns-remap has {count} IDs, so {id} is out of range: choose a lower one, or widen the ranges in /etc/subuid and /etc/subgid"
             )));
         }
-        // Until it is `user` it is the host's root still: nobody in the namespace may trace it.
+        // Until it switches to `user`, this process is the host's root, so no process in the namespace may trace it.
         rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)
-            .context(|| "cannot hide from the container")?;
+            .context(|| "cannot make the process non-dumpable")?;
         // SAFETY: takes no pointers.
         check(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWUSER) })
             .context(|| "cannot enter the user namespace")?;

@@ -1,7 +1,7 @@
-//! A container's files as it sees them, for the daemon: a descriptor of its root.
+//! Gives the daemon the container's view of its files, as a descriptor of its root.
 //!
-//! A thread enters or makes the mount namespace, opens the root, and ends. Nothing is mounted on the host, so nothing is
-//! left when the daemon dies; and whoever works on the files has the host's `/proc`, not one that the container chose.
+//! A thread enters or creates the mount namespace, opens the root, and exits. Nothing is mounted on the host, so
+//! nothing leaks if the daemon dies. Code that uses the files sees the host's `/proc`, not one chosen by the container.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -17,14 +17,14 @@ use super::{mounts, user};
 use crate::spec::{ContainerSpec, Mount, Propagation};
 use crate::sys::check;
 
-/// Whom the kernel shows for an owner that a user namespace does not have.
+/// The ID that the kernel shows for an owner that is not mapped in a user namespace.
 const NOBODY: u32 = 65534;
 
-/// A container's root with what is mounted on it. It stays whole when the container ends.
+/// A container's root with its mounts. It stays intact when the container exits.
 #[derive(Debug)]
 pub struct View {
     root: OwnedFd,
-    /// The kernel takes the mounts apart when their namespace goes.
+    /// Keeps the namespace alive, because the kernel detaches the mounts when it is destroyed.
     _namespace: Option<File>,
     owners: Owners,
 }
@@ -32,18 +32,18 @@ pub struct View {
 /// How the owners that a [`View`] shows differ from those that the container sees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Owners {
-    /// The container's root and its group.
+    /// The UID and GID of the container's root user in the view.
     first: (u32, u32),
 }
 
 impl Owners {
-    /// User and group for the container.
+    /// Maps a UID and GID in the view to those in the container.
     pub fn inside(self, uid: u32, gid: u32) -> (u32, u32) {
         let shifted = |id: u32, first| id.checked_sub(first).unwrap_or(NOBODY);
         (shifted(uid, self.first.0), shifted(gid, self.first.1))
     }
 
-    /// User and group in the view; none where the numbers are too high.
+    /// Maps a UID and GID in the container to those in the view. Returns `None` if they are too large.
     pub fn outside(self, uid: u64, gid: u64) -> Option<(u32, u32)> {
         let shifted = |id: u64, first| {
             let id = u32::try_from(id).ok()?.checked_add(first)?;
@@ -54,8 +54,8 @@ impl Owners {
 }
 
 impl View {
-    /// Of the container `id` whose first process is `pid`; `bare` leaves out all that is mounted on its root. None when
-    /// that process has ended.
+    /// Opens the view of the container `id`, whose first process is `pid`. `bare` omits the mounts on its root.
+    /// Returns `None` if that process has exited.
     ///
     /// # Errors
     /// When its namespace cannot be entered.
@@ -64,7 +64,7 @@ impl View {
             Err(error) if is_gone(&error) => return Ok(None),
             found => found?,
         };
-        let root = apart(|| {
+        let root = in_own_thread(|| {
             // SAFETY: takes no pointers; only this thread changes.
             check(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNS) })?;
             let root = own_root()?;
@@ -80,10 +80,10 @@ impl View {
         }))
     }
 
-    /// Of a container that does not run: its root with its binds, or `bare`.
+    /// Mounts the view of a container that is not running: its root and, unless `bare` is set, its binds.
     ///
     /// # Errors
-    /// As its start would fail: a layer or the source of a bind is missing.
+    /// Fails, as its start would, if a layer or a bind source is missing.
     pub fn mount(mut spec: ContainerSpec, bare: bool) -> io::Result<View> {
         spec.mounts
             .retain(|mount| !matches!(mount, Mount::Tmpfs { .. }));
@@ -92,7 +92,7 @@ impl View {
                 *propagation = Propagation::Rprivate;
             }
         }
-        apart(|| {
+        in_own_thread(|| {
             // SAFETY: takes no pointers; only this thread changes.
             check(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
             let namespace = File::open("/proc/thread-self/ns/mnt")?;
@@ -105,13 +105,13 @@ impl View {
         })
     }
 
-    /// Of the detached mount that `mount` makes. On a kernel where that needs a place for a moment, nobody else sees it there.
+    /// Wraps the detached mount that `mount` creates. A temporary mount point that the kernel may need stays private.
     ///
     /// # Errors
-    /// Those of `mount`.
+    /// Returns the errors of `mount`.
     pub fn of(mount: impl FnOnce() -> io::Result<OwnedFd> + Send) -> io::Result<View> {
         Ok(View {
-            root: unseen(mount)?,
+            root: mount_privately(mount)?,
             _namespace: None,
             owners: Owners::default(),
         })
@@ -122,18 +122,18 @@ impl View {
         &self.root
     }
 
-    /// What owners of files mean.
+    /// The mapping of file owners.
     pub fn owners(&self) -> Owners {
         self.owners
     }
 
-    /// Runs `work` on a thread whose new files are those of the container's root: a mount with mapped owners takes none
-    /// from the host's.
+    /// Runs `work` on a thread that creates files as the container's root user, because an idmapped mount rejects
+    /// files from the host's root user.
     ///
     /// # Errors
-    /// When there can be no such thread.
+    /// Fails if the thread cannot be set up.
     pub fn as_root<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
-        apart(|| {
+        in_own_thread(|| {
             if self.owners != Owners::default() {
                 let kept = rustix::thread::capabilities(None)?;
                 // SAFETY: they take no pointers, do not fail for root, and change only this thread.
@@ -147,10 +147,10 @@ impl View {
         })
     }
 
-    /// The numbers of `user` or `user:group`, by the container's own files.
+    /// Resolves `user` or `user:group` to IDs, using the container's own files.
     ///
     /// # Errors
-    /// In words, when there is no such user.
+    /// Returns a message for the user if the name is unknown.
     pub fn user(&self, name: &str) -> Result<(u32, u32), String> {
         let read = |path| {
             let text = self.read(path);
@@ -165,7 +165,7 @@ impl View {
             Err(Errno::NOENT) => return Ok(String::new()),
             file => file?,
         };
-        // Before it is opened: no control group keeps the daemon from a device.
+        // Check the type before opening, because no cgroup restricts the daemon's access to devices.
         if !FileType::from_raw_mode(root::stat(file.as_fd())?.st_mode).is_file() {
             return Err(io::Error::other("not a regular file"));
         }
@@ -173,21 +173,21 @@ impl View {
     }
 }
 
-/// A detached overlay of `lower`, topmost first, whose writes need not outlive a loss of power.
+/// A detached overlay of `lower`, topmost first, whose writes need not survive a power loss.
 ///
 /// # Errors
-/// When a directory is missing, or its file system takes no overlay.
+/// Fails if a directory is missing, or its filesystem does not support overlays.
 pub fn volatile_overlay(lower: &[PathBuf], upper: &Path, work: &Path) -> io::Result<OwnedFd> {
-    unseen(|| {
+    mount_privately(|| {
         root::overlay(lower, upper, work, true).map_err(|error| io::Error::other(error.message))
     })
 }
 
-fn unseen(mount: impl FnOnce() -> io::Result<OwnedFd> + Send) -> io::Result<OwnedFd> {
+fn mount_privately(mount: impl FnOnce() -> io::Result<OwnedFd> + Send) -> io::Result<OwnedFd> {
     if crate::takes_single_layers() {
         return mount();
     }
-    apart(|| {
+    in_own_thread(|| {
         // SAFETY: takes no pointers; only this thread changes.
         check(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
         root::separate_from_host().map_err(|error| io::Error::other(error.message))?;
@@ -205,9 +205,9 @@ fn build(spec: &ContainerSpec, bare: bool) -> Result<(), SetupError> {
     for mount in prepared {
         mount.attach(&root)?;
     }
-    // Files are copied there before the first start.
+    // Files may be copied into the working directory before the first start.
     if !spec.cwd.is_empty() {
-        // Where it cannot be made, the start says so.
+        // If it cannot be created, the start reports the error.
         let _ = root.target(spec.cwd.as_ref(), root::Kind::Directory);
     }
     if spec.readonly_root {
@@ -216,7 +216,7 @@ fn build(spec: &ContainerSpec, bare: bool) -> Result<(), SetupError> {
     root.enter()
 }
 
-/// All is read through one directory of `/proc`, which stays with its process when the number goes to another.
+/// Reads everything through one open `/proc` directory, which stays bound to its process even if the PID is reused.
 fn of_process(id: &str, pid: i32) -> io::Result<(File, Owners)> {
     let process = File::open(format!("/proc/{pid}"))?;
     let open = |name: &str| File::open(rooted::proc_path(&process, name.as_bytes()));
@@ -238,7 +238,7 @@ fn of_process(id: &str, pid: i32) -> io::Result<(File, Owners)> {
     Ok((open("ns/mnt")?, Owners { first }))
 }
 
-/// Which of them it is depends on the file of `/proc`, and on how far the process has come with its end.
+/// Whether the error means that the process has exited. The code depends on the `/proc` file and the stage of the exit.
 fn is_gone(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),
@@ -250,8 +250,8 @@ fn own_root() -> rustix::io::Result<OwnedFd> {
     rustix::fs::open("/", rooted::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
 }
 
-/// Runs `work` on a thread with a root and a umask of its own, which ends with it.
-fn apart<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+/// Runs `work` on a temporary thread with its own root and umask.
+fn in_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || {
             // SAFETY: takes no pointers; only this thread changes.

@@ -2,7 +2,7 @@
 
 use super::StreamName;
 
-/// Appends one entry. `time` is in Go's RFC3339Nano, as [`rfc3339_nano`] makes it.
+/// Appends one entry. `time` is in Go's RFC3339Nano format, see [`rfc3339_nano`].
 pub(super) fn append_entry(
     out: &mut Vec<u8>,
     log: &[u8],
@@ -21,7 +21,7 @@ pub(super) fn append_entry(
     out.extend_from_slice(b"\"}\n");
 }
 
-/// As Go's encoder: what HTML could misread is escaped, too, and what is not UTF-8 becomes U+FFFD.
+/// Escapes like Go's encoder: HTML special characters are escaped too, and invalid UTF-8 becomes U+FFFD.
 fn append_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         append_text(out, chunk.valid());
@@ -45,7 +45,7 @@ fn append_text(out: &mut Vec<u8>, text: &str) {
             b'>' => b"\\u003e",
             b'&' => b"\\u0026",
             0..0x20 => &control(*byte),
-            // U+2028 and U+2029 begin with these two; JavaScript takes them for ends of lines.
+            // U+2028 and U+2029 start with this byte. JavaScript treats them as line terminators.
             0xe2 if bytes[i..].starts_with(b"\xe2\x80\xa8") => b"\\u2028",
             0xe2 if bytes[i..].starts_with(b"\xe2\x80\xa9") => b"\\u2029",
             _ => continue,
@@ -63,7 +63,7 @@ fn control(byte: u8) -> [u8; 6] {
     [b'\\', b'u', b'0', b'0', digit(byte >> 4), digit(byte & 15)]
 }
 
-/// UTC, with as many digits of the fraction as are not zero.
+/// Formats a time in UTC, without trailing zeros in the fraction.
 pub(super) fn rfc3339_nano(nanos_since_1970: u64) -> String {
     notation::time::format_nanos(i64::try_from(nanos_since_1970).unwrap_or(i64::MAX))
 }

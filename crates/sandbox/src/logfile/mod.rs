@@ -1,4 +1,4 @@
-//! Docker's json-file logs: from a container's pipes to rotated files.
+//! Docker's json-file logs: writes a container's output to rotated files.
 
 mod json;
 mod splitter;
@@ -7,7 +7,7 @@ mod writer;
 pub(crate) use splitter::Splitter;
 pub(crate) use writer::LogWriter;
 
-/// Which of the program's outputs.
+/// One of a process's output streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamName {
     /// Standard output, or a terminal's.

@@ -1,22 +1,22 @@
-//! From bytes to log entries: one per line, or per 16 KiB of a longer line, as Docker's copier.
+//! Splits output into log entries as Docker's copier does: one per line, or one per 16 KiB of a longer line.
 
 /// Docker's longest entry in bytes. An entry without a newline at its end continues in the next
 /// one.
 const MAX_ENTRY: usize = 16 << 10;
 
-/// What was read of a line that has not ended. It allocates only while there is something.
+/// Buffers an incomplete line. It allocates only while there is one.
 #[derive(Debug, Default)]
 pub(crate) struct Splitter {
     partial: Vec<u8>,
 }
 
 impl Splitter {
-    /// Hands out the entries that are complete with these bytes.
+    /// Calls `entry` for each entry that these bytes complete.
     pub(crate) fn push(&mut self, bytes: &[u8], mut entry: impl FnMut(&[u8])) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let mut rest = piece;
             loop {
-                // A newline may exceed the limit: it belongs to its line.
+                // A newline may exceed the limit, because it belongs to its line.
                 let room = MAX_ENTRY - self.partial.len();
                 let length = rest.strip_suffix(b"\n").unwrap_or(rest).len();
                 if length <= room && (rest.ends_with(b"\n") || length < room) {
@@ -34,7 +34,7 @@ impl Splitter {
         }
     }
 
-    /// The stream ended: what is left is the last entry.
+    /// Emits the remaining bytes as the last entry when the stream ends.
     pub(crate) fn finish(&mut self, mut entry: impl FnMut(&[u8])) {
         if !self.partial.is_empty() {
             self.emit(b"", &mut entry);
@@ -52,7 +52,7 @@ impl Splitter {
     }
 }
 
-/// At most `room`, but not in the middle of a character.
+/// The split position: at most `room`, and not in the middle of a character.
 fn boundary(bytes: &[u8], room: usize) -> usize {
     let is_continuation = |at: usize| bytes.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
     (0..4)
@@ -108,7 +108,7 @@ mod tests {
         let line = [vec![b'x'; MAX_ENTRY], b"\n".to_vec()].concat();
         assert_eq!(check(&[&line]).concat(), line);
         assert_eq!(check(&[&line]).len(), 1);
-        // When the newline comes later, it is too late.
+        // A newline that arrives in a later read becomes a separate entry.
         let lengths: Vec<usize> = check(&[&line[..MAX_ENTRY], b"\n"])
             .iter()
             .map(Vec::len)
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_cut_anywhere() {
+    fn invalid_utf8_is_split_anywhere() {
         let lengths: Vec<usize> = check(&[&[0x80; 20_000]]).iter().map(Vec::len).collect();
         assert_eq!(lengths, [MAX_ENTRY, 20_000 - MAX_ENTRY]);
     }

@@ -1,4 +1,4 @@
-//! The file: appending and rotation. A full disk loses log entries, never the container.
+//! Appends to and rotates a log file. A full disk loses log entries but never stops the container.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -10,7 +10,7 @@ use super::json::{append_entry, rfc3339_nano};
 use super::{Splitter, StreamName};
 use crate::spec::LogFile;
 
-/// Docker's mode of log files.
+/// Docker's mode for log files.
 const MODE: u32 = 0o640;
 
 /// A container's log.
@@ -21,14 +21,14 @@ pub(crate) struct LogWriter {
     size: u64,
     max_size: u64,
     max_files: u32,
-    /// As they stand in each entry.
+    /// The attributes, serialized as they appear in each entry.
     attrs: String,
     /// Bytes of entries that could not be written.
     lost: u64,
 }
 
 impl LogWriter {
-    /// Opens the file, or continues it.
+    /// Opens the file for appending, and creates it if needed.
     pub(crate) fn open(log: &LogFile) -> io::Result<LogWriter> {
         let LogFile::JsonFile {
             path,
@@ -56,7 +56,7 @@ impl LogWriter {
         self.lost
     }
 
-    /// Writes what was read from a stream; `None` is its end. `buffer` is scratch memory.
+    /// Writes bytes read from a stream. `None` marks the end of the stream. `buffer` is scratch memory.
     pub(crate) fn write(
         &mut self,
         bytes: Option<&[u8]>,
@@ -68,7 +68,7 @@ impl LogWriter {
         let time = rfc3339_nano(now);
         buffer.clear();
         let mut entry = |line: &[u8]| {
-            // As Docker: a file that has reached its size is rotated before the next entry.
+            // As in Docker, a file that has reached the size limit is rotated before the next entry.
             if self.size + buffer.len() as u64 >= self.max_size {
                 self.append(buffer);
                 buffer.clear();
@@ -100,7 +100,7 @@ impl LogWriter {
         self.lost += bytes as u64;
     }
 
-    /// When it fails the current file simply grows on.
+    /// If rotation fails, the current file keeps growing.
     fn rotate(&mut self) {
         if self.size == 0 {
             return;
@@ -112,7 +112,7 @@ impl LogWriter {
 
     fn try_rotate(&mut self) -> io::Result<()> {
         if self.max_files == 1 {
-            // A new file in its place: who reads the old one can read it to its end.
+            // Replace the file, so that readers of the old one can read it to the end.
             let fresh = numbered(&self.path, 1);
             let _ = std::fs::remove_file(&fresh);
             let file = open(&fresh)?;
@@ -120,7 +120,7 @@ impl LogWriter {
             (self.file, self.size) = (file, 0);
             return Ok(());
         }
-        // The daemon is putting a compressed file in the place of a rotated one: the next entry tries again.
+        // If the daemon is replacing a rotated file with a compressed one, the next entry retries.
         let directory = File::open(self.path.parent().unwrap_or(&self.path))?;
         if matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
             return Ok(());
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn full_files_are_rotated_and_the_oldest_goes() {
+    fn full_files_are_rotated_and_the_oldest_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("c-json.log");
         // One entry has 65 to 66 bytes: 4 fill a file.
@@ -201,7 +201,7 @@ mod tests {
             attrs: [].into(),
         };
         write_lines(&log, 0..6);
-        // A writer that comes later continues.
+        // A later writer appends to the file.
         write_lines(&log, 6..14);
         assert_eq!(lines(&path), ["line 12\n", "line 13\n"]);
         assert_eq!(
@@ -210,7 +210,7 @@ mod tests {
         );
         assert_eq!(lines(&numbered(&path, 2)).len(), 4);
         assert!(!numbered(&path, 3).exists());
-        // What the daemon has compressed takes the same way.
+        // Files that the daemon has compressed are rotated too.
         let compressed = |number| directory.path().join(format!("c-json.log.{number}.gz"));
         std::fs::rename(numbered(&path, 1), compressed(1)).unwrap();
         write_lines(&log, 14..18);

@@ -1,4 +1,4 @@
-//! Instructions of classic BPF, and a search tree made of them.
+//! Classic BPF instructions, and a binary search tree built from them.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +26,12 @@ pub(super) fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
     sock_filter { code, jt, jf, k }
 }
 
-/// How far a conditional jump reaches, less a jump over the rest of the way for each of its two targets.
+/// The range of a conditional jump, minus one trampoline jump for each of its two targets.
 const NEAR: usize = u8::MAX as usize - 2;
 
-/// A binary search over ranges of numbers, of which each starts where the last one ends (a linear list of 300 comparisons
-/// would cost each first system call a microsecond); `leaf` gives what ends the program in one. Short, since the kernel
-/// translates it for each container.
+/// Generates a binary search over contiguous ranges of numbers (a linear list of 300 comparisons would add a
+/// microsecond to each first system call). `leaf` returns the final instructions for a range. The output is kept short,
+/// because the kernel compiles it for each container.
 pub(super) fn search<L>(
     ranges: &[(u32, L)],
     leaf: &dyn Fn(&L) -> Vec<sock_filter>,
@@ -45,16 +45,16 @@ pub(super) fn search<L>(
     tree.backwards
 }
 
-/// Instructions from the last one to the first: jumps lead forwards only, so their targets are there before them.
+/// Instructions in reverse order. Jumps only go forward, so their targets are emitted first.
 #[derive(Default)]
 struct Tree {
     backwards: Vec<sock_filter>,
-    /// Where each value is returned, the last place of several.
+    /// The position of the most recently emitted return for each value.
     returns: BTreeMap<u32, usize>,
 }
 
 impl Tree {
-    /// Where the search in these ranges begins.
+    /// Emits the search over these ranges and returns its start position.
     fn search<L>(&mut self, ranges: &[(u32, L)], leaf: &dyn Fn(&L) -> Vec<sock_filter>) -> usize {
         if let [(_, last)] = ranges {
             return self.end(leaf(last));
@@ -63,12 +63,13 @@ impl Tree {
         let start = right[0].0;
         let (right, left) = (self.search(right, leaf), self.search(left, leaf));
         let (right, left) = (self.near(right), self.near(left));
-        let [right, left] = [right, left]
-            .map(|target| u8::try_from(self.distance(target)).expect("it was made near"));
+        let [right, left] = [right, left].map(|target| {
+            u8::try_from(self.distance(target)).expect("the target is within jump range")
+        });
         self.push(jump(JUMP_GE, start, right, left))
     }
 
-    /// What ends the program; where the same was returned shortly before is as good.
+    /// Emits a leaf's instructions, or reuses a nearby return of the same value.
     fn end(&mut self, block: Vec<sock_filter>) -> usize {
         let [only] = block[..] else {
             let last = block
@@ -76,7 +77,7 @@ impl Tree {
                 .rev()
                 .map(|instruction| self.push(instruction))
                 .last();
-            return last.expect("a program does not end in nothing");
+            return last.expect("a leaf has at least one instruction");
         };
         match self.returns.get(&only.k) {
             Some(there) if self.distance(*there) <= NEAR => *there,
@@ -100,7 +101,7 @@ impl Tree {
         self.push(statement(JUMP, far as u32))
     }
 
-    /// From the next instruction.
+    /// The jump offset from the next emitted instruction to `target`.
     fn distance(&self, target: usize) -> usize {
         self.backwards.len() - target - 1
     }
@@ -111,7 +112,7 @@ impl Tree {
     }
 }
 
-/// Emits a jump over what `block` emits, however much that is.
+/// Emits a jump over the instructions that `block` emits, whatever their number.
 pub(super) fn skip(program: &mut Vec<sock_filter>, block: impl FnOnce(&mut Vec<sock_filter>)) {
     let over = program.len();
     program.push(statement(JUMP, 0));

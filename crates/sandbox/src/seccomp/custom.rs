@@ -1,28 +1,28 @@
-//! Profiles in Docker's JSON format: reading them, and which of their rules hold for a container.
+//! Parses seccomp profiles in Docker's JSON format and selects the rules that apply to a container.
 //!
-//! 32-bit programs run where the profile names their architecture; the calls of all others do not exist.
+//! 32-bit programs run if the profile names their architecture. System calls of other architectures return ENOSYS.
 
 mod document;
 
-use super::rules::{self, Alternative, Comparison, Condition, Kinds, Rules};
+use super::rules::{self, Abis, Alternative, Comparison, Condition, Rules};
 use super::{Filter, SPEC_ALLOW};
 use crate::container::capabilities::{self, CapabilitySet};
 use crate::kernel;
 use document::{Arg, Profile, Rule, Scope};
 
-/// As Docker's profiles call the native architecture in `includes` and `excludes`.
+/// The native architecture's name in `includes` and `excludes`.
 #[cfg(target_arch = "x86_64")]
 const ARCHITECTURE: &str = "amd64";
 #[cfg(target_arch = "aarch64")]
 const ARCHITECTURE: &str = "arm64";
 
-/// As `architectures` and `archMap` call the native architecture, and that of its 32-bit programs.
+/// The names of the native architecture and its 32-bit counterpart in `architectures` and `archMap`.
 #[cfg(target_arch = "x86_64")]
-const KINDS: (&str, &str) = ("SCMP_ARCH_X86_64", "SCMP_ARCH_X86");
+const ABIS: (&str, &str) = ("SCMP_ARCH_X86_64", "SCMP_ARCH_X86");
 #[cfg(target_arch = "aarch64")]
-const KINDS: (&str, &str) = ("SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM");
+const ABIS: (&str, &str) = ("SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM");
 const X32: &str = "SCMP_ARCH_X32";
-/// All that a profile may name; one for many hosts names many.
+/// All architectures that a profile may name. Portable profiles name many.
 const ARCHITECTURES: [&str; 23] = [
     "SCMP_ARCH_X86_64",
     "SCMP_ARCH_X86",
@@ -52,33 +52,32 @@ const ARCHITECTURES: [&str; 23] = [
 /// `SECCOMP_FILTER_FLAG_LOG`: actions other than allowing are logged.
 const LOG: libc::c_ulong = 1 << 1;
 
-/// What rules are chosen by.
+/// The properties that select rules.
 struct Host {
     capabilities: CapabilitySet,
     kernel: (u32, u32),
 }
 
-/// The filter that a profile makes for a container with these capabilities; in words, what is wrong
-/// with it.
+/// Compiles a profile for a container with these capabilities. The error is a message for the user.
 pub(crate) fn compile(json: &str, capabilities: CapabilitySet) -> Result<Filter, String> {
     let host = Host {
         capabilities,
         kernel: kernel::running(),
     };
-    // The mark that editors on Windows put in front of a text.
+    // Strip the byte order mark that Windows editors add.
     let json = json.trim_start_matches('\u{feff}');
     parse(json, &host).map_err(|text| format!("invalid seccomp profile: {text}"))
 }
 
-/// A profile's text from the bytes of its file: editors on Windows also save UTF-16.
+/// Decodes a profile file as UTF-8 or UTF-16, which Windows editors also use.
 ///
 /// # Errors
-/// In words, when it is in neither encoding.
+/// Returns a message for the user if the file is in neither encoding.
 pub fn profile_text(bytes: &[u8]) -> Result<String, String> {
     let wide = |order: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks(2).map(|pair| match pair {
             [a, b] => order([*a, *b]),
-            // Half a character: none begins with a low surrogate.
+            // An odd trailing byte. A lone low surrogate makes the decoding fail.
             _ => 0xdc00,
         });
         char::decode_utf16(units)
@@ -90,7 +89,7 @@ pub fn profile_text(bytes: &[u8]) -> Result<String, String> {
         [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
         _ => std::str::from_utf8(bytes).ok().map(str::to_owned),
     };
-    text.ok_or_else(|| "invalid seccomp profile: it is no text in UTF-8 or UTF-16".into())
+    text.ok_or_else(|| "invalid seccomp profile: it is not UTF-8 or UTF-16 text".into())
 }
 
 fn parse(json: &str, host: &Host) -> Result<Filter, String> {
@@ -112,10 +111,13 @@ fn parse(json: &str, host: &Host) -> Result<Filter, String> {
         return Err("a listener (listenerPath) is not supported".into());
     }
     if profile.default_errno.is_some() && profile.default_errno_ret.is_none() {
-        return Err("\"defaultErrno\" is Podman's: write the number as \"defaultErrnoRet\"".into());
+        return Err(
+            "\"defaultErrno\" is specific to Podman: write the number as \"defaultErrnoRet\""
+                .into(),
+        );
     }
     let default = action(&profile.default_action, profile.default_errno_ret)?;
-    let mut rules = Rules::new(default, kinds(&profile)?);
+    let mut rules = Rules::new(default, abis(&profile)?);
     for rule in profile.syscalls.iter().flatten() {
         let names: Vec<&str> = match (&rule.names, rule.name.as_str()) {
             (Some(names), "") => names.iter().map(String::as_str).collect(),
@@ -124,10 +126,10 @@ fn parse(json: &str, host: &Host) -> Result<Filter, String> {
             (Some(_), _) => return Err(both("name", "names")),
             (None, _) => return Err("a rule of the profile names no system call".into()),
         };
-        // Also of calls that do not apply now.
+        // Record the names even if the rule does not apply.
         names.iter().for_each(|name| rules.know(name));
         if rule.errno.is_some() && rule.errno_ret.is_none() {
-            return Err("\"errno\" is Podman's: write the number as \"errnoRet\"".into());
+            return Err("\"errno\" is specific to Podman: write the number as \"errnoRet\"".into());
         }
         let action = action(&rule.action, rule.errno_ret)?;
         let alternatives = alternatives(rule.args.as_deref().unwrap_or_default(), action)?;
@@ -141,9 +143,9 @@ fn parse(json: &str, host: &Host) -> Result<Filter, String> {
     })
 }
 
-/// Of `archMap`, only what stands with the native architecture counts.
-fn kinds(profile: &Profile) -> Result<Kinds, String> {
-    let (native, compat) = KINDS;
+/// The enabled architectures. In `archMap`, only the native architecture's entry counts.
+fn abis(profile: &Profile) -> Result<Abis, String> {
+    let (native, compat) = ABIS;
     let map = profile.arch_map.iter().flatten();
     let below = map
         .filter(|entry| entry.architecture == native)
@@ -158,13 +160,13 @@ fn kinds(profile: &Profile) -> Result<Kinds, String> {
     if let Some(unknown) = named.iter().find(|name| !ARCHITECTURES.contains(name)) {
         return Err(format!("unknown architecture \"{unknown}\""));
     }
-    Ok(Kinds {
+    Ok(Abis {
         compat: named.contains(&compat),
         x32: named.contains(&X32),
     })
 }
 
-/// As runc: without any asked, no mitigation of speculative store bypass because of the filter.
+/// Parses the flags. As in runc, the default does not let the filter enable speculative store bypass mitigation.
 fn flags(names: Option<&[String]>) -> Result<libc::c_ulong, String> {
     let Some(names) = names else {
         return Ok(SPEC_ALLOW);
@@ -194,8 +196,7 @@ fn action(name: &str, errno: Option<u32>) -> Result<u32, String> {
     })
 }
 
-/// All conditions must be met. As in runc, an argument that is named twice makes each condition an
-/// alternative of its own.
+/// All conditions must be met. As in runc, if an argument is named twice, each condition is a separate alternative.
 fn alternatives(args: &[Arg], action: u32) -> Result<Vec<Alternative>, String> {
     let conditions: Vec<Condition> = args.iter().map(condition).collect::<Result<_, _>>()?;
     let twice = (0..args.len()).any(|i| args[..i].iter().any(|arg| arg.index == args[i].index));
@@ -228,7 +229,7 @@ fn condition(arg: &Arg) -> Result<Condition, String> {
     })
 }
 
-/// Docker's rules of `includes` and `excludes`.
+/// Whether a rule applies, following Docker's semantics for `includes` and `excludes`.
 fn holds(rule: &Rule, host: &Host) -> Result<bool, String> {
     let none = Scope::default();
     let includes = rule.includes.as_ref().unwrap_or(&none);
@@ -250,7 +251,7 @@ fn holds(rule: &Rule, host: &Host) -> Result<bool, String> {
         && kernel(excludes, host)? != Some(true))
 }
 
-/// Whether the running kernel is as new as the scope says, if it says.
+/// Whether the running kernel meets the scope's minimum version, if it has one.
 fn kernel(scope: &Scope, host: &Host) -> Result<Option<bool>, String> {
     let Some(text) = scope.min_kernel.as_deref().filter(|text| !text.is_empty()) else {
         return Ok(None);

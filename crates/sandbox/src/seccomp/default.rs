@@ -3,7 +3,7 @@
 use libc::sock_filter;
 
 use super::profile;
-use super::rules::{self, Alternative, Comparison, Condition, Kinds, Rules};
+use super::rules::{self, Abis, Alternative, Comparison, Condition, Rules};
 use crate::container::capabilities::{Capability, CapabilitySet};
 
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
@@ -12,16 +12,16 @@ const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 
 /// The filter for a container with these capabilities.
 pub(super) fn compile(capabilities: CapabilitySet) -> Vec<sock_filter> {
-    let every = Kinds {
+    let every = Abis {
         compat: true,
         x32: true,
     };
     let mut rules = Rules::new(EPERM, every);
     let always = [Alternative::always(ALLOW)];
-    let everybody = [profile::ALLOWED, profile::ALLOWED_NATIVE].into_iter();
+    let unconditional = [profile::ALLOWED, profile::ALLOWED_NATIVE].into_iter();
     let held = profile::BY_CAPABILITY.iter();
     let held = held.filter(|(capability, _)| capabilities.contains(*capability));
-    for name in everybody
+    for name in unconditional
         .chain(held.map(|(_, names)| *names))
         .flat_map(str::split_whitespace)
     {
@@ -36,13 +36,13 @@ pub(super) fn compile(capabilities: CapabilitySet) -> Vec<sock_filter> {
     rules.add("socket", &families);
     if !capabilities.contains(Capability::SysAdmin) {
         rules.add("clone", &[first(profile::NAMESPACE_FLAGS, 0, ALLOW)]);
-        // Its flags lie behind a pointer: ENOSYS makes C libraries use clone, whose flags we see.
+        // clone3's flags are behind a pointer. ENOSYS makes C libraries use clone, whose flags the filter can see.
         rules.add("clone3", &[Alternative::always(ENOSYS)]);
     }
     rules::compile(&rules).expect("the profile is known and fits")
 }
 
-/// When the first argument has this value, as the kernel reads it: these calls take an `int`.
+/// Matches if the first argument has this value. Only 32 bits count, because these calls take an `int`.
 fn first_is(value: u32, action: u32) -> Alternative {
     first(u32::MAX, value, action)
 }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_program_has_its_own_numbers() {
+    fn every_abi_has_its_own_numbers() {
         let program = compile(DEFAULT);
         assert!(program.len() < 300, "{} instructions", program.len());
         let check = |table: &Table, bit: u32, name: &str, arg0: u64| {

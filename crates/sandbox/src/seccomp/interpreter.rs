@@ -4,7 +4,7 @@ use libc::sock_filter;
 
 use super::bpf::{AND, ARCH, JUMP, JUMP_EQ, JUMP_GE, JUMP_GT, LOAD, NR, RETURN};
 
-/// What the program returns for a call; arguments that are not given are 0.
+/// Returns the program's verdict for a system call. Missing arguments are 0.
 pub(super) fn run(program: &[sock_filter], arch: u32, nr: u32, args: &[u64]) -> u32 {
     let (mut accumulator, mut pc) = (0, 0);
     for _ in 0..10_000 {

@@ -1,5 +1,5 @@
-//! The system call filter: Docker's default profile, or one in Docker's JSON format, compiled to classic BPF for all
-//! kinds of programs that the processor runs: 64-bit and 32-bit ones have different numbers.
+//! The seccomp filter: Docker's default profile, or one in Docker's JSON format, compiled to classic BPF for every ABI
+//! that the CPU supports. The 64-bit and 32-bit ABIs have different system call numbers.
 
 mod bpf;
 mod custom;
@@ -9,7 +9,7 @@ mod interpreter;
 mod names;
 mod profile;
 mod rules;
-mod words;
+mod syscall_tables;
 
 use std::io;
 
@@ -20,11 +20,11 @@ use crate::container::capabilities::CapabilitySet;
 pub(crate) use custom::compile as compile_profile;
 pub use custom::profile_text;
 
-/// `SECCOMP_FILTER_FLAG_SPEC_ALLOW`: no mitigation of speculative store bypass because of the filter alone,
-/// as runc does by default.
+/// `SECCOMP_FILTER_FLAG_SPEC_ALLOW`: the filter alone does not enable speculative store bypass mitigation. This is
+/// runc's default.
 const SPEC_ALLOW: libc::c_ulong = 1 << 2;
 
-/// A filter that can be put into force.
+/// A compiled filter.
 pub(crate) struct Filter {
     program: Vec<sock_filter>,
     /// `SECCOMP_FILTER_FLAG_*`.
@@ -39,8 +39,7 @@ pub(crate) fn compile(capabilities: CapabilitySet) -> Filter {
     }
 }
 
-/// Puts a filter into force for this thread and all its children. Needs CAP_SYS_ADMIN or
-/// no_new_privs.
+/// Installs a filter for this thread and all its children. Needs CAP_SYS_ADMIN or no_new_privs.
 pub(crate) fn install(filter: &Filter) -> io::Result<()> {
     let program = &filter.program;
     let wanted = filter.flags;
@@ -48,7 +47,7 @@ pub(crate) fn install(filter: &Filter) -> io::Result<()> {
         len: u16::try_from(program.len()).map_err(io::Error::other)?,
         filter: program.as_ptr().cast_mut(),
     };
-    // Kernels before 4.17 do not know the flags.
+    // Kernels before 4.17 do not support the flags.
     for flags in [wanted, 0] {
         // SAFETY: `filter` points at a program that outlives the call; the kernel only reads it.
         let result = unsafe {

@@ -1,70 +1,70 @@
-//! Numbers of system calls by their names, for each kind of program that a processor of ours runs.
+//! System call numbers by name, for each ABI of the supported architectures.
 
 use std::collections::HashMap;
 
-use super::words;
+use super::syscall_tables;
 
-/// The calls of one kind of program.
+/// The system calls of one ABI.
 pub(super) struct Table {
-    /// `AUDIT_ARCH_*`, by which the kernel names the kind to a filter.
+    /// The `AUDIT_ARCH_*` value that identifies the ABI to a filter.
     pub(super) arch: u32,
-    /// From 0 on.
+    /// The names of the calls numbered from 0.
     first: &'static str,
-    /// Far from the others: the number of the first one, and the names.
+    /// A separate range of calls: its first number and its names.
     far: (u32, &'static str),
-    /// How old programs reach some of these calls, too.
-    behind: &'static [(&'static str, Behind)],
+    /// The calls that old programs also reach through a multiplexer.
+    multiplexed: &'static [(&'static str, Multiplexed)],
 }
 
-/// One call that stands for several; its first argument says for which.
+/// A call made through a multiplexer, whose first argument selects the call.
 #[derive(Clone, Copy)]
-pub(super) struct Behind {
+pub(super) struct Multiplexed {
     pub(super) multiplexer: &'static str,
-    /// What the first argument is then, of the bits that the kernel looks at.
+    /// The value of the first argument, in the bits that the kernel checks.
     pub(super) value: u64,
     pub(super) mask: u64,
 }
 
-/// Of the programs for which this one was compiled.
+/// The native ABI.
 #[cfg(target_arch = "x86_64")]
 pub(super) const NATIVE: Table = Table {
     arch: 0xc000_003e,
-    first: words::X86_64,
-    far: (512, words::X32),
-    behind: &[],
+    first: syscall_tables::X86_64,
+    far: (512, syscall_tables::X32),
+    multiplexed: &[],
 };
-/// Of the programs for which this one was compiled.
+/// The native ABI.
 #[cfg(target_arch = "aarch64")]
 pub(super) const NATIVE: Table = Table {
     arch: 0xc000_00b7,
-    first: words::AARCH64,
+    first: syscall_tables::AARCH64,
     far: (0, ""),
-    behind: &[],
+    multiplexed: &[],
 };
 
-/// Of 32-bit programs, which the same processors run.
+/// The 32-bit ABI of the same CPUs.
 #[cfg(target_arch = "x86_64")]
 pub(super) const COMPAT: Table = Table {
     arch: 0x4000_0003,
-    first: words::I386,
+    first: syscall_tables::I386,
     far: (0, ""),
-    behind: BEHIND,
+    multiplexed: MULTIPLEXED,
 };
-/// Of 32-bit programs, which the same processors run.
+/// The 32-bit ABI of the same CPUs.
 #[cfg(target_arch = "aarch64")]
 pub(super) const COMPAT: Table = Table {
     arch: 0x4000_0028,
-    first: words::ARM,
-    far: (0x000f_0001, words::ARM_OWN),
-    behind: &[],
+    first: syscall_tables::ARM,
+    far: (0x000f_0001, syscall_tables::ARM_OWN),
+    multiplexed: &[],
 };
 
-/// The first number from which on all architectures agree.
+/// The number from which all architectures use the same numbering.
 pub(super) const COMMON_FIRST: u32 = 424;
 
 #[cfg(target_arch = "x86_64")]
-const fn socketcall(value: u64) -> Behind {
-    Behind {
+const fn socketcall(value: u64) -> Multiplexed {
+    Multiplexed {
         multiplexer: "socketcall",
         value,
         mask: 0xffff_ffff,
@@ -73,8 +73,8 @@ const fn socketcall(value: u64) -> Behind {
 
 /// The upper half of the first argument is a version.
 #[cfg(target_arch = "x86_64")]
-const fn ipc(value: u64) -> Behind {
-    Behind {
+const fn ipc(value: u64) -> Multiplexed {
+    Multiplexed {
         multiplexer: "ipc",
         value,
         mask: 0xffff,
@@ -82,7 +82,7 @@ const fn ipc(value: u64) -> Behind {
 }
 
 #[cfg(target_arch = "x86_64")]
-const BEHIND: &[(&str, Behind)] = &[
+const MULTIPLEXED: &[(&str, Multiplexed)] = &[
     ("socket", socketcall(1)),
     ("bind", socketcall(2)),
     ("connect", socketcall(3)),
@@ -132,20 +132,20 @@ impl Table {
         let (far, names) = self.far;
         Numbers {
             near: count(self.first, 0)
-                .chain(count(words::COMMON, COMMON_FIRST))
+                .chain(count(syscall_tables::COMMON, COMMON_FIRST))
                 .collect(),
             far: count(names, far).collect(),
         }
     }
 
-    pub(super) fn behind(&self, name: &str) -> Option<Behind> {
-        let found = self.behind.iter().find(|(known, _)| *known == name);
-        found.map(|(_, behind)| *behind)
+    pub(super) fn multiplexed(&self, name: &str) -> Option<Multiplexed> {
+        let found = self.multiplexed.iter().find(|(known, _)| *known == name);
+        found.map(|(_, multiplexed)| *multiplexed)
     }
 }
 
 impl Numbers {
-    /// Of the calls that the kernel numbers one by one as they come: a higher number is a newer call.
+    /// Looks up a call in the sequentially numbered range, where a higher number means a newer call.
     pub(super) fn near(&self, name: &str) -> Option<u32> {
         self.near.get(name).copied()
     }
@@ -186,10 +186,9 @@ mod tests {
         assert_eq!(numbers.near("read "), None);
     }
 
-    /// The last call before those of all architectures, and one that only one kind has: a word too many or too few
-    /// would show.
+    /// Checks the last call before the common range and one ABI-specific call, which detects a missing or extra name.
     #[test]
-    fn tables_are_whole() {
+    fn tables_are_complete() {
         let last = |table: &Table| table.first.split_whitespace().count();
         assert_eq!(last(&COMPAT), 424);
         let numbers = COMPAT.numbers();

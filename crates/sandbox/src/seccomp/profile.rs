@@ -1,9 +1,9 @@
-//! Docker's default profile as data: which calls whom are allowed. Its names are those of all architectures; each kind of
-//! program has some of them.
+//! Docker's default profile as data: which system calls are allowed with which capabilities. It lists the names of all
+//! architectures, and each ABI has a subset of them.
 
 use crate::container::capabilities::Capability;
 
-/// Allowed to everybody, whatever the arguments.
+/// Always allowed, with any arguments.
 pub(super) const ALLOWED: &str = "\
     accept accept4 access adjtimex alarm bind brk cachestat capget capset chdir chmod chown chown32 \
     clock_adjtime clock_adjtime64 clock_getres clock_getres_time64 clock_gettime clock_gettime64 \
@@ -45,15 +45,15 @@ pub(super) const ALLOWED: &str = "\
     process_vm_readv process_vm_writev ptrace \
 ";
 
-/// Allowed to everybody, too, on this architecture, also to its 32-bit programs.
+/// Also always allowed on this architecture, including for its 32-bit programs.
 #[cfg(target_arch = "x86_64")]
 pub(super) const ALLOWED_NATIVE: &str = "arch_prctl modify_ldt";
-/// Allowed to everybody, too, on this architecture, also to its 32-bit programs.
+/// Also always allowed on this architecture, including for its 32-bit programs.
 #[cfg(target_arch = "aarch64")]
 pub(super) const ALLOWED_NATIVE: &str =
     "arm_fadvise64_64 arm_sync_file_range sync_file_range2 breakpoint cacheflush set_tls";
 
-/// Allowed to whoever has the capability.
+/// Allowed if the container has the capability.
 pub(super) const BY_CAPABILITY: &[(Capability, &str)] = &[
     (Capability::DacReadSearch, "open_by_handle_at"),
     (
@@ -91,7 +91,7 @@ pub(super) const BY_CAPABILITY: &[(Capability, &str)] = &[
 /// `personality(2)` arguments that are allowed: Linux, Linux32, either with the old uname, and the query.
 pub(super) const PERSONALITIES: &[u32] = &[0x0, 0x0008, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
-/// `clone(2)` flags that need CAP_SYS_ADMIN: each makes a namespace.
+/// `clone(2)` flags that need CAP_SYS_ADMIN, because each creates a namespace.
 pub(super) const NAMESPACE_FLAGS: u32 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWIPC

@@ -1,4 +1,4 @@
-//! From rules with conditions on arguments to a BPF program.
+//! Compiles rules with argument conditions to a BPF program.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,13 @@ use super::bpf::{
 };
 use super::names::{self, Numbers, Table};
 
-/// The kernel takes no longer programs (`BPF_MAXINSNS`).
+/// The kernel's limit on the program length (`BPF_MAXINSNS`).
 const MAX_PROGRAM: usize = 4096;
 const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
-/// Marks the calls of x32 programs, which have the native architecture's other numbers.
+/// The bit that marks x32 system calls, which otherwise use the native numbers.
 const X32_BIT: u32 = 0x4000_0000;
 
-/// How an argument is compared, all 64 bits of it, without sign.
+/// An unsigned 64-bit comparison of an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
     Equal,
@@ -25,7 +25,7 @@ pub(super) enum Comparison {
     LessOrEqual,
     Greater,
     GreaterOrEqual,
-    /// The argument and this mask equal the value.
+    /// The argument ANDed with this mask equals the value.
     Masked(u64),
 }
 
@@ -44,50 +44,50 @@ pub(super) struct Alternative {
     pub(super) action: u32,
 }
 
-/// Which programs' calls are filtered by the rules; the calls of all others do not exist.
+/// The additional ABIs that the rules apply to. System calls of other ABIs return ENOSYS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Kinds {
+pub(super) struct Abis {
     /// 32-bit programs.
     pub(super) compat: bool,
     /// Programs with 32-bit pointers in 64-bit mode, which only x86 has.
     pub(super) x32: bool,
 }
 
-/// A whole profile; actions are the filter's return values.
+/// A complete profile. Actions are the filter's return values.
 pub(super) struct Rules {
-    /// The native architecture's first.
+    /// One part per ABI, the native one first.
     parts: Vec<Part>,
     default: u32,
     x32: bool,
 }
 
-/// What a profile says of one kind of program.
+/// A profile's rules for one ABI.
 struct Part {
     table: &'static Table,
     numbers: Numbers,
-    /// The highest number that its author knew.
+    /// The highest system call number that the profile mentions.
     newest_known: Option<u32>,
     calls: BTreeMap<u32, Call>,
 }
 
-/// What is said of one call.
+/// The rules for one system call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Call {
-    /// Without conditions; it covers the alternatives, as in libseccomp.
+    /// The unconditional action. It overrides the alternatives, as in libseccomp.
     always: Option<u32>,
-    /// The first one whose conditions are met counts.
+    /// The first alternative whose conditions are met applies.
     alternatives: Vec<Alternative>,
 }
 
 impl Rules {
-    pub(super) fn new(default: u32, kinds: Kinds) -> Rules {
+    pub(super) fn new(default: u32, abis: Abis) -> Rules {
         let part = |table: &'static Table| Part {
             table,
             numbers: table.numbers(),
             newest_known: None,
             calls: BTreeMap::new(),
         };
-        let compat = kinds.compat.then_some(&names::COMPAT);
+        let compat = abis.compat.then_some(&names::COMPAT);
         Rules {
             parts: [&names::NATIVE]
                 .into_iter()
@@ -95,18 +95,18 @@ impl Rules {
                 .map(part)
                 .collect(),
             default,
-            x32: kinds.x32,
+            x32: abis.x32,
         }
     }
 
-    /// Notes that the profile's author knew a call, also where no rule for it holds now.
+    /// Records that the profile mentions a call, even if no rule for it applies.
     pub(super) fn know(&mut self, name: &str) {
         for part in &mut self.parts {
             part.newest_known = part.newest_known.max(part.numbers.near(name));
         }
     }
 
-    /// A name that no kind of program has, or that is not known here, is skipped, as in Docker.
+    /// Adds rules for a call. As in Docker, an unknown name is skipped.
     pub(super) fn add(&mut self, name: &str, alternatives: &[Alternative]) {
         self.know(name);
         for part in &mut self.parts {
@@ -114,11 +114,13 @@ impl Rules {
                 let call = part.calls.entry(number).or_default();
                 alternatives.iter().for_each(|a| call.add(a.clone()));
             }
-            if let Some(behind) = part.table.behind(name)
-                && let Some(number) = part.numbers.near(behind.multiplexer)
+            if let Some(multiplexed) = part.table.multiplexed(name)
+                && let Some(number) = part.numbers.near(multiplexed.multiplexer)
             {
                 let call = part.calls.entry(number).or_default();
-                let through = alternatives.iter().filter_map(|a| a.behind(behind));
+                let through = alternatives
+                    .iter()
+                    .filter_map(|a| a.multiplexed(multiplexed));
                 through.for_each(|a| call.add(a));
             }
         }
@@ -128,7 +130,7 @@ impl Rules {
 impl Call {
     fn add(&mut self, alternative: Alternative) {
         if alternative.conditions.is_empty() {
-            // Two that contradict each other: the stricter one.
+            // If two rules conflict, the stricter one wins.
             let other = self.always.unwrap_or(alternative.action);
             self.always = Some(stricter(other, alternative.action));
         } else {
@@ -145,22 +147,22 @@ impl Alternative {
         }
     }
 
-    /// The same for a call through a multiplexer. The arguments lie behind a pointer there, where no filter sees them:
-    /// what is allowed only under conditions is not allowed this way, and what is refused under conditions is refused.
-    fn behind(&self, behind: names::Behind) -> Option<Alternative> {
+    /// Converts the rule for a call through a multiplexer, where the arguments are behind a pointer, hidden from the
+    /// filter. A conditional allow is dropped, and a conditional deny becomes unconditional.
+    fn multiplexed(&self, multiplexed: names::Multiplexed) -> Option<Alternative> {
         let allows = allows(self.action);
         (self.conditions.is_empty() || !allows).then(|| Alternative {
             conditions: vec![Condition {
                 argument: 0,
-                comparison: Comparison::Masked(behind.mask),
-                value: behind.value,
+                comparison: Comparison::Masked(multiplexed.mask),
+                value: multiplexed.value,
             }],
             action: self.action,
         })
     }
 }
 
-/// Whether the call takes place.
+/// Whether the action lets the call execute.
 fn allows(action: u32) -> bool {
     matches!(
         action & libc::SECCOMP_RET_ACTION_FULL,
@@ -174,7 +176,7 @@ fn stricter(a: u32, b: u32) -> u32 {
     if rank(a) <= rank(b) { a } else { b }
 }
 
-/// What a range of numbers leads to.
+/// The outcome for a range of system call numbers.
 #[derive(Clone, PartialEq, Eq)]
 enum Leaf<'a> {
     Always(u32),
@@ -185,8 +187,8 @@ impl Part {
     fn leaf(&self, number: u32, default: u32) -> Leaf<'_> {
         match self.calls.get(&number) {
             Some(call) => call.always.map_or(Leaf::Depends(call), Leaf::Always),
-            // A profile that forbids by default speaks only of calls that its author knew: newer ones do not exist, so
-            // that libraries fall back to older ones.
+            // A deny-by-default profile covers only the calls that its author knew. Newer ones return ENOSYS, so that
+            // libraries fall back to older ones.
             None if self.newest_known.is_some_and(|newest| number > newest) && !allows(default) => {
                 Leaf::Always(ENOSYS)
             }
@@ -194,7 +196,7 @@ impl Part {
         }
     }
 
-    /// Starts of ranges in which all calls have one leaf; the first starts at 0.
+    /// The start of each range in which all calls have the same leaf. The first starts at 0.
     fn ranges(&self, default: u32) -> Vec<(u32, Leaf<'_>)> {
         let own = self.calls.keys().flat_map(|number| [*number, number + 1]);
         let beyond = self.newest_known.map(|newest| newest + 1);
@@ -210,7 +212,7 @@ impl Part {
     }
 }
 
-/// The program; in words, when it is too long.
+/// Compiles the rules. Fails with a message for the user if the program is too long.
 pub(super) fn compile(rules: &Rules) -> Result<Vec<sock_filter>, String> {
     let mut program = vec![statement(LOAD, ARCH)];
     for part in &rules.parts {
@@ -232,7 +234,7 @@ pub(super) fn compile(rules: &Rules) -> Result<Vec<sock_filter>, String> {
     program.push(statement(RETURN, ENOSYS));
     if program.len() > MAX_PROGRAM {
         return Err(format!(
-            "it makes a filter of {} instructions, the kernel takes {MAX_PROGRAM}",
+            "it compiles to a filter of {} instructions, but the kernel's limit is {MAX_PROGRAM}",
             program.len()
         ));
     }
@@ -249,11 +251,11 @@ fn end(leaf: &Leaf<'_>, default: u32) -> Vec<sock_filter> {
     }
 }
 
-/// Where a jump goes, until it is known how far that is.
+/// Placeholders for jump targets whose distance is not known yet.
 const TO_NEXT: u8 = 254;
 const TO_END: u8 = 255;
 
-/// Returns the action when all conditions are met, and falls off its end otherwise.
+/// Generates a block that returns the action if all conditions are met, and falls through otherwise.
 fn block(alternative: &Alternative) -> Vec<sock_filter> {
     let mut block = Vec::new();
     for condition in &alternative.conditions {
@@ -266,7 +268,7 @@ fn block(alternative: &Alternative) -> Vec<sock_filter> {
     block
 }
 
-/// Makes all jumps to `mark` lead behind the last instruction.
+/// Points all jumps to `mark` past the last instruction.
 fn resolve(instructions: &mut [sock_filter], mark: u8) {
     let length = instructions.len();
     for (i, instruction) in instructions.iter_mut().enumerate() {
@@ -281,8 +283,8 @@ fn resolve(instructions: &mut [sock_filter], mark: u8) {
     }
 }
 
-/// Goes on when the condition is met, and to the end of the block otherwise. Both halves of the
-/// argument; both architectures are little-endian.
+/// Generates a test that continues if the condition is met, and jumps to the end of the block otherwise. It compares
+/// both halves of the argument; both architectures are little-endian.
 fn test(condition: &Condition) -> Vec<sock_filter> {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual, Masked, NotEqual};
     let low = ARGUMENTS + 8 * condition.argument;

@@ -1,7 +1,7 @@
-//! Containers that the supervisor stops by itself, each with its own signal and grace.
+//! Stops containers without a daemon, each with its own signal and grace period.
 //!
-//! When no daemon comes back in time, those end that run elsewhere instead: the cluster waits for that time and for
-//! their grace, and replaces them only then. When the host shuts down, all of them end.
+//! If no daemon returns in time, the supervisor stops the containers that are rescheduled elsewhere. The cluster waits
+//! for that time plus their grace period before it replaces them. At a host shutdown, all containers are stopped.
 
 use std::collections::BTreeSet;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -11,39 +11,38 @@ use rustix::process::{Pid, PidfdFlags};
 
 use super::server::Server;
 use crate::cgroup::Group;
-use crate::protocol::Ward;
+use crate::protocol::WatchedContainer;
 use crate::stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 use crate::sys;
 
-/// How often it is looked whether containers of another supervisor have ended while the host shuts down, which waits
-/// for that.
-const WARD_POLL: Duration = Duration::from_millis(100);
-/// How often that is looked at while no daemon is there, only to know when this supervisor has nothing to do any more.
-const WARD_LOOK: Duration = Duration::from_secs(10);
+/// The interval for polling another supervisor's containers during a host shutdown, which waits for them to exit.
+const SHUTDOWN_POLL: Duration = Duration::from_millis(100);
+/// The polling interval while no daemon is connected. It only detects when this supervisor is no longer needed.
+const ABSENCE_POLL: Duration = Duration::from_secs(10);
 
-/// What is stopped without a daemon, and when.
+/// Tracks which containers to stop without a daemon, and when.
 pub(super) struct Absence {
     limit: Duration,
-    /// Since when no daemon is there.
+    /// When the last daemon disconnected.
     since: Option<Instant>,
-    /// A connection whose daemon said that it ends: it counts as gone.
+    /// A connection whose daemon has announced its exit. It counts as disconnected.
     leaving: Option<u64>,
-    /// What this absence ends has been told to.
+    /// Whether containers have already been told to stop for this absence.
     acted: bool,
-    /// The host shuts down.
+    /// Whether the host is shutting down.
     closing: bool,
-    /// What was told to end, and when it is killed.
+    /// The containers that were told to stop, with their kill deadlines.
     kills: BTreeSet<(Instant, Target)>,
     /// Containers of another supervisor.
-    wards: Vec<Ward>,
+    watched_containers: Vec<WatchedContainer>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
-    /// Of this supervisor, by number.
+    /// A container of this supervisor, by number.
     Own(u64),
-    /// Of another one, by id.
-    Ward(String),
+    /// A container of another supervisor, by ID.
+    WatchedContainer(String),
 }
 
 impl Default for Absence {
@@ -55,15 +54,15 @@ impl Default for Absence {
             acted: false,
             closing: false,
             kills: BTreeSet::new(),
-            wards: Vec::new(),
+            watched_containers: Vec::new(),
         }
     }
 }
 
 impl Absence {
-    /// Whether what does not live without a daemon has to go now. `there` are the connected daemons.
-    fn is_too_long(&mut self, mut there: impl Iterator<Item = u64>, now: Instant) -> bool {
-        if there.any(|connection| Some(connection) != self.leaving) {
+    /// Whether the absence limit has just expired. `connected` yields the connected daemons.
+    fn is_too_long(&mut self, mut connected: impl Iterator<Item = u64>, now: Instant) -> bool {
+        if connected.any(|connection| Some(connection) != self.leaving) {
             self.since = None;
             self.acted = false;
             return false;
@@ -74,21 +73,21 @@ impl Absence {
         late
     }
 
-    /// When something is due though nothing happens.
+    /// The next deadline.
     fn due(&self) -> Option<Instant> {
         let limit = self.since.filter(|_| !self.acted).map(|at| at + self.limit);
         let kill = self.kills.first().map(|(at, _)| *at);
         limit.into_iter().chain(kill).min()
     }
 
-    /// Whether nothing may be started any more.
+    /// Whether new starts are rejected.
     pub(super) fn is_closing(&self) -> bool {
         self.closing
     }
 
     /// Whether containers of another supervisor may still have to be stopped.
-    pub(super) fn has_duties(&self) -> bool {
-        !self.wards.is_empty()
+    pub(super) fn has_watched_containers(&self) -> bool {
+        !self.watched_containers.is_empty()
     }
 }
 
@@ -97,26 +96,26 @@ impl Server {
         self.absence.limit = limit;
     }
 
-    /// The time of absence begins though the connection is still there.
+    /// Starts the absence timer although the connection is still open.
     pub(super) fn daemon_leaves(&mut self, connection: u64) {
         self.absence.leaving = Some(connection);
     }
 
-    pub(super) fn watch_over(&mut self, wards: Vec<Ward>) {
-        self.absence.wards = wards;
+    pub(super) fn watch_over(&mut self, watched_containers: Vec<WatchedContainer>) {
+        self.absence.watched_containers = watched_containers;
     }
 
-    /// The host shuts down.
+    /// Stops all containers for a host shutdown.
     pub(super) fn stop_everything(&mut self) {
         self.absence.closing = true;
         self.stop_all_that(|_| true, STOPPED_WITH_HOST);
     }
 
-    /// Does what is due, and says when to look again.
-    pub(super) fn look_after_absence(&mut self) -> Option<Duration> {
+    /// Handles expired deadlines and returns the time until the next check.
+    pub(super) fn check_absence(&mut self) -> Option<Duration> {
         let now = Instant::now();
-        let there = self.connections.keys().copied();
-        if self.absence.is_too_long(there, now) {
+        let connected = self.connections.keys().copied();
+        if self.absence.is_too_long(connected, now) {
             self.stop_all_that(|rule| rule.replaced, STOPPED_WITHOUT_DAEMON);
         }
         while let Some((at, target)) = self.absence.kills.first().cloned()
@@ -126,33 +125,35 @@ impl Server {
             self.kill_target(&target);
         }
         if self.absence.closing && self.has_closed() {
-            eprintln!("the host shuts down and nothing runs any more: the supervisor ends");
+            eprintln!(
+                "the host is shutting down and no containers are left: the supervisor is exiting"
+            );
             std::process::exit(0);
         }
         let due = self.absence.due();
         let due = due.map(|at| at.saturating_duration_since(now));
-        due.into_iter().chain(self.look_after_wards()).min()
+        due.into_iter().chain(self.poll_watched()).min()
     }
 
-    /// Forgets those that have ended, and says when to look again.
-    fn look_after_wards(&mut self) -> Option<Duration> {
+    /// Forgets the watched containers that have exited, and returns the time until the next check.
+    fn poll_watched(&mut self) -> Option<Duration> {
         let absence = &mut self.absence;
         let pause = match (absence.closing, absence.since) {
-            (true, _) => WARD_POLL,
-            (false, Some(_)) => WARD_LOOK,
-            // A daemon does that.
+            (true, _) => SHUTDOWN_POLL,
+            (false, Some(_)) => ABSENCE_POLL,
+            // The connected daemon handles them.
             (false, None) => return None,
         };
-        absence.wards.retain(is_alive);
-        absence.has_duties().then_some(pause)
+        absence.watched_containers.retain(is_alive);
+        absence.has_watched_containers().then_some(pause)
     }
 
-    /// Whether everything has ended, and every daemon that is there knows of it.
+    /// Whether all containers have exited and any connected daemon has acknowledged the exits.
     fn has_closed(&mut self) -> bool {
-        self.absence.wards.retain(is_alive);
+        self.absence.watched_containers.retain(is_alive);
         let live = self.containers.values().any(|c| c.live.is_some());
-        let told = self.connections.is_empty() || self.containers.is_empty();
-        !live && told && !self.absence.has_duties()
+        let acknowledged = self.connections.is_empty() || self.containers.is_empty();
+        !live && acknowledged && !self.absence.has_watched_containers()
     }
 
     fn stop_all_that(&mut self, concerns: impl Fn(&StopRule) -> bool, why: &'static str) {
@@ -167,18 +168,26 @@ impl Server {
             }
             eprintln!("container {} is {why}", container.state.id);
             live.stopped = Some(why);
-            if !live.asked_to_stop {
+            if !live.stop_signal_sent {
                 // SAFETY: takes no pointers. The process is our child and not reaped yet, so the pid is its own.
                 unsafe { libc::kill(container.state.pid, rule.signal) };
             }
-            container.thaw_to_end(&self.launcher.host.layout);
+            container.thaw_for_stop(&self.launcher.host.layout);
             let kill = (now + rule.grace(), Target::Own(*number));
             self.absence.kills.insert(kill);
         }
-        for ward in self.absence.wards.iter().filter(|w| concerns(&w.stop)) {
-            eprintln!("container {} is {why}", ward.id);
-            signal(ward, ward.stop.signal);
-            let kill = (now + ward.stop.grace(), Target::Ward(ward.id.clone()));
+        for watched in self
+            .absence
+            .watched_containers
+            .iter()
+            .filter(|w| concerns(&w.stop))
+        {
+            eprintln!("container {} is {why}", watched.id);
+            signal(watched, watched.stop.signal);
+            let kill = (
+                now + watched.stop.grace(),
+                Target::WatchedContainer(watched.id.clone()),
+            );
             self.absence.kills.insert(kill);
         }
     }
@@ -194,37 +203,43 @@ impl Server {
                     eprintln!("{}", refusal.message);
                 }
             }
-            Target::Ward(id) => {
-                let place = self.absence.wards.iter().position(|ward| ward.id == *id);
-                let Some(ward) = place.map(|place| self.absence.wards.remove(place)) else {
+            Target::WatchedContainer(id) => {
+                let index = self
+                    .absence
+                    .watched_containers
+                    .iter()
+                    .position(|watched| watched.id == *id);
+                let Some(watched) =
+                    index.map(|index| self.absence.watched_containers.remove(index))
+                else {
                     return;
                 };
-                if !is_alive(&ward) {
+                if !is_alive(&watched) {
                     return;
                 }
-                let group = Group::from_name(&ward.cgroup);
+                let group = Group::from_name(&watched.cgroup);
                 if let Err(error) = group.kill(&self.launcher.host.layout) {
                     eprintln!("cannot kill container {id} by its cgroup: {error}");
                 }
-                signal(&ward, libc::SIGKILL);
+                signal(&watched, libc::SIGKILL);
             }
         }
     }
 }
 
-fn is_alive(ward: &Ward) -> bool {
-    sys::start_time(ward.pid) == Some(ward.start_time)
+fn is_alive(watched: &WatchedContainer) -> bool {
+    sys::start_time(watched.pid) == Some(watched.start_time)
 }
 
-/// Only to the process that was meant: a pid that was given to another one since is left alone.
-fn signal(ward: &Ward, number: i32) {
-    let process: Option<OwnedFd> = Pid::from_raw(ward.pid)
+/// Signals a watched container's init, unless its PID has been reused.
+fn signal(watched: &WatchedContainer, number: i32) {
+    let process: Option<OwnedFd> = Pid::from_raw(watched.pid)
         .and_then(|pid| rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok());
-    let Some(process) = process.filter(|_| is_alive(ward)) else {
+    let Some(process) = process.filter(|_| is_alive(watched)) else {
         return;
     };
     let info: *const libc::siginfo_t = std::ptr::null();
-    // SAFETY: without an info the kernel fills it in as for kill(2). Not by rustix, which knows no real-time signals.
+    // SAFETY: with a null info, the kernel fills it in as for kill(2). rustix lacks real-time signals.
     let sent = sys::check(unsafe {
         libc::syscall(
             libc::SYS_pidfd_send_signal,
@@ -235,7 +250,7 @@ fn signal(ward: &Ward, number: i32) {
         )
     });
     if let Err(error) = sent {
-        eprintln!("container {} cannot be sent a signal: {error}", ward.id);
+        eprintln!("cannot signal container {}: {error}", watched.id);
     }
 }
 
@@ -252,14 +267,14 @@ mod tests {
             ..Absence::default()
         };
         let start = Instant::now();
-        let look = |absence: &mut Absence, there: &[u64], at: Duration| {
-            absence.is_too_long(there.iter().copied(), start + at)
+        let look = |absence: &mut Absence, connected: &[u64], at: Duration| {
+            absence.is_too_long(connected.iter().copied(), start + at)
         };
         assert!(!look(&mut absence, &[1], SECOND));
         assert_eq!(absence.due(), None);
         assert!(!look(&mut absence, &[], 2 * SECOND));
         assert_eq!(absence.due(), Some(start + 12 * SECOND));
-        // It is back in time, and goes again.
+        // The daemon returns in time and disconnects again.
         assert!(!look(&mut absence, &[2], 11 * SECOND));
         assert!(!look(&mut absence, &[], 13 * SECOND));
         assert!(!look(&mut absence, &[], 22 * SECOND));
@@ -269,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_says_goodbye_is_gone_before_its_connection() {
+    fn a_leaving_daemon_is_absent_before_it_disconnects() {
         let mut absence = Absence {
             limit: 10 * SECOND,
             ..Absence::default()

@@ -1,4 +1,4 @@
-//! The streams of all processes, and clients that come for them.
+//! Manages the streams of all processes and the clients that attach to them.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
@@ -14,18 +14,18 @@ use crate::protocol::{Refusal, RefusalKind, Reply, Target};
 use crate::streams::{Process, StreamName, TerminalSize, Wanted};
 use crate::sys;
 
-/// How long the clients of a session that has ended still get what its children write; Docker's.
+/// How long the clients of an exited session still receive its children's output, as in Docker.
 const LINGER: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct AllStreams {
-    /// By the number of their process, which they outlive until their clients have everything.
+    /// The streams by process number. They outlive the process until their clients have received everything.
     open: HashMap<u64, Streams>,
-    /// Those that may have something to move.
+    /// The streams that may have data to move.
     due: BTreeSet<u64>,
-    /// Those of sessions that have ended, and when their clients are dismissed.
+    /// The streams of exited sessions, with the time at which their clients are disconnected.
     lingering: VecDeque<(Instant, u64)>,
-    /// Clients that came before their process, each by a number of its own.
+    /// Clients that attached before their process started, each under its own number.
     early: HashMap<u64, (Target, Client)>,
 }
 
@@ -41,7 +41,7 @@ impl AllStreams {
         }
     }
 
-    /// When to look again though nothing happens.
+    /// The time until the streams must be pumped again without an event.
     pub(super) fn pause(&self) -> Option<Duration> {
         if !self.due.is_empty() {
             return Some(Duration::ZERO);
@@ -52,7 +52,7 @@ impl AllStreams {
 }
 
 impl Server {
-    /// Of a process that was just cloned; with those who wait for it, before its first byte.
+    /// Registers the streams of a newly cloned process, and attaches waiting clients before its first byte.
     pub(super) fn open_streams(
         &mut self,
         number: u64,
@@ -87,7 +87,7 @@ impl Server {
             .push_back((Instant::now() + LINGER, number));
     }
 
-    /// Gives each one turn.
+    /// Pumps each due stream once.
     pub(super) fn pump_streams(&mut self) {
         while let Some(&(at, number)) = self.streams.lingering.front()
             && at <= Instant::now()
@@ -146,7 +146,7 @@ impl Server {
         Ok(Reply::Attached { at: sys::now() })
     }
 
-    /// It waits no longer.
+    /// Removes a client that disconnected before its process started.
     pub(super) fn early_client_left(&mut self, number: u64) {
         if let Some((_, client)) = self.streams.early.remove(&number) {
             self.poller.remove(client);
@@ -166,7 +166,7 @@ impl Server {
         Ok(Reply::Done)
     }
 
-    /// While it lives.
+    /// The target's process number, while it is running.
     fn number_of(&self, target: &Target) -> Option<u64> {
         match &target.process {
             Process::Run(run) => {

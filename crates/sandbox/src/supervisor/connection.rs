@@ -1,4 +1,4 @@
-//! One client: bytes in and out, never blocking.
+//! A non-blocking connection to one client.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -6,9 +6,8 @@ use std::os::unix::net::UnixStream;
 
 use crate::protocol::{self, HEADER, RequestFrame, ServerFrame};
 
-/// Bytes that may wait for a client that does not read. It is cut off then: exits are kept until
-/// they are acknowledged, so it loses nothing when it comes back. A list of some 20000 containers
-/// fits. 16 MiB.
+/// The output limit, 16 MiB, after which a client that does not read is disconnected. It loses nothing, because exits
+/// are kept until acknowledged. A list of about 20000 containers fits.
 const MAX_UNREAD: usize = 16 << 20;
 
 /// A client's connection.
@@ -16,7 +15,7 @@ pub(super) struct Connection {
     stream: UnixStream,
     input: Vec<u8>,
     output: Vec<u8>,
-    /// Whether the poller waits for room for output.
+    /// Whether the poller is waiting for the socket to become writable.
     pub(super) waits_for_output: bool,
 }
 
@@ -39,8 +38,7 @@ impl Connection {
         !self.output.is_empty()
     }
 
-    /// Reads what is there and returns the complete requests. An error, the end of the stream among
-    /// them, ends the connection.
+    /// Reads the available bytes and returns the complete requests. Any error, including EOF, closes the connection.
     pub(super) fn read(&mut self, scratch: &mut [u8]) -> io::Result<Vec<RequestFrame>> {
         match self.stream.read(scratch) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -60,17 +58,17 @@ impl Connection {
         }
         self.input.drain(..done);
         if self.input.is_empty() {
-            // A large request must not stay in memory for ever.
+            // Free the buffer, so that a large request does not stay in memory.
             self.input = Vec::new();
         }
         Ok(requests)
     }
 
-    /// Queues a message and writes as much as the client takes.
+    /// Queues a message and writes as much as the socket accepts.
     pub(super) fn send(&mut self, message: &ServerFrame) -> io::Result<()> {
         let frame = protocol::encode(message).map_err(io::Error::other)?;
         if self.output.len() + frame.len() > MAX_UNREAD {
-            return Err(io::Error::other("the client does not read"));
+            return Err(io::Error::other("the client is not reading"));
         }
         self.output.extend_from_slice(&frame);
         self.flush()

@@ -1,23 +1,23 @@
-//! A container in the supervisor's memory. What it needs only while it runs goes when it ends; 5000
-//! of them are meant to fit.
+//! The supervisor's in-memory state of a container. Data needed only while it runs is dropped when it exits, so that
+//! 5000 containers fit.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::io::Errno;
 
 use crate::container::{
-    Plan, REPORT_EXEC, REPORT_FAILURE, REPORT_PID, RootId, error::START_FAILED,
+    ContainerPlan, REPORT_EXEC, REPORT_FAILURE, REPORT_PID, RootId, error::START_FAILED,
 };
 use crate::protocol::{Refusal, RefusalKind};
 use crate::state::ContainerState;
 use crate::sys;
 
-/// Longest report of a failure in bytes; the rest of it is not read.
+/// The maximum size of a failure report in bytes. The rest is discarded.
 const MAX_REPORT: usize = 64 << 10;
 
-/// Who waits for a start.
+/// The client request that waits for a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) connection: u64,
     pub(super) seq: u64,
 }
@@ -25,55 +25,55 @@ pub(super) struct Asker {
 /// One container.
 pub(super) struct Container {
     pub(super) state: ContainerState,
-    /// `None` once it ended.
+    /// `None` once the container has exited.
     pub(super) live: Option<Box<Live>>,
 }
 
-/// What a container has while its processes live.
+/// The state that a container has only while its processes run.
 pub(super) struct Live {
-    /// For programs that join it.
-    pub(super) plan: Box<Plan>,
-    /// Until its program is executed.
+    /// Kept for exec processes.
+    pub(super) plan: Box<ContainerPlan>,
+    /// Present until the command is executed.
     pub(super) start: Option<Start>,
-    /// A daemon has sent its stop signal.
-    pub(super) asked_to_stop: bool,
-    /// Why the supervisor stops it by itself, if it does.
+    /// Whether a daemon has sent the stop signal.
+    pub(super) stop_signal_sent: bool,
+    /// The reason, if the supervisor is stopping the container on its own.
     pub(super) stopped: Option<&'static str>,
 }
 
-/// A set-up under way.
+/// A setup in progress.
 pub(super) struct Start {
-    pub(super) asker: Asker,
-    /// `None` after its end.
+    pub(super) requester: Requester,
+    /// The report pipe. `None` after EOF.
     report: Option<OwnedFd>,
     bytes: Vec<u8>,
 }
 
-/// What the report says after its end.
+/// The result in a complete report.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Executed(RootId),
     Failed(Refusal),
-    /// It ended in the middle of the set-up.
+    /// The process exited during setup without reporting a result.
     Silent,
 }
 
-/// Whether to look again.
+/// Whether and when to read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum More {
-    /// When the poller says so.
+    /// After the next poller event.
     Later,
-    /// There may be more now: others had their turn to come first.
+    /// More data may be available now, but others get their turn first.
     Now,
     Ended,
 }
 
 impl Live {
-    pub(super) fn new(plan: Box<Plan>, start: Start) -> Live {
+    pub(super) fn new(plan: Box<ContainerPlan>, start: Start) -> Live {
         Live {
             plan,
             start: Some(start),
-            asked_to_stop: false,
+            stop_signal_sent: false,
             stopped: None,
         }
     }
@@ -84,9 +84,9 @@ impl Live {
 }
 
 impl Start {
-    pub(super) fn new(asker: Asker, report: OwnedFd) -> Start {
+    pub(super) fn new(requester: Requester, report: OwnedFd) -> Start {
         Start {
-            asker,
+            requester,
             report: Some(report),
             bytes: Vec::new(),
         }
@@ -96,7 +96,7 @@ impl Start {
         self.report.as_ref().map(AsFd::as_fd)
     }
 
-    /// Reads the report as far as it is there. At its end, call [`Start::end`].
+    /// Reads the available part of the report. At EOF, call [`Start::end`].
     pub(super) fn read(&mut self, scratch: &mut [u8]) -> More {
         let Some(report) = &self.report else {
             return More::Ended;
@@ -115,17 +115,17 @@ impl Start {
         }
     }
 
-    /// Closes the report. Take it out of the poller before.
+    /// Closes the report pipe. Remove it from the poller first.
     pub(super) fn end(&mut self) {
         self.report = None;
     }
 
-    /// The process that executes a program that joins, once the report tells.
+    /// The PID of an exec process, once it has been reported.
     pub(super) fn pid(&self) -> Option<i32> {
         self.parse().1
     }
 
-    /// What the complete report says.
+    /// The result in the complete report.
     pub(super) fn outcome(&self) -> Outcome {
         let (executed, _, rest) = self.parse();
         match rest {
@@ -161,17 +161,17 @@ impl Start {
     }
 }
 
-/// The words for a set-up that ended without any.
+/// The error for a setup that exited without a report.
 pub(super) fn silent_failure(status: i32, oom_killed: bool) -> Refusal {
     let message = if oom_killed {
-        "the container's set-up was killed for want of memory: its memory limit is too low"
+        "the container's setup ran out of memory and was killed: its memory limit is too low"
             .to_owned()
     } else if libc::WIFSIGNALED(status) {
         let signal = libc::WTERMSIG(status);
-        format!("the container's set-up was killed by signal {signal}")
+        format!("the container's setup was killed by signal {signal}")
     } else {
         format!(
-            "the container's set-up ended with {}",
+            "the container's setup exited with code {}",
             sys::exit_code(status)
         )
     };
@@ -188,7 +188,7 @@ mod tests {
 
     fn check(bytes: &[u8]) -> Outcome {
         let start = Start {
-            asker: Asker {
+            requester: Requester {
                 connection: 0,
                 seq: 0,
             },

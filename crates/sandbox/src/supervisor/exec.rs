@@ -1,8 +1,8 @@
-//! Programs that join a container which runs: starting them, and their end.
+//! Starts exec processes in running containers and handles their exits.
 
 use std::time::Instant;
 
-use super::container::{Asker, More, Outcome, Start, silent_failure};
+use super::container::{More, Outcome, Requester, Start, silent_failure};
 use super::launch::Joined;
 use super::poller::Token;
 use super::server::{Answer, Server};
@@ -14,42 +14,42 @@ use crate::state::{ExecResult, Status};
 use crate::streams::{Process, Session};
 use crate::sys;
 
-/// Programs at once, on the whole host, that run or wait: each takes up to four descriptors and some memory
-/// here. A health check of each of 1000 containers fits.
+/// The maximum number of running and queued execs on the host. Each uses up to four descriptors and some memory in the
+/// supervisor. This is enough for a health check in each of 1000 containers.
 const MAX_EXECS: usize = 4096;
 
-/// One that waits for others to be executed.
+/// An exec that waits for others to start.
 pub(super) struct QueuedExec {
-    pub(super) asker: Asker,
-    /// The container's.
+    pub(super) requester: Requester,
+    /// The container's ID.
     pub(super) id: String,
     pub(super) exec: Box<ExecSpec>,
     pub(super) session: Option<Session>,
 }
 
-/// One that was cloned.
+/// An exec that has been cloned.
 pub(super) struct Exec {
-    asker: Asker,
-    /// The container's.
+    requester: Requester,
+    /// The container's number.
     number: u64,
     helper: i32,
-    /// The program's, once the helper has made it.
+    /// The PID of the exec process, once the helper has created it.
     pid: Option<i32>,
-    /// It shall not live, whenever it is born.
+    /// Whether the process must be killed, even if it is created later.
     killed: bool,
-    /// Until it is executed.
+    /// Present until the command is executed.
     start: Option<Start>,
-    /// Id of its session; without one it ends when its asker goes.
+    /// The session ID. Without a session, the process is killed when its client disconnects.
     session: Option<String>,
 }
 
 impl Exec {
-    /// With its process group, to which what it started belongs by default. A program that is not known
-    /// yet dies with its helper, or when it becomes known.
+    /// Kills the process and its process group, which includes its children by default. A process whose PID is not yet
+    /// known dies with its helper, or is killed once it is reported.
     fn kill(&mut self) {
         self.killed = true;
-        // SAFETY: takes no pointers. The processes are our children and not reaped yet, so the pids and,
-        // once the program has made its session, the group are their own.
+        // SAFETY: takes no pointers. The processes are our children and have not been reaped, so their PIDs, and the
+        // group ID once the process has created its session, have not been reused.
         unsafe {
             match self.pid {
                 Some(pid) => {
@@ -67,11 +67,12 @@ impl Exec {
 impl Server {
     pub(super) fn queue_exec(&mut self, queued: QueuedExec) {
         if self.execs.len() + self.exec_queue.len() >= MAX_EXECS {
-            let text = format!("{MAX_EXECS} programs run in containers: wait for some of them");
+            let text =
+                format!("{MAX_EXECS} exec processes are running: wait for some of them to exit");
             let refusal = Refusal::new(RefusalKind::SetupFailed, text);
-            return self.reply(queued.asker, Err(refusal));
+            return self.reply(queued.requester, Err(refusal));
         }
-        // Sessions take no turns: nothing limits their time, and some that hang on a dead mount would hold up every health check.
+        // Sessions bypass the queue: with no timeout, a few stuck on a dead mount would delay all health checks.
         if queued.session.is_some() {
             return self.begin_exec(queued);
         }
@@ -90,11 +91,11 @@ impl Server {
     fn begin_exec(&mut self, queued: QueuedExec) {
         match self.start_exec(&queued) {
             Ok(joined) => self.insert_exec(queued, joined),
-            Err(refusal) => self.reply(queued.asker, Err(refusal)),
+            Err(refusal) => self.reply(queued.requester, Err(refusal)),
         }
     }
 
-    /// With the container's number.
+    /// Clones the exec and returns it with the container's number.
     fn start_exec(&self, queued: &QueuedExec) -> Result<(u64, Joined), Refusal> {
         let QueuedExec {
             id, exec, session, ..
@@ -114,16 +115,16 @@ impl Server {
     fn insert_exec(&mut self, queued: QueuedExec, (container, joined): (u64, Joined)) {
         let number = self.number();
         if let Err(error) = self.poller.add(&joined.report, Token::ExecReport(number)) {
-            // Out of memory for watches: it is still read when it ends.
-            eprintln!("cannot watch a program in a container: {error}");
+            // Out of memory for watches. The report is still read when the process exits.
+            eprintln!("cannot watch an exec process: {error}");
         }
         let exec = Exec {
-            asker: queued.asker,
+            requester: queued.requester,
             number: container,
             helper: joined.helper,
             pid: None,
             killed: false,
-            start: Some(Start::new(queued.asker, joined.report)),
+            start: Some(Start::new(queued.requester, joined.report)),
             session: queued.session.as_ref().map(|session| session.id.clone()),
         };
         let sink = match queued.session {
@@ -162,7 +163,7 @@ impl Server {
             exec.pid = Some(pid);
             self.by_pid.insert(pid, number);
             if let Some(id) = &exec.session {
-                self.sessions.born(id, pid);
+                self.sessions.set_pid(id, pid);
             }
             if exec.killed {
                 exec.kill();
@@ -182,16 +183,16 @@ impl Server {
             self.poller.remove(fd);
         }
         start.end();
-        // When there is no program, the child ends by itself, which is awaited.
+        // If the exec failed, the child exits on its own and is handled then.
         if let (Outcome::Executed(_), Some(pid)) = (start.outcome(), exec.pid) {
             exec.start = None;
             self.exec_turns.give_back(number);
-            let asker = exec.asker;
-            self.reply(asker, Ok(Reply::ExecStarted { pid }));
+            let requester = exec.requester;
+            self.reply(requester, Ok(Reply::ExecStarted { pid }));
         }
     }
 
-    /// A child that is not known: it may be a program of which a report tells.
+    /// Looks up an unknown child, which may be an exec process whose PID is in an unread report.
     pub(super) fn find_program(&mut self, pid: i32) -> Option<u64> {
         let starting = self.execs.iter().filter(|(_, exec)| exec.pid.is_none());
         let starting: Vec<u64> = starting.map(|(number, _)| *number).collect();
@@ -201,20 +202,20 @@ impl Server {
         self.by_pid.remove(&pid)
     }
 
-    /// Whether a program is on its way into this container.
+    /// Whether an exec is starting in this container.
     pub(super) fn is_being_joined(&self, container: u64) -> bool {
         self.execs
             .values()
             .any(|exec| exec.number == container && exec.start.is_some())
     }
 
-    /// Its helper or its program was reaped.
+    /// Handles an exec's helper or process being reaped.
     pub(super) fn exec_child_ended(&mut self, number: u64, pid: i32, status: i32) {
         self.read_exec_report(number);
         let Some(exec) = self.execs.get(&number) else {
             return;
         };
-        // The helper ends when there is a program, which is awaited then.
+        // The helper exits once it has created the process, whose exit is then awaited.
         if exec.pid.is_none_or(|program| program == pid) {
             self.exec_ended(number, status);
         }
@@ -224,7 +225,7 @@ impl Server {
         let Some(exec) = self.execs.remove(&number) else {
             return;
         };
-        let asker = exec.asker;
+        let requester = exec.requester;
         if let Some(start) = exec.start {
             self.exec_turns.give_back(number);
             if let Some(fd) = start.report_fd() {
@@ -238,7 +239,7 @@ impl Server {
             if let Some(id) = &exec.session {
                 self.session_ended(id, refusal.exit_code);
             }
-            return self.reply(asker, Err(refusal));
+            return self.reply(requester, Err(refusal));
         }
         let exit_code = sys::exit_code(status);
         if let Some(id) = &exec.session {
@@ -257,29 +258,33 @@ impl Server {
             truncated,
         };
         let ended = ServerFrame::ExecEnded {
-            exec: asker.seq,
+            exec: requester.seq,
             result,
         };
-        self.send(asker.connection, &ended);
+        self.send(requester.connection, &ended);
     }
 
-    /// One that ended already is no error.
+    /// Kills an exec. Succeeds if it has already exited.
     pub(super) fn kill_exec(&mut self, connection: u64, seq: u64) -> Answer {
-        let asker = Asker { connection, seq };
-        if let Some(place) = self.exec_queue.iter().position(|q| q.asker == asker) {
-            self.exec_queue.remove(place);
+        let requester = Requester { connection, seq };
+        if let Some(index) = self
+            .exec_queue
+            .iter()
+            .position(|q| q.requester == requester)
+        {
+            self.exec_queue.remove(index);
             let text = "it was killed before it was executed";
             let refusal = Refusal::new(RefusalKind::SetupFailed, text);
-            self.reply(asker, Err(refusal));
+            self.reply(requester, Err(refusal));
         }
         let execs = self.execs.values_mut();
         execs
-            .filter(|exec| exec.asker == asker)
+            .filter(|exec| exec.requester == requester)
             .for_each(Exec::kill);
         Ok(Reply::Done)
     }
 
-    /// A container has ended, and all programs in its PID namespace: helpers are outside of it.
+    /// Kills the helpers of an exited container. They are outside its PID namespace, so they did not die with it.
     pub(super) fn end_helpers(&mut self, container: u64) {
         let execs = self.execs.values_mut();
         execs
@@ -287,18 +292,18 @@ impl Server {
             .for_each(Exec::kill);
     }
 
-    /// A client is gone: nobody waits for its programs. Sessions go on.
+    /// Kills the execs of a disconnected client. Sessions keep running.
     pub(super) fn leave_execs(&mut self, connection: u64) {
         self.exec_queue
-            .retain(|queued| queued.asker.connection != connection);
+            .retain(|queued| queued.requester.connection != connection);
         let execs = self.execs.values_mut();
         execs
-            .filter(|exec| exec.asker.connection == connection && exec.session.is_none())
+            .filter(|exec| exec.requester.connection == connection && exec.session.is_none())
             .for_each(Exec::kill);
     }
 }
 
-/// The container may end at any moment: then its namespaces take nobody any more.
+/// Converts an exec error. The container may exit at any moment, and its namespaces can then no longer be entered.
 fn not_joined(id: &str, error: &std::io::Error) -> Refusal {
     match error.raw_os_error() {
         Some(libc::ESRCH | libc::ENOENT) => Refusal::not_running(id),

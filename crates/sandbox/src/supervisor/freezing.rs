@@ -1,4 +1,4 @@
-//! Containers that are paused.
+//! Pauses and resumes containers.
 
 use super::container::Container;
 use super::server::{Answer, Server};
@@ -15,8 +15,8 @@ impl Container {
         Ok(())
     }
 
-    /// It was told to end, which it cannot while it is frozen.
-    pub(super) fn thaw_to_end(&mut self, layout: &Layout) {
+    /// Thaws a container that was told to stop, because it cannot exit while frozen.
+    pub(super) fn thaw_for_stop(&mut self, layout: &Layout) {
         if let Err(error) = self.thaw(layout) {
             eprintln!("container {} stays frozen: {error}", self.state.id);
         }
@@ -26,7 +26,7 @@ impl Container {
 impl Server {
     pub(super) fn set_frozen(&mut self, id: &str, frozen: bool) -> Answer {
         let (number, _) = self.find(id)?;
-        // A child that is frozen before its program is executed would hold copies of our descriptors, and others' turn to start.
+        // A child frozen before its exec would keep copies of our descriptors and hold up other starts.
         if frozen && self.is_being_joined(number) {
             return Ok(Reply::NotYet);
         }

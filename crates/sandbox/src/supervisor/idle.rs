@@ -1,9 +1,8 @@
-//! When a supervisor that nobody needs ends by itself: nothing else would ever end it.
+//! Decides when an idle supervisor exits, since nothing else would ever stop it.
 //!
-//! It is needed while a container runs, whoever is there, and while a daemon is connected. Left behind it is when a
-//! daemon was killed and never came back, also one that was killed before it could connect, and when exec-root was
-//! deleted under it: then no daemon can find it any more. How its containers ended is in the records in exec-root,
-//! so the next supervisor loses nothing.
+//! The supervisor is needed while a container is running or a daemon is connected. It is abandoned if a daemon was
+//! killed and never returned, even before it could connect, or if the exec root was deleted, so that no daemon can find
+//! it. Container exits are stored in the records in the exec root, so the next supervisor loses nothing.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,35 +10,35 @@ use std::time::{Duration, Instant};
 
 use crate::identity::FileIdentity;
 
-/// How long it waits for a daemon while nothing runs. One that is restarted or replaced by hand is back before; later
-/// it starts a new supervisor, which takes some 10 ms.
+/// How long an idle supervisor waits for a daemon. A daemon that is restarted or replaced by hand returns sooner. After
+/// that, the daemon starts a new supervisor, which takes about 10 ms.
 pub(super) const IDLE_LIMIT: Duration = Duration::from_secs(120);
-/// How often it looks whether its socket is still there while it waits: the time that a test or a person who removed
-/// exec-root may see it linger.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// How often an idle supervisor checks that its socket still exists. It may linger this long after the exec root is
+/// removed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches over the time that nobody needs the supervisor.
+/// Tracks how long the supervisor has been idle.
 pub(super) struct Idle {
     socket: PathBuf,
     made: FileIdentity,
     limit: Duration,
-    /// Since when nobody needs it.
+    /// When the supervisor became idle.
     since: Option<Instant>,
 }
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It is needed.
+    /// The supervisor is needed.
     Stay,
-    /// It may be left behind: look again after this time.
+    /// The supervisor is idle. Check again after this time.
     Look(Duration),
-    /// It is left behind, for this reason.
+    /// The supervisor is abandoned and exits for this reason.
     End(String),
 }
 
 impl Idle {
-    /// `socket` has just been made; daemons come through it.
+    /// `socket` is the newly created socket to which daemons connect.
     pub(super) fn new(socket: PathBuf, limit: Duration) -> io::Result<Idle> {
         Ok(Idle {
             made: FileIdentity::of(&socket)?,
@@ -49,7 +48,7 @@ impl Idle {
         })
     }
 
-    /// `needed`: a container runs or is about to, or a daemon is connected.
+    /// `needed` is whether a container is running or starting, or a daemon is connected.
     pub(super) fn judge(&mut self, needed: bool, now: Instant) -> Verdict {
         if needed {
             self.since = None;
@@ -59,15 +58,15 @@ impl Idle {
         if FileIdentity::of(&self.socket).ok() != Some(self.made) {
             let path = self.socket.display();
             return Verdict::End(format!(
-                "{path} was removed or replaced: no daemon can come"
+                "{path} was removed or replaced: no daemon can connect"
             ));
         }
         let left = self.limit.saturating_sub(now.duration_since(since));
         if left.is_zero() {
             let seconds = self.limit.as_secs();
-            return Verdict::End(format!("no daemon came for {seconds} s"));
+            return Verdict::End(format!("no daemon connected for {seconds} s"));
         }
-        Verdict::Look(left.min(LOOK_PAUSE))
+        Verdict::Look(left.min(CHECK_INTERVAL))
     }
 }
 
@@ -86,10 +85,10 @@ mod tests {
     }
 
     #[test]
-    fn only_time_without_need_counts() {
+    fn only_idle_time_counts() {
         let (_directory, mut idle) = idle();
         let start = Instant::now();
-        assert_eq!(idle.judge(false, start), Verdict::Look(LOOK_PAUSE));
+        assert_eq!(idle.judge(false, start), Verdict::Look(CHECK_INTERVAL));
         assert_eq!(
             idle.judge(false, start + 9 * SECOND + SECOND / 2),
             Verdict::Look(SECOND / 2)
@@ -97,10 +96,10 @@ mod tests {
         assert_eq!(idle.judge(true, start + 10 * SECOND), Verdict::Stay);
         assert_eq!(
             idle.judge(false, start + 11 * SECOND),
-            Verdict::Look(LOOK_PAUSE)
+            Verdict::Look(CHECK_INTERVAL)
         );
         let end = idle.judge(false, start + 21 * SECOND);
-        assert_eq!(end, Verdict::End("no daemon came for 10 s".into()));
+        assert_eq!(end, Verdict::End("no daemon connected for 10 s".into()));
     }
 
     #[test]
@@ -108,7 +107,7 @@ mod tests {
         let (directory, mut idle) = idle();
         let socket = directory.path().join("socket");
         let now = Instant::now();
-        // Another's, in the same place: the old one is kept so that its inode is not taken again.
+        // Another socket at the same path. The old one is kept so that its inode is not reused.
         std::fs::rename(&socket, directory.path().join("old")).unwrap();
         std::fs::write(&socket, "").unwrap();
         assert_eq!(idle.judge(true, now), Verdict::Stay);

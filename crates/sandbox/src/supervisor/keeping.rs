@@ -1,4 +1,4 @@
-//! Sockets that a daemon leaves to the next one. What comes to them meanwhile waits in the kernel.
+//! Sockets held open for the next daemon. The kernel queues what arrives in the meantime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,20 +13,20 @@ use super::poller::Token;
 use super::server::{Answer, Server};
 use crate::protocol::{Refusal, RefusalKind, Reply};
 
-/// Connections that are taken at a time, so that callers cannot hold up the containers.
+/// The number of connections accepted per round, so that clients cannot starve the containers.
 const CALLERS_AT_ONCE: usize = 64;
 
-/// By name.
+/// The held sockets by name.
 pub(super) type Kept = BTreeMap<String, Held>;
 
 pub(super) struct Held {
     socket: OwnedFd,
-    /// In the poller; none when the next daemon answers.
+    /// The socket's number in the poller, or `None` if connections are left for the next daemon.
     answered: Option<u64>,
     answering: Answering,
 }
 
-/// When the supervisor takes connections to a socket, and closes them.
+/// When the supervisor accepts and closes connections to a socket.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answering {
     Never,
@@ -55,7 +55,7 @@ impl Server {
                 let text = format!("cannot take over a descriptor: {error}");
                 Err(Refusal::new(RefusalKind::SetupFailed, text))
             }
-            // It has gone, and nobody hears the answer.
+            // The client has disconnected, so the reply is discarded.
             None => Ok(Reply::Done),
         }
     }
@@ -87,15 +87,15 @@ impl Server {
         Ok(Reply::Kept(kept.collect()))
     }
 
-    /// A daemon has gone: connections that it did not take any more would wait.
+    /// Closes the pending connections that a disconnected daemon did not accept, which would otherwise hang.
     pub(super) fn answer_waiting_callers(&self) {
         for number in self.kept.values().filter_map(|held| held.answered) {
             self.answer_callers(number);
         }
     }
 
-    /// Whoever comes learns that we are here, or that no daemon is. Connections that nobody took would fill the kernel's queue,
-    /// and then it would be silent.
+    /// Accepts and closes connections, which shows that the supervisor is alive or that no daemon is. Unaccepted
+    /// connections would fill the kernel's queue, and the socket would then stop responding.
     pub(super) fn answer_callers(&self, number: u64) {
         let mut kept = self.kept.values();
         let Some(held) = kept.find(|held| held.answered == Some(number)) else {
@@ -105,18 +105,18 @@ impl Server {
             return;
         }
         for _ in 0..CALLERS_AT_ONCE {
-            // An error of one that has gone already is as good. After others the next one that comes wakes us again.
+            // An aborted connection counts as handled. After other errors, the next connection wakes the poller.
             match accept_with(&held.socket, SocketFlags::CLOEXEC) {
                 Ok(_) | Err(Errno::CONNABORTED | Errno::INTR) => {}
                 Err(_) => return,
             }
         }
-        // Fails only when memory has run out; the next one that comes wakes us, too.
+        // Fails only if memory is exhausted, and the next connection wakes the poller anyway.
         let _ = self.poller.again(&held.socket, Token::Caller(number));
     }
 }
 
-/// Of a descriptor of the process at the other end.
+/// Duplicates a descriptor of the peer process.
 pub(super) fn copy(client: BorrowedFd<'_>, descriptor: i32) -> io::Result<OwnedFd> {
     let process = pidfd_open(socket_peercred(client)?.pid, PidfdFlags::empty())?;
     Ok(pidfd_getfd(process, descriptor, PidfdGetfdFlags::empty())?)

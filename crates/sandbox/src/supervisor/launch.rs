@@ -1,5 +1,4 @@
-//! Starting a container, or a program in one: what the supervisor itself does for it, all of which is
-//! quick.
+//! The supervisor's part of starting a container or an exec process. All of it is fast.
 
 use std::fs::File;
 use std::io;
@@ -12,23 +11,23 @@ use rustix::process::{Pid, PidfdFlags};
 
 use crate::cgroup::{self, Group};
 use crate::container::capabilities::CapabilitySet;
-use crate::container::{self, ChildStreams, Host, Plan, exec};
+use crate::container::{self, ChildStreams, ContainerPlan, Host, exec};
 use crate::spec::{ContainerSpec, ExecSpec, Rootfs};
 use crate::sys::{self, Cloned};
 
-/// Docker's ids have 64 digits; file and cgroup names must stay plain.
+/// The maximum ID length. Docker's IDs have 64 digits, and IDs must be usable as file and cgroup names.
 const MAX_ID: usize = 128;
 
-/// What starts processes.
+/// Starts processes.
 pub(super) struct Launcher {
     pub(super) host: Host,
-    /// Where v1 does not restrict devices.
+    /// The BPF program that restricts devices if v1 does not.
     device_program: Option<OwnedFd>,
-    /// What the supervisor itself has.
+    /// The supervisor's own capabilities.
     available: CapabilitySet,
 }
 
-/// A container that sets itself up.
+/// A cloned container that is setting itself up.
 pub(super) struct Launched {
     pub(super) pid: i32,
     pub(super) start_time: u64,
@@ -36,19 +35,19 @@ pub(super) struct Launched {
     pub(super) report: OwnedFd,
 }
 
-/// The supervisor's ends of a process's streams; none blocks.
+/// The supervisor's ends of a process's streams. All are non-blocking.
 #[derive(Default)]
 pub(super) struct Ends {
     pub(super) stdin: Option<OwnedFd>,
     pub(super) stdout: Option<OwnedFd>,
     pub(super) stderr: Option<OwnedFd>,
-    /// Through which a terminal's master comes.
+    /// The socket on which the terminal's master arrives.
     pub(super) console: Option<OwnedFd>,
 }
 
-/// A program that joins a container.
+/// A cloned exec.
 pub(super) struct Joined {
-    /// Enters the container and makes the program's process there.
+    /// The PID of the helper, which enters the container and creates the exec process there.
     pub(super) helper: i32,
     pub(super) ends: Ends,
     pub(super) report: OwnedFd,
@@ -67,8 +66,8 @@ impl Launcher {
         }
     }
 
-    /// In words, what of the spec cannot be; otherwise what its processes get.
-    pub(super) fn check(&self, spec: Box<ContainerSpec>) -> Result<Plan, String> {
+    /// Validates the spec and derives the settings for its processes. The error is a message for the user.
+    pub(super) fn check(&self, spec: Box<ContainerSpec>) -> Result<ContainerPlan, String> {
         check_id(&spec.id)?;
         let Rootfs::Overlay {
             lower,
@@ -83,7 +82,7 @@ impl Launcher {
         let group = Group::new(&spec.cgroup_parent, &spec.id)?;
         let (capabilities, filter) = container::validate(&spec, self.available)?;
         self.host.users.provide(&spec)?;
-        Ok(Plan {
+        Ok(ContainerPlan {
             spec,
             group,
             capabilities,
@@ -92,31 +91,31 @@ impl Launcher {
         })
     }
 
-    /// Clones the container's first process. When it fails nothing is left.
-    pub(super) fn launch(&self, plan: &Plan) -> Result<Launched, String> {
+    /// Clones the container's first process. A failure leaves nothing behind.
+    pub(super) fn launch(&self, plan: &ContainerPlan) -> Result<Launched, String> {
         let layout = &self.host.layout;
-        // Where more devices were asked for, the container's first process restricts its group itself.
+        // If additional devices were requested, the container's first process restricts its cgroup itself.
         let usual = plan.spec.has_usual_devices();
         let device_program = self.device_program.as_ref().filter(|_| usual);
         let directory = cgroup::prepare(layout, &plan.group, device_program)
             .map_err(|error| error.to_string())?;
         let launched = self.clone(plan, directory.as_ref());
         launched.map_err(|error| {
-            // The next container of this id finds and replaces what cannot be removed now.
+            // If the removal fails, the next container with this ID replaces the cgroup.
             let _ = plan.group.remove(layout);
             format!("cannot create the container's process: {error}")
         })
     }
 
-    fn clone(&self, plan: &Plan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
+    fn clone(&self, plan: &ContainerPlan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
         let (report, child_report) = pipe()?;
         let (ends, streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
-        // SAFETY: start-up made sure that there is one thread, and nothing here starts another.
+        // SAFETY: startup checked that there is one thread, and nothing here starts another.
         match unsafe { container::namespaces::clone(&plan.spec, directory.map(AsFd::as_fd)) }? {
             Cloned::Child => container::run(&self.host, plan, &streams),
             Cloned::Parent(pid) => Ok(Launched {
                 pid,
-                // It is our child and not reaped yet, so it is in /proc even if it ended.
+                // It is our child and has not been reaped, so it is in /proc even if it has exited.
                 start_time: sys::start_time(pid).unwrap_or_default(),
                 ends,
                 report,
@@ -128,7 +127,7 @@ impl Launcher {
     /// output and error are one pipe, which keeps their order.
     pub(super) fn join(
         &self,
-        plan: &Plan,
+        plan: &ContainerPlan,
         first: i32,
         exec: &ExecSpec,
         one_output: bool,
@@ -147,7 +146,7 @@ impl Launcher {
         if one_output {
             (ends.stderr, streams.stderr) = (None, streams.stdout.try_clone()?);
         }
-        // SAFETY: start-up made sure that there is one thread, and nothing here starts another.
+        // SAFETY: startup checked that there is one thread, and nothing here starts another.
         match unsafe { sys::clone3(0, directory.as_ref().map(AsFd::as_fd)) }? {
             Cloned::Child => exec::run(&self.host, plan, exec, &streams),
             Cloned::Parent(helper) => Ok(Joined {
@@ -159,9 +158,9 @@ impl Launcher {
     }
 }
 
-/// Both ends of what a process asked for.
+/// Creates both ends of a process's streams.
 fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, ChildStreams)> {
-    // A pipe at its end, until the child has the container's own /dev/null. Whoever has the host's can change its mode and owner.
+    // A pipe at EOF stands in for the container's /dev/null. A holder of the host's could change its mode and owner.
     let null = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(reader, _)| reader);
     if tty {
         let flags = SocketFlags::CLOEXEC;
@@ -172,7 +171,7 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, Ch
             console: Some(ours),
             ..Ends::default()
         };
-        // Until the terminal is there.
+        // Placeholders until the terminal exists.
         let streams = ChildStreams {
             stdin: null()?,
             stdout: null()?,
@@ -226,7 +225,7 @@ fn check_absolute(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Reading end, which does not block, and writing end, which does.
+/// Returns a non-blocking read end and a blocking write end.
 fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = rustix::pipe::pipe_with(PipeFlags::CLOEXEC)?;
     rustix::io::ioctl_fionbio(&reader, true)?;

@@ -1,42 +1,42 @@
-//! What happens to containers: starting, and their end.
+//! Starts containers and handles their exits.
 
 use std::mem::offset_of;
 use std::time::Instant;
 
 use crate::cgroup::Group;
 use crate::logfile::LogWriter;
-use crate::places;
 use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::{ContainerSpec, Namespace};
 use crate::state::{ContainerState, Exit, Status};
 use crate::streams::Process;
+use crate::supervisor_dirs;
 use crate::{sys, systemd};
 
-use super::container::{Asker, Container, Live, More, Outcome, Start, silent_failure};
+use super::container::{Container, Live, More, Outcome, Requester, Start, silent_failure};
 use super::poller::Token;
 use super::server::{Queued, Server};
 use super::streams::Sink;
 
 /// Process id of the host's init.
 const INIT: u32 = 1;
-/// How often the removal of an ended container's cgroup is tried; the event loop paces it.
+/// The number of attempts to remove an exited container's cgroup. The event loop paces them.
 const REMOVAL_TRIES: u32 = 200;
 
 impl Server {
     pub(super) fn start_queued(&mut self) {
         while self.start_turns.wait(Instant::now()).is_zero() {
-            let Some(Queued { asker, spec }) = self.queue.pop_front() else {
+            let Some(Queued { requester, spec }) = self.queue.pop_front() else {
                 return;
             };
-            if let Err(refusal) = self.start(asker, spec) {
-                self.reply(asker, Err(refusal));
+            if let Err(refusal) = self.start(requester, spec) {
+                self.reply(requester, Err(refusal));
             }
         }
     }
 
-    fn start(&mut self, asker: Asker, spec: Box<ContainerSpec>) -> Result<(), Refusal> {
+    fn start(&mut self, requester: Requester, spec: Box<ContainerSpec>) -> Result<(), Refusal> {
         if self.absence.is_closing() {
-            let text = "this host shuts down: nothing is started any more";
+            let text = "this host is shutting down: no more containers are started";
             return Err(Refusal::new(RefusalKind::SetupFailed, text));
         }
         if let Ok((number, earlier)) = self.find(&spec.id)
@@ -46,7 +46,7 @@ impl Server {
             self.forget(number);
         }
         if self.by_id.contains_key(&spec.id) {
-            let text = format!("container {} is there already", spec.id);
+            let text = format!("container {} already exists", spec.id);
             return Err(Refusal::new(RefusalKind::AlreadyExists, text));
         }
         let mut plan = self
@@ -72,11 +72,11 @@ impl Server {
             log_path: spec.log.path().to_owned(),
             cgroup: plan.group.name().to_owned(),
         };
-        // Before there is a process: should we die, its cgroup is known.
+        // Write the record before the clone, so that the cgroup is known if the supervisor dies.
         self.records
             .write(&state)
             .map_err(|error| failed(format!("cannot write the container's record: {error}")))?;
-        // What is left of an earlier run's group is replaced now.
+        // The launch replaces any leftover cgroup of an earlier run.
         self.removals.retain(|(group, _)| *group != plan.group);
         let launched = match self.launcher.launch(&plan) {
             Ok(launched) => launched,
@@ -88,13 +88,13 @@ impl Server {
         plan.shrink();
         state.pid = launched.pid;
         state.start_time = launched.start_time;
-        let live = Live::new(Box::new(plan), Start::new(asker, launched.report));
+        let live = Live::new(Box::new(plan), Start::new(requester, launched.report));
         let number = self.number();
         let target = Target {
             container: state.id.clone(),
             process: Process::Run(state.run),
         };
-        // Entries that nobody keeps are not worth making.
+        // Do not format entries that would be discarded.
         let sink = match state.log_path.as_os_str() == "/dev/null" {
             true => Sink::Nothing,
             false => Sink::Log(log, Default::default()),
@@ -108,7 +108,7 @@ impl Server {
         if let Some(fd) = live.report_fd()
             && let Err(error) = self.poller.add(fd, Token::Report(number))
         {
-            // Out of memory for watches: it is still read when the container ends.
+            // Out of memory for watches. The report is still read when the container exits.
             eprintln!("cannot watch container {}: {error}", state.id);
         }
         self.start_turns.take(number, Instant::now());
@@ -129,8 +129,8 @@ impl Server {
         }
     }
 
-    /// Returns why there is no program, if there is none: then the child ends by itself, which is
-    /// awaited.
+    /// Handles a complete report. If the command was not executed, returns the outcome; the child then exits on its
+    /// own and is handled later.
     fn report_ended(&mut self, number: u64) -> Option<Outcome> {
         let container = self.containers.get_mut(&number)?;
         let live = container.live.as_mut()?;
@@ -144,7 +144,7 @@ impl Server {
             return Some(outcome);
         };
         live.plan.root = Some(root);
-        let asker = start.asker;
+        let requester = start.requester;
         live.start = None;
         self.start_turns.give_back(number);
         let state = &mut container.state;
@@ -158,13 +158,13 @@ impl Server {
             start_time: state.start_time,
             started_at: state.started_at,
         };
-        self.reply(asker, Ok(started));
+        self.reply(requester, Ok(started));
         None
     }
 
     pub(super) fn take_signals(&mut self) {
         let mut info = [0; size_of::<libc::signalfd_siginfo>()];
-        let (mut asked_to_end, mut by_init) = (false, false);
+        let (mut sigterm_received, mut by_init) = (false, false);
         while let Ok(count) = rustix::io::read(&self.signals, &mut info) {
             if count < info.len() {
                 break;
@@ -174,30 +174,33 @@ impl Server {
             };
             let signal = number(offset_of!(libc::signalfd_siginfo, ssi_signo));
             if signal == libc::SIGTERM as u32 {
-                asked_to_end = true;
+                sigterm_received = true;
                 by_init |= number(offset_of!(libc::signalfd_siginfo, ssi_pid)) == INIT;
             }
         }
         self.reap();
-        if asked_to_end {
-            self.asked_to_end(by_init);
+        if sigterm_received {
+            self.sigterm_received(by_init);
         }
     }
 
-    /// An init ends everything that is left when the host shuts down. Others mean the daemon, by a name that is ours, too.
-    fn asked_to_end(&mut self, by_init: bool) {
-        if places::host_shuts_down(&self.place) || (by_init && systemd::init_means_it()) {
+    /// Handles SIGTERM. An init sends it at shutdown. Other senders target the daemon, which has the same name.
+    fn sigterm_received(&mut self, by_init: bool) {
+        if supervisor_dirs::host_shuts_down(&self.dir) || (by_init && systemd::init_requests_stop())
+        {
             return self.stop_everything();
         }
         let live = self.containers.values().filter(|c| c.live.is_some());
         let live = live.count();
-        if live == 0 && self.queue.is_empty() && !self.absence.has_duties() {
+        if live == 0 && self.queue.is_empty() && !self.absence.has_watched_containers() {
             std::process::exit(0);
         }
-        eprintln!("SIGTERM is ignored while {live} containers run and the host does not shut down");
+        eprintln!(
+            "SIGTERM is ignored while {live} containers are running and the host is not shutting down"
+        );
     }
 
-    /// One signal may stand for several children.
+    /// Reaps all exited children, since one signal may cover several.
     fn reap(&mut self) {
         loop {
             let mut status = 0;
@@ -206,7 +209,7 @@ impl Server {
             if pid <= 0 {
                 return;
             }
-            // Others are orphans of something else, which we only bury.
+            // Unknown children are orphans of other processes, and are only reaped.
             let known = self.by_pid.remove(&pid);
             if let Some(number) = known.or_else(|| self.find_program(pid)) {
                 match self.execs.contains_key(&number) {
@@ -239,7 +242,7 @@ impl Server {
         self.entries = Vec::new();
         let group = Group::from_name(&container.state.cgroup);
         let oom_killed = group.oom_killed(&self.launcher.host.layout);
-        // Only a PID namespace of its own ends with its first process.
+        // The other processes die with the first only if the container has its own PID namespace.
         if live.plan.spec.namespaces.pid != Namespace::Own
             && let Err(error) = group.kill(&self.launcher.host.layout)
         {
@@ -255,7 +258,7 @@ impl Server {
                     _ => silent_failure(status, oom_killed),
                 };
                 self.forget(number);
-                self.reply(start.asker, Err(refusal));
+                self.reply(start.requester, Err(refusal));
             }
         }
     }
@@ -296,7 +299,7 @@ impl Server {
             match group.remove(layout) {
                 Ok(()) => false,
                 Err(error) if *tries >= REMOVAL_TRIES => {
-                    eprintln!("the cgroup {} stays: {error}", group.name());
+                    eprintln!("cannot remove the cgroup {}: {error}", group.name());
                     false
                 }
                 Err(_) => true,

@@ -1,20 +1,20 @@
 //! The supervisor process: one per host, single-threaded, parent of all containers.
 //!
 //! ```text
-//! start-up   startup   own session and name, sealed executable, lock, orphans, socket
+//! startup    startup   new session and name, sealed executable, lock, orphans, socket
 //! loop       server    epoll (poller): clients (connection) and their requests
-//! containers lifecycle starting, reaping; freezing; turns: how many start at once
-//!            launch    checks, cgroup, pipes, clone; the child does its own set-up (crate::container)
-//!            container one in memory: its plan, the report of its set-up
-//! programs   exec      that join a container; sessions: those that outlive a daemon
-//! bytes      streams   of one process, with its log and its clients; attaching: all of them
-//! end        absence   what it stops by itself: without a daemon for too long, or when the host shuts down
-//!            idle      when nobody needs it any more
+//! containers lifecycle starting, reaping; freezing; turns: limits concurrent starts
+//!            launch    validation, cgroup, pipes, clone; the child sets itself up (crate::container)
+//!            container in-memory state: the validated spec, the setup report
+//! execs      exec      processes in running containers; sessions: those that outlive a daemon
+//! I/O        streams   one process's streams, log and clients; attaching: the streams of all processes
+//! stopping   absence   stops containers after a long daemon absence or at host shutdown
+//!            idle      exits when the supervisor is no longer needed
 //! ```
 //!
-//! It sleeps in epoll without a timer; only while the kernel still holds a cgroup that must go does
-//! it look again after some milliseconds, when a time in `absence` or `turns` is up, and once a second while it has neither a
-//! container nor a daemon. Everything that may block for long is the child's business.
+//! It sleeps in epoll without a timeout, with three exceptions: every few milliseconds while a cgroup cannot be removed
+//! yet, at a deadline in `absence` or `turns`, and once a second while it has neither a container nor a daemon.
+//! Everything that may block for long runs in the child.
 
 mod absence;
 mod attaching;
@@ -35,16 +35,16 @@ mod turns;
 
 use std::ffi::OsString;
 
-/// Exit status when another supervisor runs already (`EX_TEMPFAIL` of sysexits.h).
+/// The exit status when another supervisor is already running (`EX_TEMPFAIL` of sysexits.h).
 pub(crate) const EXIT_RUNNING: i32 = 75;
 
-/// Runs the supervisor; `args` are those after the subcommand: `[--idle-seconds N] --exec-root DIR`. Call it first thing in
-/// `main`: the process must have one thread and nothing to close. Never returns.
+/// Runs the supervisor and never returns. `args` are those after the subcommand: `[--idle-seconds N] --exec-root DIR`.
+/// Call it first in `main`: the process must have one thread and nothing to close.
 ///
-/// Without a container and without a daemon it ends after `--idle-seconds` (2 minutes unless given), and at once when
-/// its socket was removed or replaced.
+/// With no containers and no daemon, it exits after `--idle-seconds` (2 minutes by default), or immediately if its
+/// socket was removed or replaced.
 ///
-/// It prints `ready` on standard output when it listens, or one line that says why it cannot.
+/// It prints `ready` to standard output once it is listening, or one line with the startup error.
 pub fn supervisor_main(args: impl IntoIterator<Item = OsString>) -> ! {
     let error = match startup::start(args) {
         Ok(server) => server.run(),

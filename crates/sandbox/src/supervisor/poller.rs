@@ -1,4 +1,4 @@
-//! What the event loop waits for.
+//! The event loop's epoll wrapper.
 
 use std::io;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
@@ -11,8 +11,7 @@ use rustix::io::Errno;
 use crate::streams::StreamName;
 use crate::sys::check;
 
-/// Whose descriptor is ready. The numbers are given out once, so an event for something that has
-/// just gone meets nobody.
+/// Identifies the owner of a ready descriptor. Numbers are never reused, so a stale event matches nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token {
     Listener,
@@ -24,15 +23,15 @@ pub(super) enum Token {
     Streams(u64),
     /// A client that waits for a process.
     EarlyClient(u64),
-    /// A container's report of its set-up.
+    /// A container's setup report.
     Report(u64),
-    /// Of a program that joined a container.
+    /// An exec process's setup report.
     ExecReport(u64),
-    /// Of a socket on which this supervisor shows that it lives.
+    /// A held socket whose connections the supervisor accepts.
     Caller(u64),
 }
 
-/// Kinds are in the upper byte; the numbers below never get that high.
+/// The kind is in the top byte, which the numbers never reach.
 const KIND_SHIFT: u32 = 56;
 
 impl Token {
@@ -69,7 +68,7 @@ impl Token {
     }
 }
 
-/// An epoll, level-triggered except where it says otherwise.
+/// An epoll instance. Registrations are level-triggered unless documented otherwise.
 pub(super) struct Poller {
     epoll: OwnedFd,
 }
@@ -86,8 +85,7 @@ impl Poller {
         Ok(epoll::add(&self.epoll, fd, data, EventFlags::IN)?)
     }
 
-    /// Tells only changes. Read until there is
-    /// nothing more, or call [`Poller::again`].
+    /// Waits for input, edge-triggered. Read until nothing is left, or call [`Poller::again`].
     pub(super) fn add_changes(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
         let data = EventData::new_u64(token.encode());
         Ok(epoll::add(
@@ -98,20 +96,20 @@ impl Poller {
         )?)
     }
 
-    /// Tells changes of input and of room for output.
+    /// Waits for readability and writability, edge-triggered.
     pub(super) fn add_both_ways(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
         let data = EventData::new_u64(token.encode());
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET;
         Ok(epoll::add(&self.epoll, fd, data, flags)?)
     }
 
-    /// Tells only that the other side of a socket sends no more.
+    /// Waits only for the peer to shut down its sending side.
     pub(super) fn add_end(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
         let data = EventData::new_u64(token.encode());
         Ok(epoll::add(&self.epoll, fd, data, EventFlags::RDHUP)?)
     }
 
-    /// Tells of it once more if it is ready, after [`Poller::add_changes`].
+    /// Re-arms a descriptor added with [`Poller::add_changes`], so that it is reported again if it is still ready.
     pub(super) fn again(&self, fd: impl AsFd, token: Token) -> io::Result<()> {
         let data = EventData::new_u64(token.encode());
         Ok(epoll::modify(
@@ -122,7 +120,7 @@ impl Poller {
         )?)
     }
 
-    /// Whether to wait for room for output, too.
+    /// Sets whether to also wait for writability.
     pub(super) fn wait_for_output(
         &self,
         fd: impl AsFd,
@@ -138,11 +136,11 @@ impl Poller {
     /// Must precede closing: a child that has not closed its copy yet would keep the registration
     /// alive.
     pub(super) fn remove(&self, fd: impl AsFd) {
-        // Not registered is as good.
+        // It does not matter if the descriptor was not registered.
         let _ = epoll::delete(&self.epoll, fd);
     }
 
-    /// Blocks without limit when there is no time-out.
+    /// Blocks indefinitely if there is no timeout.
     pub(super) fn wait(
         &self,
         ready: &mut Vec<(Token, EventFlags)>,
@@ -179,8 +177,7 @@ pub(super) fn is(fd: impl AsFd, state: PollFlags) -> bool {
     polled.is_ok() && asked[0].revents().contains(state)
 }
 
-/// A descriptor that is readable when a child ended or someone asks us to end; both signals are
-/// blocked from now on.
+/// Blocks SIGCHLD and SIGTERM, and returns a signalfd for them.
 pub(super) fn signals() -> io::Result<OwnedFd> {
     // SAFETY: the set is initialised by sigemptyset, and the pointers are valid for the calls.
     unsafe {

@@ -1,4 +1,4 @@
-//! The event loop and its clients. What it does to containers is in `lifecycle`.
+//! The event loop and its clients. Container handling is in `lifecycle`.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
@@ -13,7 +13,7 @@ use rustix::event::epoll::EventFlags;
 use super::absence::Absence;
 use super::attaching::AllStreams;
 use super::connection::Connection;
-use super::container::{Asker, Container};
+use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
 use super::idle::{Idle, Verdict};
 use super::keeping::{Answering, Kept};
@@ -33,15 +33,14 @@ use crate::spec::ContainerSpec;
 use crate::state::{ContainerState, Status};
 use crate::sys;
 
-/// Bytes read at once, from containers and clients: what a pipe holds.
+/// The size of one read from a container or client: the capacity of a pipe.
 const SCRATCH: usize = crate::streams::MAX_PIECE;
-/// How long apart the removal of an ended container's cgroup is tried: the kernel may hold it for
-/// some milliseconds.
+/// The pause between attempts to remove an exited container's cgroup, which the kernel may hold for a few milliseconds.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(25);
 
-/// A start that waits for others to be done.
+/// A start that waits for others to finish.
 pub(super) struct Queued {
-    pub(super) asker: Asker,
+    pub(super) requester: Requester,
     pub(super) spec: Box<ContainerSpec>,
 }
 
@@ -50,11 +49,11 @@ pub(super) struct Server {
     pub(super) poller: Poller,
     listener: UnixListener,
     pub(super) signals: OwnedFd,
-    /// Held as long as we live.
+    /// Held for the supervisor's lifetime.
     _lock: File,
     pub(super) records: Records,
     /// The directory of its socket and records.
-    pub(super) place: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) launcher: Launcher,
     pub(super) connections: HashMap<u64, Connection>,
     pub(super) containers: HashMap<u64, Container>,
@@ -62,20 +61,20 @@ pub(super) struct Server {
     pub(super) by_pid: HashMap<i32, u64>,
     pub(super) queue: VecDeque<Queued>,
     pub(super) start_turns: Turns,
-    /// Programs that joined a container, and those that wait for that.
+    /// The running execs. Those that wait are in `exec_queue`.
     pub(super) execs: HashMap<u64, Exec>,
     pub(super) exec_queue: VecDeque<QueuedExec>,
     pub(super) exec_turns: Turns,
     pub(super) sessions: Sessions,
     pub(super) streams: AllStreams,
-    /// Cgroups that could not be removed yet, and how often that was tried.
+    /// The cgroups that could not be removed yet, with the number of attempts.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
     idle: Idle,
     pub(super) kept: Kept,
-    /// The file that this process was started from.
+    /// This process's executable.
     program: Option<FileIdentity>,
-    /// For connections and containers.
+    /// The counter that numbers connections and containers.
     next_number: u64,
     pub(super) scratch: Vec<u8>,
     pub(super) entries: Vec<u8>,
@@ -84,9 +83,9 @@ pub(super) struct Server {
 pub(super) type Answer = Result<Reply, Refusal>;
 
 impl Server {
-    /// `ended` are containers of an earlier supervisor.
+    /// `ended` holds the exited containers of an earlier supervisor.
     pub(super) fn new(
-        place: PathBuf,
+        dir: PathBuf,
         listener: UnixListener,
         lock: File,
         records: Records,
@@ -105,7 +104,7 @@ impl Server {
             signals,
             _lock: lock,
             records,
-            place,
+            dir,
             launcher,
             connections: HashMap::new(),
             containers: HashMap::new(),
@@ -137,7 +136,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Until nobody needs it, which ends the process, or the kernel's event interface fails, which it does not.
+    /// Runs the event loop. Exits the process when it is no longer needed, and returns only if epoll fails.
     pub(super) fn run(mut self) -> StartupError {
         let mut ready = Vec::new();
         loop {
@@ -146,7 +145,7 @@ impl Server {
             let pauses = [
                 (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
                 (!self.exec_queue.is_empty()).then(|| self.exec_turns.wait(now)),
-                self.look_after_absence(),
+                self.check_absence(),
                 self.idle_pause(),
                 self.streams.pause(),
                 removal,
@@ -166,18 +165,18 @@ impl Server {
         }
     }
 
-    /// Ends the process when it was left behind; otherwise says when to look again.
+    /// Exits the process if it is abandoned. Otherwise returns the time until the next check.
     fn idle_pause(&mut self) -> Option<Duration> {
         let runs = |container: &Container| container.live.is_some();
         let needed = !self.connections.is_empty()
             || !self.queue.is_empty()
-            || self.absence.has_duties()
+            || self.absence.has_watched_containers()
             || self.containers.values().any(runs);
         match self.idle.judge(needed, Instant::now()) {
             Verdict::Stay => None,
             Verdict::Look(pause) => Some(pause),
             Verdict::End(reason) => {
-                eprintln!("nothing runs and {reason}: the supervisor ends");
+                eprintln!("no containers are running and {reason}: the supervisor is exiting");
                 std::process::exit(0)
             }
         }
@@ -268,21 +267,20 @@ impl Server {
             }
             Err(error) => {
                 if error.kind() != io::ErrorKind::UnexpectedEof {
-                    eprintln!("a client is cut off: {error}");
+                    eprintln!("disconnecting a client: {error}");
                 }
                 self.disconnect(number);
             }
         }
     }
 
-    /// A client that is gone cannot know of starts that have not begun: they must not happen behind
-    /// its back.
+    /// Removes a client and cancels its queued starts, because it could not learn that they happened.
     fn disconnect(&mut self, number: u64) {
         if let Some(connection) = self.connections.remove(&number) {
             self.poller.remove(connection.fd());
         }
         self.queue
-            .retain(|queued| queued.asker.connection != number);
+            .retain(|queued| queued.requester.connection != number);
         self.leave_execs(number);
         self.answer_waiting_callers();
     }
@@ -294,7 +292,7 @@ impl Server {
         }
     }
 
-    /// Whether the connection is still there.
+    /// Returns whether the connection is still open.
     fn after_output(&mut self, number: u64, result: io::Result<()>) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else {
             return false;
@@ -309,7 +307,7 @@ impl Server {
             Ok(())
         });
         if let Err(error) = result {
-            eprintln!("a client is cut off: {error}");
+            eprintln!("disconnecting a client: {error}");
             self.disconnect(number);
             return false;
         }
@@ -323,19 +321,19 @@ impl Server {
         }
     }
 
-    pub(super) fn reply(&mut self, asker: Asker, result: Answer) {
-        let seq = asker.seq;
-        self.send(asker.connection, &ServerFrame::Reply { seq, result });
+    pub(super) fn reply(&mut self, requester: Requester, result: Answer) {
+        let seq = requester.seq;
+        self.send(requester.connection, &ServerFrame::Reply { seq, result });
     }
 
     fn request(&mut self, connection: u64, frame: RequestFrame) {
-        let asker = Asker {
+        let requester = Requester {
             connection,
             seq: frame.seq,
         };
         let result = match frame.request {
             Request::Start(spec) => {
-                self.queue.push_back(Queued { asker, spec });
+                self.queue.push_back(Queued { requester, spec });
                 return;
             }
             Request::List => Ok(Reply::Containers(
@@ -346,17 +344,17 @@ impl Server {
             Request::Acknowledge { id, run } => self.acknowledge(&id, run),
             Request::Freeze { id } => self.set_frozen(&id, true),
             Request::Thaw { id } => self.set_frozen(&id, false),
-            Request::Shutdown => self.shutdown(asker),
+            Request::Shutdown => self.shutdown(requester),
             Request::Exec { id, exec, session } => {
                 return self.queue_exec(QueuedExec {
-                    asker,
+                    requester,
                     id,
                     exec,
                     session,
                 });
             }
             Request::Sessions => Ok(Reply::Sessions(self.sessions.list())),
-            Request::AwaitSession { id } => return self.await_session(asker, &id),
+            Request::AwaitSession { id } => return self.await_session(requester, &id),
             Request::Attach {
                 target,
                 descriptor,
@@ -396,12 +394,12 @@ impl Server {
                 self.stop_everything();
                 Ok(Reply::Done)
             }
-            Request::Watch(wards) => {
-                self.watch_over(wards);
+            Request::Watch(watched_containers) => {
+                self.watch_over(watched_containers);
                 Ok(Reply::Done)
             }
         };
-        self.reply(asker, result);
+        self.reply(requester, result);
     }
 
     pub(super) fn find(&self, id: &str) -> Result<(u64, &Container), Refusal> {
@@ -437,15 +435,15 @@ impl Server {
         let ends = [live.plan.spec.stop.signal, libc::SIGKILL].contains(&signal);
         if signal == live.plan.spec.stop.signal {
             if live.stopped.is_some() && signal != libc::SIGKILL {
-                // It has had that; many programs take the second one for "end at once".
+                // The stop signal was already sent, and many programs treat a second one as "exit immediately".
                 return Ok(Reply::Done);
             }
-            live.asked_to_stop = true;
+            live.stop_signal_sent = true;
         }
         // SAFETY: takes no pointers. The process is our child and not reaped yet, so the pid is its own.
         let sent = sys::check(unsafe { libc::kill(container.state.pid, signal) });
         if ends {
-            container.thaw_to_end(&self.launcher.host.layout);
+            container.thaw_for_stop(&self.launcher.host.layout);
         }
         match sent {
             Ok(_) => Ok(Reply::Done),
@@ -457,18 +455,18 @@ impl Server {
     }
 
     pub(super) fn kill_all(&mut self, id: &str) -> Answer {
-        let place = self.queue.iter().position(|queued| queued.spec.id == id);
-        if let Some(queued) = place.and_then(|place| self.queue.remove(place)) {
-            let text = "the container was killed before its set-up began";
+        let index = self.queue.iter().position(|queued| queued.spec.id == id);
+        if let Some(queued) = index.and_then(|index| self.queue.remove(index)) {
+            let text = "the container was killed before its setup began";
             self.reply(
-                queued.asker,
+                queued.requester,
                 Err(Refusal::new(RefusalKind::SetupFailed, text)),
             );
         }
         let (_, container) = self.find(id)?;
         let runs = container.live.is_some();
         let killed = Group::from_name(&container.state.cgroup).kill(&self.launcher.host.layout);
-        // With its init all others of the PID namespace end, too.
+        // Killing the init also kills all other processes in its PID namespace.
         let result = self.signal(id, libc::SIGKILL);
         match killed {
             Err(error) if runs && result.is_err() => {
@@ -486,7 +484,7 @@ impl Server {
             return Ok(Reply::Done);
         }
         if container.live.is_some() {
-            let text = format!("container {id} has not ended");
+            let text = format!("container {id} has not exited");
             return Err(Refusal::new(RefusalKind::Conflict, text));
         }
         self.forget(number);
@@ -497,23 +495,26 @@ impl Server {
         if let Some(container) = self.containers.remove(&number) {
             self.by_id.remove(&container.state.id);
             if let Err(error) = self.records.remove(&container.state.id) {
-                eprintln!("the record of {} stays: {error}", container.state.id);
+                eprintln!(
+                    "cannot remove the record of {}: {error}",
+                    container.state.id
+                );
             }
         }
     }
 
-    fn shutdown(&mut self, asker: Asker) -> Answer {
+    fn shutdown(&mut self, requester: Requester) -> Answer {
         let live = self
             .containers
             .values()
             .filter(|c| c.live.is_some())
             .count();
-        // Containers of others are no reason to stay: the daemon gives them to the next supervisor.
+        // Watched containers do not prevent a shutdown, because the daemon hands them to the next supervisor.
         if live > 0 || !self.queue.is_empty() {
-            let text = format!("{live} containers run: stop them first");
+            let text = format!("{live} containers are running: stop them first");
             return Err(Refusal::new(RefusalKind::Conflict, text));
         }
-        self.reply(asker, Ok(Reply::Done));
+        self.reply(requester, Ok(Reply::Done));
         std::process::exit(0)
     }
 }

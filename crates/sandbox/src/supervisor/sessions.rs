@@ -1,29 +1,29 @@
-//! Programs in containers that outlive the daemon which asked for them, and how they ended.
+//! Tracks exec sessions, which outlive the daemon that requested them, and their exits.
 
 use std::collections::{HashMap, VecDeque};
 
-use super::container::Asker;
+use super::container::Requester;
 use super::server::Server;
 use crate::protocol::{Refusal, RefusalKind, Reply};
 use crate::streams::{Session, SessionState};
 
-/// Sessions whose end is remembered for a daemon that comes back; each takes some 400 bytes.
+/// The number of exited sessions remembered for a returning daemon. Each uses about 400 bytes.
 const MAX_ENDED: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Sessions {
-    /// By id.
+    /// The running sessions by ID.
     live: HashMap<String, Live>,
-    /// The latest first.
+    /// The exited sessions, the most recent first.
     ended: VecDeque<SessionState>,
 }
 
 struct Live {
-    /// Its program's.
+    /// The number of the session's exec.
     number: u64,
     state: SessionState,
-    /// For its end.
-    waiting: Vec<Asker>,
+    /// The requests that wait for its exit.
+    waiting: Vec<Requester>,
 }
 
 impl Sessions {
@@ -45,7 +45,7 @@ impl Sessions {
         );
     }
 
-    pub(super) fn born(&mut self, id: &str, pid: i32) {
+    pub(super) fn set_pid(&mut self, id: &str, pid: i32) {
         if let Some(live) = self.live.get_mut(id) {
             live.state.pid = pid;
         }
@@ -62,12 +62,12 @@ impl Sessions {
 }
 
 impl Server {
-    /// Answers when it has ended.
-    pub(super) fn await_session(&mut self, asker: Asker, id: &str) {
+    /// Replies once the session has exited.
+    pub(super) fn await_session(&mut self, requester: Requester, id: &str) {
         if let Some(live) = self.sessions.live.get_mut(id) {
             live.waiting
                 .retain(|other| self.connections.contains_key(&other.connection));
-            return live.waiting.push(asker);
+            return live.waiting.push(requester);
         }
         let ended = self.sessions.ended.iter().find(|s| s.session.id == id);
         let answer = match ended.and_then(|state| state.exit_code) {
@@ -77,7 +77,7 @@ impl Server {
                 format!("No such exec instance: {id}"),
             )),
         };
-        self.reply(asker, answer);
+        self.reply(requester, answer);
     }
 
     pub(super) fn session_ended(&mut self, id: &str, exit_code: i32) {
@@ -87,8 +87,8 @@ impl Server {
         live.state.exit_code = Some(exit_code);
         self.sessions.ended.truncate(MAX_ENDED - 1);
         self.sessions.ended.push_front(live.state);
-        for asker in live.waiting {
-            self.reply(asker, Ok(Reply::SessionEnded { exit_code }));
+        for requester in live.waiting {
+            self.reply(requester, Ok(Reply::SessionEnded { exit_code }));
         }
     }
 }

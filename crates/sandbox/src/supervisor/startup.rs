@@ -1,4 +1,4 @@
-//! From a plain child of the daemon to a process that depends on nobody.
+//! Turns a plain child of the daemon into an independent supervisor process.
 
 use std::ffi::{CString, OsString};
 use std::fs::{File, OpenOptions};
@@ -29,19 +29,19 @@ use crate::sys::{self, MountAttributes, check};
 const COMM: &std::ffi::CStr = c"starling-superv";
 /// Set for the second execution, see [`seal`].
 const SEALED: &str = "STARLING_SUPERVISOR_SEALED";
-/// Its own messages: few, so the file is not rotated.
+/// The supervisor's own log. It has few messages, so it is not rotated.
 const LOG_NAME: &str = "supervisor.log";
-/// When memory is short, a container goes before the parent of all of them does; dockerd's value.
+/// dockerd's value. It makes the OOM killer choose a container before the parent of all containers.
 const OOM_SCORE: &str = "-500";
 
-/// Why there is no supervisor now.
+/// Why the supervisor failed to start.
 #[derive(Debug, Error)]
 pub(super) enum StartupError {
     #[error("usage: supervisor [--idle-seconds N] --exec-root DIR")]
     Usage,
     #[error("the supervisor must be started before any thread of its process")]
     Threads,
-    #[error("another supervisor runs on {}", .0.display())]
+    #[error("another supervisor is running on {}", .0.display())]
     Running(PathBuf),
     #[error("no cgroup hierarchy is mounted on this host: mount cgroup2 on /sys/fs/cgroup")]
     NoCgroups,
@@ -60,10 +60,10 @@ fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Start
     }
 }
 
-/// Everything up to the first client.
+/// Performs all initialization before the first client connects.
 pub(super) fn start(args: impl IntoIterator<Item = OsString>) -> Result<Server, StartupError> {
     let (exec_root, idle_limit) = parse(args)?;
-    // Nothing of the daemon that was not marked close-on-exec stays with us.
+    // Close any descriptors of the daemon that were not marked close-on-exec.
     sys::close_from(3).map_err(doing("cannot close inherited files"))?;
     seal();
     detach()?;
@@ -77,21 +77,21 @@ pub(super) fn start(args: impl IntoIterator<Item = OsString>) -> Result<Server, 
         .ok_or_else(|| StartupError::Running(exec_root.clone()))?;
     redirect(2, &log_file(&exec_root)?)?;
     let records =
-        Records::open(&exec_root).map_err(doing("cannot make the directory of records"))?;
+        Records::open(&exec_root).map_err(doing("cannot create the records directory"))?;
     let launcher = launcher()?;
     let ended = orphans::settle(&records, &launcher.host.layout).map_err(doing(
-        "cannot look after the containers of an earlier supervisor",
+        "cannot clean up the containers of an earlier supervisor",
     ))?;
     let listener = listen(&exec_root)?;
     let idle = Idle::new(exec_root.join(SOCKET_NAME), idle_limit)
-        .map_err(doing("cannot look at the socket"))?;
+        .map_err(doing("cannot stat the socket"))?;
     let server = Server::new(exec_root, listener, lock, records, launcher, ended, idle)
-        .map_err(doing("cannot make the event loop"))?;
+        .map_err(doing("cannot create the event loop"))?;
     announce()?;
     Ok(server)
 }
 
-/// exec-root, and how long to wait for a daemon.
+/// Parses the exec root and the idle limit.
 fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(PathBuf, Duration), StartupError> {
     let (mut args, mut limit) = (args.into_iter(), IDLE_LIMIT);
     loop {
@@ -115,10 +115,9 @@ fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(PathBuf, Duration)
     }
 }
 
-/// Executes this program once more from a read-only mount that exists nowhere else. A container's
-/// first process is, until its exec, this program: an image whose program is a link to
-/// `/proc/self/exe` would otherwise get hold of the host's file and could overwrite it (as in
-/// CVE-2019-5736). Without success it goes on as it is.
+/// Re-executes this binary from a private read-only mount. Until its exec, a container's first process runs this
+/// binary, so an image whose command is a link to `/proc/self/exe` could otherwise open and overwrite the host's file
+/// (as in CVE-2019-5736). If sealing fails, the supervisor continues without it.
 fn seal() {
     if std::env::var_os(SEALED).is_some() {
         // SAFETY: there is one thread.
@@ -153,7 +152,7 @@ fn try_seal() -> io::Result<()> {
         pointers.chain([std::ptr::null()]).collect()
     };
     let (args, env) = (pointers(&args), pointers(&env));
-    // SAFETY: all strings live until the call returns, which is when it failed; both lists end with null.
+    // SAFETY: all strings outlive the call, which returns only on failure. Both lists end with a null pointer.
     unsafe {
         libc::syscall(
             libc::SYS_execveat,
@@ -167,19 +166,19 @@ fn try_seal() -> io::Result<()> {
     Err(io::Error::last_os_error())
 }
 
-/// An own session, name and place; parent of what loses its parent.
+/// Sets up a separate session, name and working directory, and becomes a subreaper.
 fn detach() -> Result<(), StartupError> {
     let status =
         std::fs::read_to_string("/proc/self/status").map_err(doing("cannot read /proc"))?;
     if !status.lines().any(|line| line == "Threads:\t1") {
         return Err(StartupError::Threads);
     }
-    // SAFETY: takes no pointers. It fails when we lead a session or group already, which is as good.
+    // SAFETY: takes no pointers. It fails harmlessly if this process already leads a session or group.
     unsafe { libc::setsid() };
     // SAFETY: the name is a C string.
     unsafe { libc::prctl(libc::PR_SET_NAME, COMM.as_ptr(), 0, 0, 0) };
-    // What a process inherits that joins a container: until its exec it is a copy of us, and a process of the
-    // container must not look into it (as in CVE-2016-9962). The exec ends that.
+    // Exec processes inherit this. Until their exec they are copies of the supervisor, and container processes must not
+    // inspect them (as in CVE-2016-9962). The exec resets the flag.
     // SAFETY: prctl with this option takes no pointers.
     check(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) })
         .map_err(doing("cannot hide this process's memory"))?;
@@ -190,7 +189,7 @@ fn detach() -> Result<(), StartupError> {
         // SAFETY: ignoring runs no code.
         unsafe { libc::signal(signal, libc::SIG_IGN) };
     }
-    // SAFETY: takes no pointers and cannot fail. What we make is for root only.
+    // SAFETY: takes no pointers and cannot fail. Only root may access the files that the supervisor creates.
     unsafe { libc::umask(0o077) };
     rustix::process::chdir("/").map_err(doing("cannot change to /"))?;
     // Lowering it needs CAP_SYS_RESOURCE on some hosts: best effort.
@@ -225,7 +224,7 @@ fn launcher() -> Result<Launcher, StartupError> {
         Some(_) => None,
         None => Some(
             cgroup::devices::load()
-                .map_err(doing("cannot load the program that restricts devices"))?,
+                .map_err(doing("cannot load the BPF program that restricts devices"))?,
         ),
     };
     let available =
@@ -239,8 +238,8 @@ fn launcher() -> Result<Launcher, StartupError> {
     Ok(Launcher::new(host, device_program, available))
 }
 
-/// Each container takes up to four descriptors here. Returns what containers shall get: the limit
-/// as it was.
+/// Raises the open file limit, because each container uses up to four descriptors here. Returns the original limit,
+/// which containers get.
 fn raise_open_files() -> libc::rlimit {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
@@ -252,12 +251,12 @@ fn raise_open_files() -> libc::rlimit {
         rlim_cur: limit.rlim_max,
         ..limit
     };
-    // SAFETY: the pointer is valid for the call. Up to the hard limit everybody may; otherwise it stays.
+    // SAFETY: the pointer is valid for the call. Any process may raise the soft limit; a failure leaves it unchanged.
     unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) };
     limit
 }
 
-/// The lock is ours, so a socket that is there is stale.
+/// Binds the socket. This process holds the lock, so an existing socket is stale.
 fn listen(exec_root: &Path) -> Result<UnixListener, StartupError> {
     let path = exec_root.join(SOCKET_NAME);
     let failed = || doing(format!("cannot listen on {}", path.display()));
@@ -266,7 +265,7 @@ fn listen(exec_root: &Path) -> Result<UnixListener, StartupError> {
         _ => {}
     }
     let directory = File::open(exec_root).map_err(failed())?;
-    // Through /proc, because a socket's address holds only 108 bytes.
+    // Bind through /proc, because a socket address holds only 108 bytes.
     let short = format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd());
     let listener = UnixListener::bind(short).map_err(failed())?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).map_err(failed())?;
@@ -274,7 +273,7 @@ fn listen(exec_root: &Path) -> Result<UnixListener, StartupError> {
     Ok(listener)
 }
 
-/// Tells the daemon, and lets go of its pipe.
+/// Reports readiness to the daemon and closes its pipe.
 fn announce() -> Result<(), StartupError> {
     let mut stdout = io::stdout();
     // The daemon may be gone already; the next one will find us.

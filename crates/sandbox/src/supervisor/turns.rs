@@ -1,20 +1,20 @@
-//! Limits how many set-ups run at once, without letting those that hang hold up the others.
+//! Limits the number of concurrent setups, without letting stuck ones block the others.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Set-ups at once for each CPU: more only wait for each other (the kernel's locks on namespaces and mounts).
+/// Concurrent setups per CPU. More would only contend for the kernel's namespace and mount locks.
 const PER_CPU: usize = 2;
-/// Set-ups at once on a host of one CPU.
+/// The minimum number of concurrent setups, for hosts with one CPU.
 const MIN_TURNS: usize = 4;
-/// How long a set-up keeps its turn. It takes milliseconds; one that takes this long waits for something else than the
-/// processor, such as a share whose server is silent.
+/// How long a setup keeps its turn. A setup takes milliseconds. One that takes this long is not waiting for the CPU but
+/// for something like an unresponsive file server.
 const LONGEST_TURN: Duration = Duration::from_secs(1);
 
-/// The set-ups that have a turn.
+/// The setups that have a turn.
 pub(super) struct Turns {
     limit: usize,
-    /// By the number of the container or exec, with the end of the turn; the oldest first.
+    /// The container or exec number and the expiry of each turn, the oldest first.
     taken: VecDeque<(u64, Instant)>,
 }
 
@@ -26,7 +26,7 @@ impl Turns {
         }
     }
 
-    /// How long it is at most until a turn is free; zero when one is.
+    /// The maximum time until a turn is free, or zero if one is free now.
     pub(super) fn wait(&mut self, now: Instant) -> Duration {
         self.taken.retain(|(_, end)| *end > now);
         match self.taken.front() {
@@ -39,7 +39,7 @@ impl Turns {
         self.taken.push_back((number, now + LONGEST_TURN));
     }
 
-    /// It may have lost its turn already, or never had one.
+    /// Releases a turn. The setup may have lost it already, or never had one.
     pub(super) fn give_back(&mut self, number: u64) {
         self.taken.retain(|(holder, _)| *holder != number);
     }

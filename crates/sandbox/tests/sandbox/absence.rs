@@ -9,9 +9,9 @@ use sandbox::{
 };
 use test_support::eventually;
 
-/// Says that it was asked to end, and does.
+/// A script that prints a line on its stop signal and exits.
 const OBEYS: &str = "trap 'echo asked; exit 0' USR1; echo ready; while :; do sleep 0.02; done";
-/// Says so, too, and goes on.
+/// A script that prints a line on its stop signal and keeps running.
 const STAYS: &str = "trap 'echo asked' TERM; echo ready; while :; do sleep 0.02; done";
 
 fn replaced(mut spec: ContainerSpec, signal: i32, grace_ms: u64) -> ContainerSpec {
@@ -27,7 +27,7 @@ fn runs(pid: i32) -> bool {
     std::path::Path::new(&format!("/proc/{pid}")).exists()
 }
 
-/// The host's daemon goes, and others come with this limit.
+/// Replaces the host's daemon with one that has this absence limit.
 async fn daemon(host: &mut Host, limit: Duration) {
     let mut config = config(host.directory.path());
     config.absence_limit = limit;
@@ -35,7 +35,7 @@ async fn daemon(host: &mut Host, limit: Duration) {
 }
 
 #[tokio::test]
-async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
+async fn replaced_containers_stop_when_no_daemon_returns() {
     const LIMIT: Duration = Duration::from_secs(3);
     let mut host = Host::new().await;
     daemon(&mut host, LIMIT).await;
@@ -48,7 +48,7 @@ async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
         eventually("it is ready", || output(spec) == "ready\n").await;
     }
 
-    // Back in time, again and again: nothing happens.
+    // The daemon repeatedly returns in time, so nothing happens.
     for _ in 0..4 {
         host.disconnect();
         tokio::time::sleep(LIMIT / 3).await;
@@ -58,7 +58,7 @@ async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
     assert_eq!(output(&obeys), "ready\n");
 
     host.disconnect();
-    eventually("the first two end", || !runs(pids[0]) && !runs(pids[1])).await;
+    eventually("the first two exit", || !runs(pids[0]) && !runs(pids[1])).await;
     assert!(runs(pids[2]), "nobody replaces the third one");
     assert_eq!(output(&obeys), "ready\nasked\n");
     assert_eq!(entries(stays.log.path())[1].1, "asked\n");
@@ -71,14 +71,14 @@ async fn what_is_replaced_elsewhere_ends_when_no_daemon_comes_back() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_says_goodbye_is_absent_at_once() {
+async fn a_leaving_daemon_is_absent_immediately() {
     let mut host = Host::new().await;
     daemon(&mut host, Duration::from_millis(300)).await;
     let spec = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);
     host.start(&spec).await;
     eventually("it is ready", || output(&spec) == "ready\n").await;
     host.supervisor.leave().await.unwrap();
-    // It takes its time to end, and its connection is still there.
+    // The daemon is slow to exit, and its connection is still open.
     assert_eq!(host.exit(&spec.id).await.error, STOPPED_WITHOUT_DAEMON);
 }
 
@@ -98,22 +98,22 @@ async fn a_host_that_shuts_down_gives_everything_its_grace() {
     host.disconnect();
     // SAFETY: takes no pointers; the process is our child, reaped by tokio only after its end.
     let terminate = || unsafe { libc::kill(supervisor, libc::SIGTERM) };
-    // Somebody ends all processes of this name: the host goes on, and so do its containers.
+    // A user signals all processes with this name. The host is not shutting down, so the containers keep running.
     terminate();
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(output(&obeys), "ready\n");
-    // As an init system does with everything that is left.
+    // An init system signals all remaining processes at shutdown.
     let mark = host.exec_root().join(SHUTDOWN_MARK);
     std::fs::write(&mark, "").unwrap();
     terminate();
-    eventually("the supervisor ends", || {
+    eventually("the supervisor exits", || {
         let stat = std::fs::read_to_string(format!("/proc/{supervisor}/stat"));
         stat.is_ok_and(|stat| stat.contains(") Z")) || !runs(supervisor)
     })
     .await;
     assert_eq!(output(&obeys), "ready\nasked\n");
     std::fs::remove_file(mark).unwrap();
-    // Its successor knows how they ended, and works as usual.
+    // The next supervisor reports the exits and works as usual.
     host.reconnect().await;
     for (spec, code) in [(&obeys, 0), (&stays, 137)] {
         let exit = host.exit(&spec.id).await;
@@ -126,7 +126,7 @@ async fn a_host_that_shuts_down_gives_everything_its_grace() {
 }
 
 #[tokio::test]
-async fn a_daemon_can_ask_for_that_too() {
+async fn a_daemon_can_stop_all_containers() {
     let mut host = Host::new().await;
     let mut obeys = host.shell(OBEYS);
     obeys.stop.signal = libc::SIGUSR1;
@@ -136,8 +136,8 @@ async fn a_daemon_can_ask_for_that_too() {
     host.start(&stays).await;
     eventually("it is ready", || output(&stays) == "ready\n").await;
     host.supervisor.stop_all().await.unwrap();
-    // The cluster wants it to end, too: it hears that once.
-    eventually("it is asked", || output(&stays) == "ready\nasked\n").await;
+    // The cluster also stops the container, which receives the signal only once.
+    eventually("it is signalled", || output(&stays) == "ready\nasked\n").await;
     let again = host.supervisor.signal(&stays.id, libc::SIGTERM).await;
     again.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -147,16 +147,16 @@ async fn a_daemon_can_ask_for_that_too() {
     host.supervisor.acknowledge(&stays.id, 1).await.unwrap();
     let late = host.shell("true");
     let refused = host.start_error(&late).await.to_string();
-    assert!(refused.contains("shuts down"), "{refused}");
+    assert!(refused.contains("shutting down"), "{refused}");
     assert_eq!(host.exit(&obeys.id).await.error, STOPPED_WITH_HOST);
     let held = host.supervisor.list().await.unwrap();
     assert!(matches!(held[0].status, Status::Exited(_)), "{held:?}");
     host.supervisor.acknowledge(&obeys.id, 1).await.unwrap();
 }
 
-/// A supervisor is not lost by connecting to it a second time.
+/// A second connection does not make the supervisor lose the first.
 #[tokio::test]
-async fn any_daemon_that_is_there_counts() {
+async fn any_connected_daemon_counts() {
     let mut host = Host::new().await;
     daemon(&mut host, Duration::from_millis(300)).await;
     let spec = replaced(host.shell(OBEYS), libc::SIGUSR1, 20_000);

@@ -1,6 +1,6 @@
-//! A real supervisor with a busybox root, in a directory and a cgroup of its own. Needs root and
-//! `/bin/busybox` (Debian: busybox-static); panics in words without them. Everything is removed
-//! at the end, also when the test fails.
+//! A real supervisor with a busybox root, in its own directory and cgroup. Needs root and `/bin/busybox` (Debian:
+//! busybox-static), and panics with an explanation without them. Everything is removed at the end, even if the test
+//! fails.
 
 use std::collections::HashMap;
 use std::os::unix::fs::symlink;
@@ -21,7 +21,7 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nweb:x:1000:1001:web:/srv/web:/bin/sh\n";
 const GROUP: &str = "root:x:0:\nwheel:x:10:root,web\nweb:x:1001:\n";
 
-/// The connection of a daemon that may have ended.
+/// The connection of a daemon that may have exited.
 pub(crate) struct Daemon(Option<Supervisor>);
 
 impl std::ops::Deref for Daemon {
@@ -34,7 +34,7 @@ impl std::ops::Deref for Daemon {
 pub(crate) struct Host {
     pub(crate) directory: tempfile::TempDir,
     pub(crate) supervisor: Daemon,
-    /// All supervisors that were met.
+    /// The PIDs of all supervisors that the test connected to.
     pids: Vec<i32>,
     events: UnboundedReceiver<Event>,
     exits: HashMap<String, Exit>,
@@ -47,7 +47,7 @@ pub(crate) fn config(directory: &Path) -> SupervisorConfig {
     SupervisorConfig::new(directory.join("exec-root"), binary)
 }
 
-/// Which directories of all hierarchies belong to this parent.
+/// The directories of this cgroup parent in all hierarchies.
 pub(crate) fn cgroup_directories(parent: &str) -> Vec<PathBuf> {
     let hierarchies = std::fs::read_dir(CGROUPS).into_iter().flatten().flatten();
     let below = hierarchies.map(|entry| entry.path());
@@ -131,7 +131,7 @@ impl Host {
         }
     }
 
-    /// Runs it to its end.
+    /// Runs a container until it exits.
     pub(crate) async fn run(&mut self, spec: &ContainerSpec) -> (Exit, String) {
         self.start(spec).await;
         let exit = self.exit(&spec.id).await;
@@ -145,7 +145,7 @@ impl Host {
         output
     }
 
-    /// Runs a script in a container that runs.
+    /// Runs a script in a running container.
     pub(crate) async fn exec(&self, spec: &ContainerSpec, script: &str) -> (i32, String) {
         let exec = exec_shell(script);
         let run = tokio::time::timeout(DEADLINE, self.supervisor.exec(&spec.id, exec));
@@ -174,13 +174,13 @@ impl Host {
             .expect("events do not end before the connection")
     }
 
-    /// As a daemon that was killed and comes back.
+    /// Simulates a daemon that is killed and restarted.
     pub(crate) async fn reconnect(&mut self) {
         let config = config(self.directory.path());
         self.reconnect_with(&config).await;
     }
 
-    /// As another daemon.
+    /// Connects as a daemon with another configuration.
     pub(crate) async fn reconnect_with(&mut self, config: &SupervisorConfig) {
         let connected = Supervisor::connect_or_start(config).await;
         let (supervisor, events) = connected.expect("the supervisor answers");
@@ -189,7 +189,7 @@ impl Host {
         self.exits.clear();
     }
 
-    /// As a daemon that ends. Nothing can be asked before another one comes.
+    /// Simulates a daemon that exits. No requests can be made until another one connects.
     pub(crate) fn disconnect(&mut self) {
         self.supervisor.0 = None;
         self.events.close();
@@ -201,7 +201,7 @@ impl Drop for Host {
         for pid in &self.pids {
             let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
             if name.is_ok_and(|name| name.starts_with("starling-superv")) {
-                // SAFETY: takes no pointers; the supervisor is our child, reaped by tokio only after its end.
+                // SAFETY: takes no pointers. The supervisor is our child, which tokio reaps only after it exits.
                 unsafe { libc::kill(*pid, libc::SIGKILL) };
             }
         }
@@ -250,7 +250,7 @@ fn make_image(root: &Path) {
     std::fs::write(root.join("etc/plain"), "not a program\n").unwrap();
 }
 
-/// What it wrote, both streams, as the log file has it.
+/// The container's output on both streams, from its log file.
 pub(crate) fn output(spec: &ContainerSpec) -> String {
     entries(spec.log.path())
         .into_iter()

@@ -32,7 +32,7 @@ async fn devices_are_allowed_as_asked() {
     let mut spec = host.shell(script);
     spec.devices = vec![device("/dev/fuse", "/dev/deep/er", "r")];
     assert_eq!(host.output(&spec).await, "/dev/deep/er\nread\n");
-    // The node in the writable layer is there again at the second start.
+    // The node in the writable layer already exists at the second start.
     let mut spec = host.shell("ls -l /data/fuse | cut -c 1");
     spec.devices = vec![device("/dev/fuse", "/data/fuse", "rw")];
     assert_eq!(host.output(&spec).await, "c\n");
@@ -43,7 +43,7 @@ async fn devices_are_allowed_as_asked() {
 }
 
 #[tokio::test]
-async fn devices_that_are_none() {
+async fn invalid_devices() {
     let mut host = Host::new().await;
     let plain = host.path("image/etc/passwd");
     let text = "error gathering device information while adding custom device";
@@ -102,7 +102,7 @@ async fn privileged_is_everything_that_the_host_has() {
     ];
     let lines: Vec<&str> = output.lines().collect();
     assert_eq!(lines[..expected.len()], expected, "{output}");
-    // Where the pids controller is v1's.
+    // Only if the pids controller is in v1.
     let v1 = std::path::Path::new("/sys/fs/cgroup/pids").exists();
     assert_eq!(lines.contains(&"group"), v1, "{output}");
     let spec = host.shell("[ -c /dev/fuse ] || echo none; grep -E ' /sys ' /proc/mounts | cut -d ' ' -f 4 | cut -c 1-2");
@@ -125,7 +125,7 @@ async fn seccomp_profiles() {
         "mkdir: can't create directory '/made': Disk quota exceeded\n\
          chmod: /etc/plain: Operation not permitted\nchanged\n"
     );
-    // Also under an init, for a program that joins, and when privileged.
+    // The profile also applies under an init, to an exec process, and in privileged mode.
     for (init, privileged) in [(true, false), (false, true)] {
         let mut spec = host.command(&["sleep", "1000"]);
         spec.seccomp = Seccomp::Custom(profile.into());
@@ -137,7 +137,7 @@ async fn seccomp_profiles() {
         host.supervisor.kill_all(&spec.id).await.unwrap();
         host.exit(&spec.id).await;
     }
-    // Nothing is allowed that is not named.
+    // Only the listed calls are allowed.
     let mut spec = host.shell("true");
     spec.seccomp = Seccomp::Custom(
         r#"{"defaultAction":"SCMP_ACT_KILL_PROCESS","syscalls":[{"names":["execve","prctl","capget","capset","setresuid","setresgid","setgroups","write","stat","newfstatat","access","faccessat","faccessat2"],"action":"SCMP_ACT_ALLOW"}]}"#.into(),
@@ -168,7 +168,7 @@ async fn labels_need_their_module() {
     let mut spec = host.shell("true");
     spec.apparmor_profile = Some("no-such-profile".into());
     let error = host.start_error(&spec).await.to_string();
-    // Where the module is active, the kernel does not know the profile.
+    // If the module is active, the error is that the profile is unknown.
     assert!(
         error.ends_with("AppArmor is not active on this host")
             || error.starts_with("cannot set the AppArmor profile"),

@@ -1,4 +1,4 @@
-//! Programs that join a container which runs. Needs root and /bin/busybox.
+//! Exec processes in running containers. Needs root and /bin/busybox.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ async fn sleeper(host: &mut Host) -> ContainerSpec {
 }
 
 #[tokio::test]
-async fn it_has_what_the_container_has() {
+async fn an_exec_shares_the_containers_environment() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
     let look = "for n in mnt pid uts ipc net cgroup; do readlink /proc/self/ns/$n; done; \
@@ -41,12 +41,12 @@ async fn it_has_what_the_container_has() {
     let of_first = host.supervisor.list().await.unwrap()[0].pid;
     let of_first = std::fs::read_to_string(format!("/proc/{of_first}/cgroup")).unwrap();
     assert_eq!(groups, of_first);
-    // Nothing of the supervisor is open in it.
+    // It has none of the supervisor's descriptors open.
     let fds = std::fs::read_dir(format!("/proc/{}/fd", handle.pid)).unwrap();
     assert_eq!(fds.count(), 3);
     handle.kill().await.unwrap();
     assert_eq!(handle.wait().await.unwrap().exit_code, 137);
-    // It is no process of the container any more, and the supervisor still makes containers of its own.
+    // The supervisor is not left in the container's namespaces: new containers still get their own.
     let again = host.shell("echo $$");
     assert_eq!(host.output(&again).await, "1\n");
 }
@@ -162,12 +162,12 @@ fn sleeps(argument: &str) -> bool {
     lines.any(|line| line == wanted.as_bytes())
 }
 
-/// A process that joins is a copy of the supervisor until its exec. What the container sees of it must
-/// have no more rights than the container, and not be open to it.
+/// An exec process is a copy of the supervisor until its exec. Whenever the container can see it, it must have no more
+/// privileges than the container and must not be inspectable.
 #[tokio::test]
-async fn a_joining_process_gives_nothing_away() {
+async fn an_exec_process_leaks_no_privileges() {
     let mut host = Host::new().await;
-    // Looks at every process that is not of its own program, as fast as it can.
+    // Inspects every process that runs another executable, as fast as possible.
     let mut spec = host.shell(
         "while [ ! -e /tmp/end ]; do for p in /proc/[0-9]*; do \
          while read -r name value; do case $name in CapEff:|CapPrm:|Seccomp:) echo $name $value;; esac; done \
@@ -185,13 +185,13 @@ async fn a_joining_process_gives_nothing_away() {
 }
 
 #[tokio::test]
-async fn giving_up_kills_it() {
+async fn cancelling_kills_an_exec() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
     // An argument that no other test has.
     let time = format!("4711{}", std::process::id());
     let exec = exec_shell(&format!("echo begun; sleep {time}; true"));
-    // A time-out on the caller's side; what the program started goes with it.
+    // The caller times out, which also kills the process's children.
     let run = host.supervisor.exec(&spec.id, exec.clone());
     let watched = async {
         eventually("it runs", || sleeps(&time)).await;
@@ -201,7 +201,7 @@ async fn giving_up_kills_it() {
         () = watched => {}
     }
     eventually("it is killed", || !sleeps(&time)).await;
-    // With a handle the output up to then can be had.
+    // A handle returns the output written until the kill.
     let supervisor = &host.supervisor;
     let started = supervisor.start_exec(&spec.id, exec.clone()).await;
     let mut handle = started.unwrap();
@@ -213,18 +213,21 @@ async fn giving_up_kills_it() {
     assert_eq!(result.exit_code, 137);
     assert_eq!(result.output, b"begun\n");
     assert_eq!(handle.wait().await.unwrap(), result);
-    handle.kill().await.expect("one that ended is no error");
+    handle
+        .kill()
+        .await
+        .expect("killing an exited process succeeds");
     eventually("it is killed", || !sleeps(&time)).await;
 }
 
 #[tokio::test]
-async fn the_end_of_the_connection_kills_it() {
+async fn a_disconnect_kills_an_exec() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
     let time = format!("4712{}", std::process::id());
     let (exec_root, id) = (host.exec_root(), spec.id.clone());
     let exec = exec_shell(&format!("sleep {time}; true"));
-    // A daemon that is killed tells nobody: its connection only ends.
+    // A killed daemon sends nothing: its connection just closes.
     let daemon = std::thread::spawn(move || {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         runtime.block_on(async {
@@ -243,7 +246,7 @@ async fn the_end_of_the_connection_kills_it() {
 }
 
 #[tokio::test]
-async fn the_containers_end_ends_it() {
+async fn the_containers_exit_kills_an_exec() {
     let mut host = Host::new().await;
     for init in [false, true] {
         let mut spec = host.command(&["sleep", "1000"]);
@@ -265,9 +268,9 @@ async fn the_containers_end_ends_it() {
         assert_eq!(result.exit_code, 137);
         assert_eq!(host.exit(&spec.id).await.exit_code, 137);
     }
-    // The cgroup goes, too.
+    // The cgroup is removed too.
     let parents = crate::common::cgroup_directories(&host.cgroup_parent);
-    eventually("the groups are gone", || {
+    eventually("the cgroups are removed", || {
         let below = parents
             .iter()
             .flat_map(|p| std::fs::read_dir(p).unwrap().flatten());
@@ -289,7 +292,7 @@ async fn many_at_once() {
         })
     });
     let runs: Vec<_> = runs.collect();
-    // Meanwhile the supervisor answers.
+    // The supervisor stays responsive.
     let listed = tokio::time::timeout(Duration::from_secs(5), host.supervisor.list()).await;
     assert_eq!(listed.expect("it is not blocked").unwrap().len(), 1);
     for (number, run) in (0..).zip(runs) {
@@ -301,11 +304,11 @@ async fn many_at_once() {
         assert_eq!(result.exit_code, number);
         assert_eq!(result.output, format!("{number}\n").as_bytes());
     }
-    // The container's own output is not touched by that.
+    // The container's own output is unaffected.
     assert_eq!(output(&spec), "");
 }
 
-/// As systemd and Docker in Docker do: the first process moves down, and its former group hands controllers on.
+/// As with systemd and Docker in Docker, the first process moves to a child cgroup and delegates controllers.
 #[tokio::test]
 async fn a_program_joins_the_cgroup_that_the_first_process_has_moved_to() {
     let mut host = Host::new().await;

@@ -71,11 +71,11 @@ async fn secrets_are_as_asked_and_only_in_memory() {
     }
     assert_eq!(text.matches("files").count(), 0, "{text}");
 
-    // It runs: nothing of it is in exec-root, the layers, the log or the records.
+    // While it runs, the secret is not in the exec root, the layers, the log or the records.
     let mut found = Vec::new();
     found_in(host.directory.path(), &mut found);
     assert!(found.is_empty(), "{found:?}");
-    // It ended: the places are there, empty.
+    // After the exit, only empty mount points remain.
     assert_eq!(host.exec(&spec, "touch /tmp/end").await.0, 0);
     assert_eq!(host.exit(&spec.id).await.exit_code, 0);
     let upper = spec.log.path().with_file_name("upper");
@@ -92,7 +92,7 @@ async fn many_and_large_ones() {
     spec.files = (0..20)
         .map(|i| file(&format!("/configs/{i}"), vec![b'x'; 1000 << 10]))
         .collect();
-    // On a mount of the user's.
+    // A file on a user's mount.
     spec.files.push(file("/tmp/in/here", "in a tmpfs\n"));
     spec.mounts.push(Mount::Tmpfs {
         target: "/tmp".into(),
@@ -120,7 +120,7 @@ async fn a_read_only_root_and_an_image_file_below() {
 }
 
 #[tokio::test]
-async fn files_that_cannot_be() {
+async fn invalid_files() {
     let mut host = Host::new().await;
     for (target, mode) in [("run/a", 0o444), ("/run/../a", 0o444), ("/a", 0o20000)] {
         let mut spec = host.shell("true");
@@ -150,7 +150,7 @@ async fn scripts_from_configs_are_executed() {
         "#!/bin/sh\necho \"from a config: $1\"; stat -c %a /srv/new\n",
     )];
     spec.user = "web".into();
-    // The new directory has its usual mode, whatever the host's mask is.
+    // The new directory has its usual mode, regardless of the host's umask.
     assert_eq!(host.output(&spec).await, "from a config: a b\n755\n");
 
     for init in [false, true] {
@@ -160,8 +160,8 @@ async fn scripts_from_configs_are_executed() {
         let error = host.start_error(&spec).await;
         assert_eq!(
             error.to_string(),
-            "exec /srv/new/ep.sh: its lines end as on Windows (CR LF), so that it asks for the interpreter \
-             \"/bin/sh\\r\": save it with Unix line ends (LF)"
+            "exec /srv/new/ep.sh: it has Windows line endings (CR LF), so it requests the interpreter \
+             \"/bin/sh\\r\": save it with Unix line endings (LF)"
         );
         assert_eq!(error.exit_code(), 127);
     }

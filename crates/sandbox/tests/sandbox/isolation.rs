@@ -174,7 +174,7 @@ async fn nothing_of_the_supervisor_or_the_host_leaks_in() {
 async fn the_supervisors_executable_cannot_be_overwritten() {
     let host = Host::new().await;
     let path = format!("/proc/{}/exe", host.supervisor.pid());
-    // Not by opening it, which fails for any program that runs, but only as long as it runs.
+    // Do not test by opening it, which fails for any executable, but only while it is running.
     let permissions = std::fs::metadata(&path).unwrap().permissions();
     let error = std::fs::set_permissions(&path, permissions).unwrap_err();
     assert_eq!(error.raw_os_error(), Some(libc::EROFS), "{error}");
@@ -205,7 +205,7 @@ async fn limits_and_sysctls() {
 
     let mut spec = host.shell("ulimit -Hn");
     spec.rlimits = vec![limit(64, 1 << 30)];
-    // Above /proc/sys/fs/nr_open nobody may go; below it only who has CAP_SYS_RESOURCE.
+    // No process may exceed /proc/sys/fs/nr_open, and raising the limit up to it needs CAP_SYS_RESOURCE.
     let error = host.start_error(&spec).await.to_string();
     assert!(error.contains("ulimit nofile=64:1073741824"), "{error}");
     assert!(error.contains("this host's hard limit is"), "{error}");

@@ -1,4 +1,4 @@
-//! Supervisors that nobody needs any more. Needs root and /bin/busybox.
+//! Abandoned supervisors. Needs root and /bin/busybox.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::common::{Host, config};
 use sandbox::{ContainerSpec, Event, Supervisor, SupervisorConfig};
 use test_support::{DEADLINE, eventually};
 
-/// A supervisor beside the host's own one, with a daemon that may hang up.
+/// A second supervisor beside the host's, with a daemon that may disconnect.
 struct Other<'a> {
     host: &'a Host,
     config: SupervisorConfig,
@@ -26,7 +26,7 @@ impl Other<'_> {
         }
     }
 
-    /// A daemon comes; it goes when the value is dropped.
+    /// Connects a daemon, which disconnects when the value is dropped.
     async fn daemon(&mut self) -> (Supervisor, tokio::sync::mpsc::UnboundedReceiver<Event>) {
         let connected = Supervisor::connect_or_start(&self.config).await;
         let connected = connected.expect("the supervisor answers");
@@ -45,14 +45,14 @@ impl Other<'_> {
     }
 
     async fn ends(&self) {
-        eventually("the supervisor ends", || !self.lives()).await;
+        eventually("the supervisor exits", || !self.lives()).await;
     }
 }
 
 impl Drop for Other<'_> {
     fn drop(&mut self) {
         if self.pid > 0 && self.lives() {
-            // SAFETY: takes no pointers; the process is our child, reaped by tokio only after its end.
+            // SAFETY: takes no pointers. The process is our child, which tokio reaps only after it exits.
             unsafe { libc::kill(self.pid, libc::SIGKILL) };
         }
         if let Err(error) = sandbox::kill_orphans(&self.host.path("other")) {
@@ -61,7 +61,7 @@ impl Drop for Other<'_> {
     }
 }
 
-/// Whether the process is there; one that ended is a zombie for a moment, until tokio reaps it.
+/// Whether the process is alive. An exited one is briefly a zombie, until tokio reaps it.
 fn is_alive(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ")
@@ -89,7 +89,7 @@ async fn it_waits_for_a_daemon_but_not_for_ever() {
     other.ends().await;
     let (_supervisor, mut events) = other.daemon().await;
     assert_ne!(other.pid, first);
-    // What was not acknowledged is not lost.
+    // An unacknowledged exit is not lost.
     let again = Event::Exited { id: spec.id, exit };
     assert_eq!(events.recv().await, Some(again));
 }
@@ -100,7 +100,7 @@ async fn with_a_container_it_stays_until_that_ends() {
     let spec = host.shell("while [ ! -e /end ]; do sleep 0.05; done");
     let mut other = Other::new(&host, 1);
     other.start(&spec).await;
-    // No daemon can find it any more, and yet its container lives.
+    // No daemon can find the supervisor any more, but its container keeps running.
     std::fs::remove_dir_all(host.path("other")).unwrap();
     tokio::time::sleep(Duration::from_millis(2500)).await;
     assert!(other.lives(), "its container runs");
@@ -133,13 +133,13 @@ async fn one_that_was_replaced_ends_and_its_successor_stays() {
     assert_ne!(other.pid, old);
     assert!(is_alive(old), "its daemon is still there");
     drop((old_supervisor, old_events));
-    eventually("the old supervisor ends", || !is_alive(old)).await;
+    eventually("the old supervisor exits", || !is_alive(old)).await;
     assert!(other.lives());
 }
 
-/// The daemon was killed between its start of a supervisor and its connection to it.
+/// The daemon was killed after it started a supervisor, but before it connected.
 #[tokio::test]
-async fn nobody_ever_came() {
+async fn it_exits_if_no_daemon_ever_connects() {
     let host = Host::new().await;
     let mut other = Other::new(&host, 1);
     let mut child = tokio::process::Command::new(&other.config.binary)
@@ -152,7 +152,7 @@ async fn nobody_ever_came() {
         .unwrap();
     let ended = tokio::time::timeout(DEADLINE, child.wait()).await;
     assert!(ended.expect("it ends").unwrap().success());
-    // The next daemon meets a stale socket.
+    // The next daemon finds a stale socket.
     let (supervisor, _events) = other.daemon().await;
     supervisor.shutdown().await.unwrap();
 }

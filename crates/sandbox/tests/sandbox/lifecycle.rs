@@ -19,7 +19,7 @@ async fn containers_outlive_their_daemon() {
     let started = host.start(&long).await;
     host.start(&forever).await;
     let old = host.supervisor.pid();
-    // The old connection is dropped; nobody listens while the container ends.
+    // The old connection is dropped, so no client is connected when the container exits.
     host.reconnect().await;
     assert_eq!(host.supervisor.pid(), old);
     let listed = host.supervisor.list().await.unwrap();
@@ -38,13 +38,16 @@ async fn containers_outlive_their_daemon() {
     assert_eq!(output(&long), lines);
 
     let error = host.supervisor.shutdown().await.unwrap_err();
-    assert_eq!(error.to_string(), "1 containers run: stop them first");
+    assert_eq!(
+        error.to_string(),
+        "1 containers are running: stop them first"
+    );
     let error = host
         .supervisor
         .acknowledge(&forever.id, 1)
         .await
         .unwrap_err();
-    assert!(error.to_string().contains("has not ended"), "{error}");
+    assert!(error.to_string().contains("has not exited"), "{error}");
 }
 
 #[tokio::test]
@@ -117,10 +120,10 @@ async fn exits_are_replayed_until_they_are_acknowledged() {
     host.supervisor
         .acknowledge(&spec.id, 1)
         .await
-        .expect("twice is no error");
+        .expect("a second call succeeds");
     host.reconnect().await;
     assert!(host.supervisor.list().await.unwrap().is_empty());
-    // The id is free again, and so is the supervisor to go.
+    // The ID can be reused, and the supervisor can shut down.
     assert_eq!(host.run(&spec).await.0.exit_code, 3);
     host.supervisor.shutdown().await.unwrap();
     assert_eq!(host.event().await, Event::SupervisorLost);
@@ -137,7 +140,7 @@ fn kill(pid: i32) {
     assert_eq!(unsafe { libc::kill(pid, libc::SIGKILL) }, 0);
 }
 
-/// Whoever inherits the children of a dead supervisor may leave them as zombies for a while.
+/// The process that inherits a dead supervisor's children may leave them as zombies for a while.
 fn is_alive(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ")
@@ -152,7 +155,7 @@ async fn orphans_are_killed_by_cgroup() {
     let running = host.shell("trap '' TERM; sleep 1000 & wait");
     let started = host.start(&running).await;
     let error = kill_orphans(&host.exec_root()).unwrap_err().to_string();
-    assert!(error.contains("are no orphans"), "{error}");
+    assert!(error.contains("are not orphans"), "{error}");
     kill(host.supervisor.pid());
     assert_eq!(host.event().await, Event::SupervisorLost);
     assert!(host.supervisor.list().await.is_err());
@@ -177,7 +180,7 @@ async fn orphans_are_killed_by_cgroup() {
             exits[1].error,
             "the supervisor of its host ended unexpectedly"
         );
-        // It has left its cgroup, and may be ending still.
+        // It has left its cgroup, but may still be exiting.
         eventually("it is dead", || !is_alive(started.pid)).await;
     }
     let group = format!("{}/{}", host.cgroup_parent, running.id);
@@ -200,7 +203,7 @@ async fn a_new_supervisor_ends_what_a_dead_one_left() {
 }
 
 #[tokio::test]
-async fn a_second_supervisor_gives_way() {
+async fn a_second_supervisor_exits() {
     let host = Host::new().await;
     let config = config(host.directory.path());
     let output = std::process::Command::new(&config.binary)
@@ -210,7 +213,10 @@ async fn a_second_supervisor_gives_way() {
         .output()
         .unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.starts_with("another supervisor runs on "), "{said}");
+    assert!(
+        said.starts_with("another supervisor is running on "),
+        "{said}"
+    );
     assert_eq!(output.status.code(), Some(75));
 }
 
@@ -236,7 +242,7 @@ async fn a_supervisor_that_cannot_start_says_why() {
 }
 
 #[tokio::test]
-async fn a_broken_client_disturbs_nobody() {
+async fn a_broken_client_does_not_affect_others() {
     let mut host = Host::new().await;
     let socket = host.exec_root().join("supervisor.sock");
     for bytes in [&b"\xff\xff\xff\xff"[..], b"\x02\x00\x00\x00{]", b"\x10\x00"] {
@@ -349,7 +355,7 @@ async fn fifty_containers_start_fast_and_cost_little() {
     let listed = host.supervisor.list().await.unwrap();
     let pids: HashSet<i32> = listed.iter().map(|state| state.pid).collect();
     assert_eq!(pids.len(), COUNT);
-    // Generous bounds against coarse mistakes; the figures are printed.
+    // The bounds are generous and catch only gross regressions. The measurements are printed.
     expect_within(
         "the median start",
         times[times.len() / 2],

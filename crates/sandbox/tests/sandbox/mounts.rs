@@ -106,7 +106,7 @@ async fn links_in_the_image_do_not_lead_out() {
     let output = host.output(&spec).await;
     assert_eq!(std::fs::read_dir(&outside).unwrap().count(), 0, "{output}");
     assert!(data.join("here").exists(), "{output}");
-    // Followed inside the root instead.
+    // The symlink is resolved inside the root instead.
     let inside = upper(&spec).join(outside.strip_prefix("/").unwrap());
     assert!(inside.join("mounted").is_dir());
     assert!(inside.join("work").is_dir());
@@ -114,7 +114,7 @@ async fn links_in_the_image_do_not_lead_out() {
 }
 
 #[tokio::test]
-async fn mounts_over_the_kernels_promises_are_refused() {
+async fn mounts_over_kernel_filesystems_are_rejected() {
     let mut host = Host::new().await;
     let data = host.path("data");
     std::fs::create_dir(&data).unwrap();
@@ -232,7 +232,7 @@ async fn later_mounts_of_the_host_arrive_only_with_slave() {
 }
 
 #[tokio::test]
-async fn a_source_that_takes_no_part_cannot_be_shared() {
+async fn a_private_source_cannot_be_shared() {
     let mut host = Host::new().await;
     let own = host.path("own");
     std::fs::create_dir(&own).unwrap();
@@ -314,7 +314,7 @@ async fn read_only_binds_and_the_mounts_below_them() {
     );
 }
 
-/// A shared mount on a directory, and what comes below it.
+/// A shared mount on a directory, and the mounts below it.
 struct OwnMounts {
     path: PathBuf,
 }
@@ -348,7 +348,7 @@ fn run(program: &str, args: &[&str]) {
 }
 
 #[tokio::test]
-async fn figures_of_the_host_can_be_covered() {
+async fn host_statistics_can_be_mounted_over() {
     let mut host = Host::new().await;
     // As lxcfs does it.
     let own = host.path("meminfo");

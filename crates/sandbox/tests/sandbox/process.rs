@@ -7,7 +7,7 @@ use crate::common::{Host, entries, output};
 use sandbox::StartError;
 use test_support::eventually;
 
-/// Leaves an orphan, and becomes a program that reaps nobody.
+/// Creates an orphan, then executes a command that does not reap it.
 const ORPHAN: &str = "(sh -c 'sleep 0.05; echo >/tmp/done' &); echo ready; exec sleep 1000";
 const ZOMBIES: &str = "grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
 
@@ -19,7 +19,7 @@ async fn an_init_reaps_what_the_program_leaves() {
         spec.init = init;
         host.start(&spec).await;
         eventually("the program runs", || output(&spec) == "ready\n").await;
-        // The orphan ends, and is reaped, or not.
+        // The orphan exits, and is reaped only with an init.
         let script =
             format!("while [ ! -e /tmp/done ]; do sleep 0.01; done; sleep 0.05; {ZOMBIES}");
         let mut found = host.exec(&spec, &script).await;
@@ -83,7 +83,7 @@ async fn an_init_passes_signals_and_exit_codes_on() {
     assert_eq!(host.exit(&spec.id).await.exit_code, 9);
     assert_eq!(output(&spec), "ready\ngot it\n");
 
-    // As a process 1 it would not end by this signal.
+    // As PID 1, the process would ignore this signal.
     let mut spec = host.command(&["sleep", "1000"]);
     spec.init = true;
     host.start(&spec).await;
@@ -151,7 +151,7 @@ async fn a_terminal_loses_nothing_and_does_not_hang_up() {
     spec.tty = true;
     let lines: String = (0..20000).map(|i| format!("{i}\r\n")).collect();
     assert!(host.output(&spec).await == lines, "the log is complete");
-    // A program that closes it for a while is not hung up, also not by way of an init.
+    // A process that temporarily closes the terminal gets no hangup, with or without an init.
     for init in [false, true] {
         let mut spec = host.shell(
             "trap 'exit 7' HUP; echo one; exec >/dev/null 2>&1 </dev/null; sleep 0.2; \
@@ -164,7 +164,7 @@ async fn a_terminal_loses_nothing_and_does_not_hang_up() {
         assert!(output.starts_with("one\r\n0\r\n"), "{output}");
         assert!(output.ends_with("\r\n19999\r\n"), "{output}");
     }
-    // One that cannot be executed.
+    // A command that cannot be executed.
     let mut spec = host.command(&["nothing"]);
     spec.tty = true;
     assert_eq!(host.start_error(&spec).await.exit_code(), 127);
@@ -192,7 +192,7 @@ async fn output_streams_belong_to_the_user() {
 }
 
 #[tokio::test]
-async fn groups_on_top() {
+async fn additional_groups() {
     let mut host = Host::new().await;
     for (user, expected) in [
         ("", "0(root),10(wheel),1001(web),4000"),

@@ -1,4 +1,4 @@
-//! How programs are found, run as whom, and how they end. Needs root and /bin/busybox.
+//! Command lookup, users and exit statuses. Needs root and /bin/busybox.
 
 use crate::common::{Host, entries, output};
 use sandbox::StartError;
@@ -25,7 +25,7 @@ async fn exit_codes_and_signals() {
 
     let spec = host.command(&["sleep", "1000"]);
     host.start(&spec).await;
-    // The init of a PID namespace gets no signal that it does not handle, but this one.
+    // This is the only signal that the init of a PID namespace receives without a handler.
     host.supervisor
         .signal(&spec.id, libc::SIGKILL)
         .await
@@ -35,7 +35,7 @@ async fn exit_codes_and_signals() {
     host.supervisor
         .signal(&spec.id, libc::SIGKILL)
         .await
-        .expect("an ended container is no error");
+        .expect("signalling an exited container succeeds");
     let error = host.supervisor.signal("nobody", 9).await.unwrap_err();
     assert_eq!(error.to_string(), "No such container: nobody");
 }
@@ -121,7 +121,7 @@ async fn environment_and_working_directory() {
 }
 
 #[tokio::test]
-async fn wrong_specs_are_refused_in_words() {
+async fn invalid_specs_are_rejected() {
     let mut host = Host::new().await;
     let mut spec = host.shell("true");
     spec.cwd = "tmp".into();
@@ -197,7 +197,7 @@ async fn logs_are_complete_and_rotated() {
     assert_eq!(lengths, [16_384, 16_384, 7_232]);
 }
 
-/// Writes "32 bits" and ends with 7: machine code for i386 in the smallest file that the kernel loads.
+/// A minimal i386 executable that prints "32 bits" and exits with 7.
 #[cfg(target_arch = "x86_64")]
 fn program_of_32_bits() -> Vec<u8> {
     const TEXT: &[u8] = b"32 bits\n";
@@ -246,7 +246,7 @@ async fn programs_of_32_bits_run() {
         test_support::not_checked("this kernel runs no 32-bit programs");
         return;
     }
-    // Also with a filter for other capabilities than the usual ones.
+    // Also test a filter for non-default capabilities.
     for capabilities in [&[][..], &["NET_ADMIN", "SYS_ADMIN"]] {
         let mut spec = host.command(&["/bin/small"]);
         spec.cap_add = capabilities.iter().map(|name| name.to_string()).collect();

@@ -66,7 +66,7 @@ async fn kill_all_kills_everything_and_leaves_no_cgroup() {
             "{pid} lives"
         );
     }
-    eventually("the cgroups go", || {
+    eventually("the cgroups are removed", || {
         groups.iter().all(|group| !group.exists())
     })
     .await;
@@ -75,7 +75,7 @@ async fn kill_all_kills_everything_and_leaves_no_cgroup() {
 #[tokio::test]
 async fn a_left_over_cgroup_is_no_obstacle() {
     let mut host = Host::new().await;
-    // The first makes the parents.
+    // The first container creates the parent cgroups.
     let spec = host.shell("true");
     host.run(&spec).await;
     let spec = host.shell("echo fine");
@@ -86,13 +86,13 @@ async fn a_left_over_cgroup_is_no_obstacle() {
         std::fs::create_dir_all(directory.join("below")).unwrap();
     }
     assert_eq!(host.output(&spec).await, "fine\n");
-    eventually("the cgroups go", || {
+    eventually("the cgroups are removed", || {
         left.iter().all(|group| !group.exists())
     })
     .await;
 }
 
-/// Programs read there what they used.
+/// Processes read their resource usage there.
 #[tokio::test]
 async fn all_controllers_of_version_1_are_in_view() {
     let mut host = Host::new().await;
@@ -105,7 +105,7 @@ async fn all_controllers_of_version_1_are_in_view() {
             test_support::not_checked(&format!("this host has no {path}"));
             continue;
         }
-        // Its own, not the host's.
+        // The container sees its own cgroup, not the host's.
         let spec = host.shell(&format!(
             "cat {path} >/dev/null && grep {controller} /proc/self/cgroup | cut -d : -f 3"
         ));

@@ -38,7 +38,7 @@ async fn what_is_meant_for_one_run_does_not_touch_the_next() {
 }
 
 #[tokio::test]
-async fn a_frozen_container_stands_still_and_can_be_ended() {
+async fn a_frozen_container_is_paused_and_can_be_stopped() {
     let mut host = Host::new().await;
     for (signal, exit_code) in [(libc::SIGTERM, 3), (libc::SIGKILL, 137)] {
         let mut spec = host.shell("trap 'exit 3' TERM; head -n 1; while :; do sleep 0.01; done");

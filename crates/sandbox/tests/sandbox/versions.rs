@@ -1,5 +1,4 @@
-//! Supervisors of two versions beside each other. Needs root and /bin/busybox; one test needs the
-//! binary of 0.1.0.
+//! Supervisors of two versions side by side. Needs root and /bin/busybox. One test needs the 0.1.0 binary.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use test_support::eventually;
 
 const RUNS: &str = "trap 'echo asked; exit 5' TERM; echo ready; while :; do sleep 0.02; done";
 
-/// As after an upgrade: the same program in another file.
+/// Simulates an upgrade with a copy of the binary.
 fn upgraded(host: &Host) -> SupervisorConfig {
     let mut config = config(host.directory.path());
     let new = host.path("upgraded");
@@ -69,10 +68,10 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
     host.supervisor.kill_all(&second.id).await.unwrap();
     assert_eq!(host.exit(&second.id).await.exit_code, 137);
     host.supervisor.acknowledge(&second.id, 1).await.unwrap();
-    eventually("the old supervisor ends", || !runs(old)).await;
+    eventually("the old supervisor exits", || !runs(old)).await;
     assert_eq!(host.exec(&third, "echo here").await, (0, "here\n".into()));
 
-    // The next daemon finds only the new one, wherever that lives.
+    // The next daemon finds only the new supervisor, whichever directory it uses.
     host.reconnect_with(&upgraded_again(&host)).await;
     assert_eq!(host.supervisor.pid(), new);
     host.supervisor.kill_all(&third.id).await.unwrap();
@@ -80,7 +79,7 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
     host.supervisor.acknowledge(&third.id, 1).await.unwrap();
 }
 
-/// The file that [`upgraded`] made.
+/// The configuration for the copy that [`upgraded`] created.
 fn upgraded_again(host: &Host) -> SupervisorConfig {
     let mut config = config(host.directory.path());
     config.binary = host.path("upgraded");
@@ -88,12 +87,12 @@ fn upgraded_again(host: &Host) -> SupervisorConfig {
 }
 
 #[tokio::test]
-async fn an_old_supervisor_without_containers_gives_way() {
+async fn an_old_supervisor_without_containers_is_replaced() {
     let mut host = Host::new().await;
     let old = host.supervisor.pid();
     host.reconnect_with(&upgraded(&host)).await;
     assert_ne!(host.supervisor.pid(), old);
-    eventually("the old supervisor ends", || !runs(old)).await;
+    eventually("the old supervisor exits", || !runs(old)).await;
     assert!(!host.exec_root().join("supervisors").exists());
 }
 
@@ -106,7 +105,7 @@ async fn one_that_dies_beside_the_other_loses_only_its_own() {
     host.reconnect_with(&upgraded(&host)).await;
     let second = host.shell(RUNS);
     let second_pid = start(&host, &second).await;
-    // SAFETY: takes no pointers; the process is our child, reaped by tokio only after its end.
+    // SAFETY: takes no pointers. The process is our child, which tokio reaps only after it exits.
     unsafe { libc::kill(old, libc::SIGKILL) };
     while host.event().await != sandbox::Event::SupervisorLost {}
     host.reconnect_with(&upgraded_again(&host)).await;
@@ -120,14 +119,14 @@ struct Killed(std::process::Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // It may have ended.
+        // It may have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
 async fn released_supervisor(binary: &Path, exec_root: &Path) -> Killed {
-    // The last one's.
+    // Remove the previous supervisor's socket.
     std::fs::remove_file(exec_root.join("supervisor.sock")).unwrap();
     let child = std::process::Command::new(binary)
         .args(["supervisor", "--exec-root"])
@@ -149,7 +148,7 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     let mut host = Host::new().await;
     host.supervisor.shutdown().await.unwrap();
     let first_one = host.supervisor.pid();
-    eventually("it ends", || !runs(first_one)).await;
+    eventually("it exits", || !runs(first_one)).await;
     let old = released_supervisor(&released, &host.exec_root()).await;
     let old_pid = i32::try_from(old.0.id()).unwrap();
     let connected = Supervisor::connect(&host.exec_root()).await.unwrap();
@@ -170,18 +169,18 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     let rules = held.into_iter().map(|state| (state, StopRule::default()));
     host.supervisor.watch_over(rules.collect()).await.unwrap();
 
-    // Another upgrade before anything was started: what the second one watches over does not keep it.
+    // Upgrade again before any start. The containers that the second supervisor watches do not keep it running.
     config.binary = upgraded(&host).binary;
     host.reconnect_with(&config).await;
     assert!(![old_pid, second].contains(&host.supervisor.pid()));
-    eventually("the second one ends", || !runs(second)).await;
+    eventually("the second one exits", || !runs(second)).await;
     let new = host.shell(RUNS);
     start(&host, &new).await;
     let held = host.supervisor.list().await.unwrap();
     assert_eq!(held.len(), 3, "{held:?}");
     assert_eq!(host.exec(&task, "echo here").await, (0, "here\n".into()));
 
-    // The old one stops nothing by itself: the new one does it.
+    // The old supervisor cannot stop containers on its own, so the new one does.
     let rule = |id: &str| StopRule {
         replaced: id == task.id,
         ..StopRule::default()
@@ -200,7 +199,7 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     host.supervisor.kill_all(&other.id).await.unwrap();
     host.exit(&other.id).await;
     host.supervisor.acknowledge(&other.id, 1).await.unwrap();
-    eventually("the old supervisor ends", || !runs(old_pid)).await;
+    eventually("the old supervisor exits", || !runs(old_pid)).await;
     host.supervisor.kill_all(&new.id).await.unwrap();
     host.exit(&new.id).await;
 }

@@ -1,5 +1,5 @@
-//! The shape of a profile's JSON. A misspelt key must not make a filter that lets more through than was meant: unknown ones
-//! are refused.
+//! The JSON schema of a profile. Unknown keys are rejected, so that a misspelled key cannot make the filter more
+//! permissive than intended.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Profile {
-    /// Editors' key.
+    /// Used by editors.
     #[serde(default, rename = "$schema")]
     _schema: IgnoredAny,
     pub(super) default_action: String,
@@ -24,7 +24,7 @@ pub(super) struct Profile {
     /// Only for a listener.
     #[serde(default, rename = "listenerMetadata")]
     _listener_metadata: IgnoredAny,
-    /// Podman's name for `defaultErrnoRet`, which it writes besides.
+    /// Podman's name for `defaultErrnoRet`. Podman writes both.
     #[serde(default)]
     pub(super) default_errno: Option<IgnoredAny>,
     #[serde(default)]
@@ -49,7 +49,7 @@ pub(super) struct Rule {
     pub(super) action: String,
     #[serde(default)]
     pub(super) errno_ret: Option<u32>,
-    /// Podman's name for `errnoRet`, which it writes besides.
+    /// Podman's name for `errnoRet`. Podman writes both.
     #[serde(default)]
     pub(super) errno: Option<IgnoredAny>,
     #[serde(default)]
@@ -73,7 +73,7 @@ pub(super) struct Arg {
     pub(super) op: String,
 }
 
-/// Where a rule holds, or does not.
+/// The conditions under which a rule is included or excluded.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Scope {

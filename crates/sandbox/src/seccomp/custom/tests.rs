@@ -87,7 +87,7 @@ fn conditions_of_one_rule_hold_together_and_of_one_argument_apart() {
     let socket = |a, b| call(&program, libc::SYS_socket, &[a, b]) == ALLOW;
     assert!(socket(2, 1) && socket(10, 5) && socket(16, 5));
     assert!(!socket(2, 2) && !socket(1, 1));
-    // A rule without conditions covers the others, as in libseccomp.
+    // A rule without conditions overrides the others, as in libseccomp.
     assert_eq!(call(&program, libc::SYS_chdir, &[0]), ALLOW);
 }
 
@@ -125,7 +125,7 @@ fn dockers_default_profile_as_json_makes_the_same_filter() {
     let default = super::super::compile(DEFAULT).program;
     let lists = [profile::ALLOWED, profile::ALLOWED_NATIVE, "chroot"];
     let plain: Vec<&str> = lists.into_iter().flat_map(str::split_whitespace).collect();
-    let (native, compat) = KINDS;
+    let (native, compat) = ABIS;
     let json = serde_json::json!({
         "defaultAction": "SCMP_ACT_ERRNO",
         "defaultErrnoRet": 1,
@@ -150,7 +150,7 @@ fn dockers_default_profile_as_json_makes_the_same_filter() {
         for number in 0..1000 {
             for argument in [0, 8, 38, libc::CLONE_NEWUSER as u64, 0x4_0000] {
                 let result = |program| run(program, table.arch, number | bit, &[argument]);
-                // Families from 39 on are the one difference of this short list.
+                // This shortened profile differs only for families from 39 on.
                 if number != socket || argument <= 38 {
                     let which = (table.arch, number | bit, argument);
                     assert_eq!(result(&custom), result(&default), "{which:x?}");
@@ -166,12 +166,12 @@ fn number(table: &Table, name: &str) -> u32 {
 
 #[test]
 fn programs_of_32_bits_run_where_the_profile_names_them() {
-    let (native, compat) = KINDS;
-    let program = |kinds: serde_json::Value| {
+    let (native, compat) = ABIS;
+    let program = |abis: serde_json::Value| {
         let mut json = serde_json::json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls":
             [{"names": ["mkdir", "mkdirat", "socket"], "action": "SCMP_ACT_ERRNO", "errnoRet": 7}]});
         let object = json.as_object_mut().unwrap();
-        object.extend(kinds.as_object().unwrap().clone());
+        object.extend(abis.as_object().unwrap().clone());
         parse(&json.to_string(), &host(DEFAULT)).unwrap().program
     };
     let compat_call = |program: &[libc::sock_filter], name, args: &[u64]| {
@@ -184,7 +184,7 @@ fn programs_of_32_bits_run_where_the_profile_names_them() {
     ] {
         let program = program(without);
         assert_eq!(compat_call(&program, "read", &[]), ENOSYS);
-        // Its number must not lead around the rules.
+        // An x32 number must not bypass the rules.
         let x32 = 0x4000_0000 | number(&NATIVE, "mkdirat");
         assert_eq!(run(&program, NATIVE.arch, x32, &[]), ENOSYS);
     }
@@ -194,14 +194,14 @@ fn programs_of_32_bits_run_where_the_profile_names_them() {
     assert_eq!(compat_call(&program, "socket", &[]), errno(7));
     #[cfg(target_arch = "x86_64")]
     {
-        // As old C libraries do it.
+        // Old C libraries use socketcall.
         assert_eq!(compat_call(&program, "socketcall", &[1]), errno(7));
         assert_eq!(compat_call(&program, "socketcall", &[2]), ALLOW);
     }
 }
 
 #[test]
-fn what_cannot_be_read_is_refused() {
+fn invalid_profiles_are_rejected() {
     let refused = |json: &str| compile(json, DEFAULT).err().expect("it is refused");
     let cases = [
         ("{", "EOF while parsing"),

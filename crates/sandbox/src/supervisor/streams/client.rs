@@ -1,38 +1,38 @@
-//! Somebody who is attached to a process: pieces in and out, never blocking.
+//! A client attached to a process. It exchanges chunks without blocking.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 
-use crate::streams::{PIECE_HEADER, StreamName, Wanted, piece_of, put_piece};
+use crate::streams::{CHUNK_HEADER, StreamName, Wanted, parse_chunk_header, put_chunk};
 use crate::supervisor::poller;
 
 pub(in crate::supervisor) struct Client {
     socket: OwnedFd,
     wanted: Wanted,
-    /// Pieces that it has not taken yet.
+    /// The chunks that the client has not read yet.
     output: Vec<u8>,
-    /// What it sent and the process has not taken yet.
+    /// The client's input that the process has not read yet.
     input: Vec<u8>,
     /// Bytes until the next header of input.
-    rest_of_piece: usize,
-    /// It sends no more.
-    silent: bool,
-    /// It takes no more. What it sent before still counts.
-    deaf: bool,
-    /// It gets what is queued, and no more.
+    rest_of_chunk: usize,
+    /// Whether the client has stopped sending.
+    input_closed: bool,
+    /// Whether the client has stopped receiving. Its earlier input is still delivered.
+    output_closed: bool,
+    /// Whether the client receives only the output that is already queued.
     dismissed: bool,
 }
 
-/// What a client has for the process.
+/// A client's pending input for the process.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Input<'a> {
-    /// Until the poller says otherwise.
+    /// No input until the next poller event.
     Nothing,
-    /// Ask again.
+    /// Call again for more.
     More,
-    /// Say with [`Client::consume`] how many were taken.
+    /// Data to write. Report the number of bytes written with [`Client::consume`].
     Bytes(&'a [u8]),
     /// The end of standard input.
     Close,
@@ -52,15 +52,15 @@ impl Client {
             wanted,
             output: Vec::new(),
             input: Vec::new(),
-            rest_of_piece: 0,
-            silent: false,
-            deaf: false,
+            rest_of_chunk: 0,
+            input_closed: false,
+            output_closed: false,
             dismissed: false,
         })
     }
 
     pub(super) fn listens(&self) -> bool {
-        !self.deaf && !self.dismissed
+        !self.output_closed && !self.dismissed
     }
 
     pub(super) fn is_behind(&self) -> bool {
@@ -72,7 +72,7 @@ impl Client {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        (self.deaf && self.silent) || (self.dismissed && self.output.is_empty())
+        (self.output_closed && self.input_closed) || (self.dismissed && self.output.is_empty())
     }
 
     pub(super) fn queue(&mut self, name: StreamName, bytes: &[u8]) {
@@ -81,40 +81,40 @@ impl Client {
             StreamName::Stderr => self.wanted.stderr,
         };
         if wanted && self.listens() {
-            put_piece(&mut self.output, name as u8, bytes);
+            put_chunk(&mut self.output, name as u8, bytes);
         }
     }
 
-    /// Writes as much as it takes.
+    /// Writes as much as the socket accepts.
     pub(super) fn flush(&mut self) {
-        while !self.output.is_empty() && !self.deaf {
+        while !self.output.is_empty() && !self.output_closed {
             match rustix::io::write(&self.socket, &self.output) {
                 Ok(count) => drop(self.output.drain(..count)),
                 Err(Errno::AGAIN) => return,
-                Err(_) => self.deaf = true,
+                Err(_) => self.output_closed = true,
             }
         }
         self.output.clear();
     }
 
     pub(super) fn input(&mut self, scratch: &mut [u8]) -> Input<'_> {
-        let needed = match self.rest_of_piece {
-            0 => PIECE_HEADER,
+        let needed = match self.rest_of_chunk {
+            0 => CHUNK_HEADER,
             _ => 1,
         };
         if self.input.len() < needed && !self.receive(scratch) {
             return Input::Nothing;
         }
-        if self.rest_of_piece == 0
+        if self.rest_of_chunk == 0
             && let Some(header) = self.input.first_chunk()
         {
-            (_, self.rest_of_piece) = piece_of(*header);
-            self.input.drain(..PIECE_HEADER);
-            if self.rest_of_piece == 0 {
+            (_, self.rest_of_chunk) = parse_chunk_header(*header);
+            self.input.drain(..CHUNK_HEADER);
+            if self.rest_of_chunk == 0 {
                 return Input::Close;
             }
         }
-        match self.rest_of_piece.min(self.input.len()) {
+        match self.rest_of_chunk.min(self.input.len()) {
             0 => Input::More,
             count => Input::Bytes(&self.input[..count]),
         }
@@ -122,10 +122,10 @@ impl Client {
 
     pub(super) fn consume(&mut self, count: usize) {
         self.input.drain(..count);
-        self.rest_of_piece -= count;
+        self.rest_of_chunk -= count;
     }
 
-    /// Says whether something came.
+    /// Reads from the socket and returns whether any data arrived.
     fn receive(&mut self, scratch: &mut [u8]) -> bool {
         match rustix::io::read(&self.socket, &mut *scratch) {
             Ok(count @ 1..) => {
@@ -136,8 +136,8 @@ impl Client {
             }
             Err(Errno::AGAIN) => {}
             _ => {
-                self.silent = true;
-                self.deaf |= poller::is(&self.socket, PollFlags::HUP);
+                self.input_closed = true;
+                self.output_closed |= poller::is(&self.socket, PollFlags::HUP);
             }
         }
         false
@@ -152,8 +152,8 @@ mod tests {
     use super::*;
     use crate::streams::STDIN;
 
-    /// What the process gets when the pieces are read in steps of so many bytes; `$` is the end of its input.
-    fn delivered(pieces: &[&str], step: usize) -> String {
+    /// The process's input when the chunks are read `step` bytes at a time. `$` marks the end of the input.
+    fn delivered(chunks: &[&str], step: usize) -> String {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let wanted = Wanted {
             stdin: true,
@@ -161,8 +161,8 @@ mod tests {
         };
         let mut client = Client::new(ours.into(), wanted).unwrap();
         let mut sent = Vec::new();
-        for piece in pieces {
-            put_piece(&mut sent, STDIN, piece.as_bytes());
+        for chunk in chunks {
+            put_chunk(&mut sent, STDIN, chunk.as_bytes());
         }
         theirs.write_all(&sent).unwrap();
         drop(theirs);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn input_is_whole_wherever_it_is_cut_and_only_an_empty_piece_ends_it() {
+    fn input_survives_any_split_and_only_an_empty_chunk_closes_it() {
         for step in 1..30 {
             assert_eq!(delivered(&["ab", "cdefghi", ""], step), "abcdefghi$");
             assert_eq!(delivered(&["ab", "c"], step), "abc");

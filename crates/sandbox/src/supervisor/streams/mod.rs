@@ -1,8 +1,8 @@
-//! The standard streams of one process, a container's own or one that joined it, and where their bytes go.
+//! Moves the data of the standard streams of one main or exec process.
 //!
-//! All its descriptors are in the poller, and tell only changes; [`Streams::pump`] then moves whatever can
-//! move. Nothing waits and nothing piles up: output is not read while a client has not taken what was read before, and a
-//! client is not read while the process has not taken its input. So the kernel's buffers slow down whoever is faster.
+//! All descriptors are edge-triggered in the poller, and [`Streams::pump`] moves whatever data it can. Nothing blocks
+//! or accumulates: output is not read until the clients have read the previous output, and a client is not read until
+//! the process has read its input. The kernel's buffers thus apply backpressure to the faster side.
 
 mod client;
 mod sink;
@@ -22,35 +22,35 @@ use crate::container::console;
 use crate::streams::{StreamName, TerminalSize};
 use client::Input;
 
-/// Reads of a terminal, each of at most 4 KiB, before others have their turn.
+/// The number of terminal reads, each of at most 4 KiB, before other streams get a turn.
 const TERMINAL_READS_PER_TURN: u32 = 16;
-/// Reads of a stream whose process ended: more than a pipe (1 MiB at most) or a terminal (640 KiB in pieces of 4 KiB)
-/// holds, but an end, should another process have got hold of its output and write on.
+/// The maximum number of reads after a process has exited. It exceeds the capacity of a pipe (at most 1 MiB) and a
+/// terminal (640 KiB in 4 KiB reads), but stops if another process has inherited the output and keeps writing.
 const READS_AT_END: u32 = 256;
 const OUTPUTS: [StreamName; 2] = [StreamName::Stdout, StreamName::Stderr];
 
 /// What all streams share.
 pub(super) struct Shared<'a> {
     pub(super) poller: &'a Poller,
-    /// For what is read.
+    /// The read buffer.
     pub(super) scratch: &'a mut [u8],
-    /// For entries of logs.
+    /// The buffer for log entries.
     pub(super) entries: &'a mut Vec<u8>,
 }
 
 pub(super) struct Streams {
-    /// The process's.
+    /// The process's number.
     number: u64,
-    /// Pipes that have something, in the order in which they got it: all that is known of the order between the two.
+    /// The readable pipes, in the order in which they became readable. Nothing else is known about their order.
     ready: Vec<StreamName>,
-    /// A terminal's master takes the place of standard output, and is the input, too.
+    /// With a terminal, its master replaces standard output and is also the input.
     ends: Ends,
     terminal: bool,
-    /// For a terminal that has yet to come.
+    /// The size to apply when the terminal arrives.
     size: Option<TerminalSize>,
     sink: Sink,
     clients: Vec<Client>,
-    /// The process has.
+    /// Whether the process has exited.
     ended: bool,
 }
 
@@ -79,7 +79,7 @@ impl Streams {
     }
 
     pub(super) fn attach(&mut self, mut client: Client, poller: &Poller) {
-        // One that cannot be watched sees its end at once.
+        // A client that cannot be polled is disconnected immediately.
         if poller
             .add_both_ways(&client, Token::Streams(self.number))
             .is_ok()
@@ -89,7 +89,7 @@ impl Streams {
         }
     }
 
-    /// Without a terminal there is nothing to do.
+    /// Resizes the terminal, if there is one.
     pub(super) fn resize(&mut self, size: TerminalSize) -> rustix::io::Result<()> {
         self.size = Some(size);
         match &self.ends.stdout {
@@ -104,7 +104,7 @@ impl Streams {
         }
     }
 
-    /// Moves what can move. After [`More::Ended`] nothing of it is open.
+    /// Moves all data that can be moved. After [`More::Ended`], all descriptors are closed.
     pub(super) fn pump(&mut self, shared: &mut Shared<'_>) -> More {
         self.take_terminal(shared.poller);
         let mut again = self.feed(shared);
@@ -129,7 +129,7 @@ impl Streams {
         }
     }
 
-    /// The process has ended. What it started may write on into its pipes, but a terminal hangs up.
+    /// Handles the process's exit. Its children may keep writing to its pipes, but a terminal hangs up.
     pub(super) fn end(&mut self, shared: &mut Shared<'_>) {
         if self.terminal {
             self.finish(shared);
@@ -138,7 +138,7 @@ impl Streams {
         close(&mut self.ends.stdin, shared.poller);
     }
 
-    /// Clients get what was written until now, and then their end.
+    /// Sends clients the output written so far, and then disconnects them.
     pub(super) fn dismiss_clients(&mut self, shared: &mut Shared<'_>) {
         self.read_ready(shared);
         for name in OUTPUTS {
@@ -151,8 +151,8 @@ impl Streams {
         self.clients.iter_mut().for_each(Client::dismiss);
     }
 
-    /// The process has ended, and nothing else shall write. Returns the sink, with all the output; clients get the rest at
-    /// their own pace.
+    /// Closes the streams of an exited process, so that nothing else can write. Returns the sink with all the output.
+    /// Clients receive the rest at their own pace.
     pub(super) fn finish(&mut self, shared: &mut Shared<'_>) -> Sink {
         self.ended = true;
         self.take_terminal(shared.poller);
@@ -172,14 +172,14 @@ impl Streams {
         match console::receive(socket.as_fd()) {
             Ok(master) => self.ends.stdout = master,
             Err(Errno::AGAIN) => return,
-            Err(error) => eprintln!("a container's terminal does not come: {error}"),
+            Err(error) => eprintln!("cannot receive a container's terminal: {error}"),
         }
         close(&mut self.ends.console, poller);
         if let Some(master) = &self.ends.stdout {
             watch(poller, master, Token::Streams(self.number));
         }
         if let Some(Err(error)) = self.size.map(|size| self.resize(size)) {
-            eprintln!("a container's terminal keeps its size: {error}");
+            eprintln!("cannot resize a container's terminal: {error}");
         }
     }
 
@@ -194,7 +194,7 @@ impl Streams {
         !self.clients.iter().any(Client::is_behind)
     }
 
-    /// Each once; the poller tells again of those that have more.
+    /// Reads each ready pipe once. The poller reports those with more data again.
     fn read_ready(&mut self, shared: &mut Shared<'_>) {
         for name in std::mem::take(&mut self.ready) {
             let token = Token::Output(self.number, name);
@@ -207,7 +207,7 @@ impl Streams {
         }
     }
 
-    /// Reads once; says whether there was something.
+    /// Reads once and returns whether there was data.
     fn read(&mut self, name: StreamName, shared: &mut Shared<'_>) -> bool {
         let Some(fd) = self.output(name) else {
             return false;
@@ -219,12 +219,13 @@ impl Streams {
                     client.queue(name, bytes);
                     client.flush();
                 }
-                let heard = self.clients.iter().any(Client::listens);
-                self.sink.write(name, bytes, heard, shared.entries);
+                let delivered_to_client = self.clients.iter().any(Client::listens);
+                self.sink
+                    .write(name, bytes, delivered_to_client, shared.entries);
                 return true;
             }
             Err(Errno::AGAIN) => {}
-            // The program may open its terminal again, and closing ours would hang up.
+            // The process may reopen its terminal, and closing the master would hang it up.
             _ if self.terminal => {}
             _ => self.close_output(name, shared),
         }
@@ -236,7 +237,7 @@ impl Streams {
         self.sink.end(name, shared.entries);
     }
 
-    /// Gives the process some of each client's input; says whether there may be more at once.
+    /// Writes some of each client's input to the process. Returns whether more may be available immediately.
     fn feed(&mut self, shared: &mut Shared<'_>) -> bool {
         let mut again = false;
         for client in &mut self.clients {
@@ -255,13 +256,13 @@ impl Streams {
     }
 }
 
-/// How many bytes are done with. Those that nobody will ever read are.
+/// Returns the number of bytes consumed. Bytes that can never be read count as consumed.
 fn write_input(ends: &Ends, terminal: bool, bytes: &[u8]) -> usize {
     let fd = if terminal { &ends.stdout } else { &ends.stdin };
     match fd {
         None if ends.console.is_some() => 0,
         None => bytes.len(),
-        // Even a write that a terminal refuses wakes the poller, which would try again without end.
+        // Even a write that a terminal rejects wakes the poller, which would cause a busy loop.
         Some(fd) if terminal && !poller::is(fd, PollFlags::OUT) => 0,
         Some(fd) => match rustix::io::write(fd, bytes) {
             Ok(count) => count,
@@ -273,7 +274,7 @@ fn write_input(ends: &Ends, terminal: bool, bytes: &[u8]) -> usize {
 
 fn watch(poller: &Poller, fd: &OwnedFd, token: Token) {
     if let Err(error) = poller.add_both_ways(fd, token) {
-        // Out of memory for watches: output is still read when the process ends.
+        // Out of memory for watches. The output is still read when the process exits.
         eprintln!("cannot watch a stream of a container: {error}");
     }
 }

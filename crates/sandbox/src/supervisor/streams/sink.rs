@@ -1,4 +1,4 @@
-//! What is kept of a process's output, whoever is attached.
+//! Stores a process's output, independently of attached clients.
 
 use std::collections::VecDeque;
 
@@ -6,43 +6,43 @@ use crate::logfile::{LogWriter, Splitter};
 use crate::streams::{MAX_PIECE, StreamName};
 use crate::sys;
 
-/// Bytes of each stream of a session that wait for its next client: some screens, and one piece.
+/// The bytes buffered per stream for a session's next client: a few screens, and one chunk.
 const MAX_MISSED: usize = MAX_PIECE;
 
 #[derive(Default)]
 pub(in crate::supervisor) enum Sink {
     #[default]
     Nothing,
-    /// All of it, line by line: of a container.
+    /// All output, line by line. Used for containers.
     Log(LogWriter, [Splitter; 2]),
-    /// The first bytes: of a health check.
+    /// The first bytes. Used for health checks.
     First {
         bytes: Vec<u8>,
         max: usize,
         truncated: bool,
     },
-    /// The last bytes that no client was there for: of a session.
+    /// The last bytes that no client received. Used for sessions.
     Missed([VecDeque<u8>; 2]),
 }
 
-fn place(name: StreamName) -> usize {
+fn index(name: StreamName) -> usize {
     usize::from(name == StreamName::Stderr)
 }
 
 impl Sink {
-    /// `heard`: a client has got it. `entries` is scratch memory.
+    /// `delivered_to_client` is whether a client received the bytes. `entries` is scratch memory.
     pub(super) fn write(
         &mut self,
         name: StreamName,
         new: &[u8],
-        heard: bool,
+        delivered_to_client: bool,
         entries: &mut Vec<u8>,
     ) {
         match self {
             Sink::Log(log, lines) => {
                 log.write(
                     Some(new),
-                    (name, &mut lines[place(name)]),
+                    (name, &mut lines[index(name)]),
                     sys::now(),
                     entries,
                 );
@@ -56,8 +56,8 @@ impl Sink {
                 bytes.extend_from_slice(&new[..new.len().min(room)]);
                 *truncated |= new.len() > room;
             }
-            Sink::Missed(missed) if !heard => {
-                let missed = &mut missed[place(name)];
+            Sink::Missed(missed) if !delivered_to_client => {
+                let missed = &mut missed[index(name)];
                 missed.extend(new);
                 missed.drain(..missed.len().saturating_sub(MAX_MISSED));
             }
@@ -68,11 +68,11 @@ impl Sink {
     /// Logs a last line without a newline.
     pub(super) fn end(&mut self, name: StreamName, entries: &mut Vec<u8>) {
         if let Sink::Log(log, lines) = self {
-            log.write(None, (name, &mut lines[place(name)]), sys::now(), entries);
+            log.write(None, (name, &mut lines[index(name)]), sys::now(), entries);
         }
     }
 
-    /// Gives away what waits for the next client.
+    /// Passes the buffered output to a new client.
     pub(super) fn replay(&mut self, mut to: impl FnMut(StreamName, &[u8])) {
         let Sink::Missed(missed) = self else { return };
         for (name, mut bytes) in super::OUTPUTS.into_iter().zip(std::mem::take(missed)) {

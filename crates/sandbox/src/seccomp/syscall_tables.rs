@@ -1,5 +1,4 @@
-//! The kernel's names of system calls (its `unistd.h`), in the order of their numbers, from 0 on; `-` is a number without
-//! a call.
+//! The kernel's system call names (from `unistd.h`), in numerical order from 0. `-` marks an unused number.
 
 /// From [`COMMON_FIRST`](super::names::COMMON_FIRST) on.
 pub(super) const COMMON: &str = "\
@@ -51,7 +50,7 @@ pub(super) const X86_64: &str = "\
     pkey_free statx io_pgetevents rseq uretprobe uprobe \
 ";
 
-/// Calls that the x32 kind (32-bit pointers in 64-bit mode) has numbers of its own for. They mean the same.
+/// The calls for which x32 (32-bit pointers in 64-bit mode) has separate numbers with the same meaning.
 #[cfg(target_arch = "x86_64")]
 pub(super) const X32: &str = "\
     rt_sigaction rt_sigreturn ioctl readv writev recvfrom sendmsg recvmsg execve ptrace rt_sigpending \

@@ -1,15 +1,15 @@
-//! Why the kernel does not execute a file, told from the file's first bytes: its own answers fit too many causes.
+//! Diagnoses a failed exec from the file's first bytes, because the kernel's error codes have too many causes.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
-/// The kernel reads as much of a script's first line.
+/// The number of bytes of a script's first line that the kernel reads.
 const FIRST_LINE: usize = 256;
-/// Longer names of a program's loader are none.
+/// The maximum length of an ELF interpreter's path.
 const MAX_LOADER: usize = 4096;
 
-/// Of `e_machine`, those for which images are made, by the names of image platforms.
+/// The `e_machine` values for which images are built, with their platform names.
 const MACHINES: [(u16, &str); 9] = [
     (3, "386"),
     (8, "mips"),
@@ -26,9 +26,9 @@ const OWN_MACHINE: u16 = 62;
 #[cfg(target_arch = "aarch64")]
 const OWN_MACHINE: u16 = 183;
 
-/// In words, what `error` of execve(2) on `path` comes from.
+/// Explains the `error` from execve(2) on `path`.
 pub(super) fn explain(path: &str, error: &io::Error) -> String {
-    let found = look(path, error.raw_os_error());
+    let found = diagnose(path, error.raw_os_error());
     found.unwrap_or_else(|| match error.raw_os_error() {
         Some(libc::ENOENT) => "no such file or directory (its interpreter is missing)".to_owned(),
         Some(libc::ENOEXEC) => "exec format error".to_owned(),
@@ -38,11 +38,11 @@ pub(super) fn explain(path: &str, error: &io::Error) -> String {
     })
 }
 
-/// `None` when the file does not tell, or cannot be read by its user.
-fn look(path: &str, error: Option<i32>) -> Option<String> {
+/// Returns `None` if the file does not reveal the cause, or the user cannot read it.
+fn diagnose(path: &str, error: Option<i32>) -> Option<String> {
     let error = error.filter(|e| [libc::ENOENT, libc::ENOEXEC, libc::EACCES].contains(e))?;
     let mut options = File::options();
-    // Whatever lies there must not hold this process up.
+    // The open must not block, whatever kind of file this is.
     options
         .read(true)
         .custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY);
@@ -58,7 +58,7 @@ fn look(path: &str, error: Option<i32>) -> Option<String> {
     match start.as_slice() {
         [b'#', b'!', ..] => script(&start, error),
         [0xef, 0xbb, 0xbf, b'#', b'!', ..] => Some(
-            "exec format error: a byte-order mark stands before its #! line: save it as UTF-8 without one".into(),
+            "exec format error: a byte-order mark precedes its #! line: save it as UTF-8 without one".into(),
         ),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
             Some("exec format error: it is saved as UTF-16: save it as UTF-8".into())
@@ -79,8 +79,8 @@ fn script(start: &[u8], error: i32) -> Option<String> {
     let interpreter = line.split([' ', '\t']).next()?;
     if let Some(name) = interpreter.strip_suffix('\r') {
         return Some(format!(
-            "its lines end as on Windows (CR LF), so that it asks for the interpreter \"{name}\\r\": save it with \
-             Unix line ends (LF)"
+            "it has Windows line endings (CR LF), so it requests the interpreter \"{name}\\r\": save it with \
+             Unix line endings (LF)"
         ));
     }
     match error {
@@ -88,7 +88,7 @@ fn script(start: &[u8], error: i32) -> Option<String> {
             "no such file or directory: its interpreter {interpreter} is missing"
         )),
         libc::EACCES if !super::program::is_executable(interpreter) => Some(format!(
-            "permission denied: its interpreter {interpreter} may not be executed"
+            "permission denied: its interpreter {interpreter} is not executable"
         )),
         _ => None,
     }
@@ -115,17 +115,17 @@ fn program(file: &File, start: &[u8], error: i32) -> Option<String> {
         return (machine != OWN_MACHINE).then(|| {
             let what = name(machine).unwrap_or("another architecture");
             let own = name(OWN_MACHINE).unwrap_or_default();
-            format!("exec format error: it was made for {what}, and this host is {own}")
+            format!("exec format error: it was built for {what}, but this host is {own}")
         });
     }
-    // Its own architecture's, so little-endian.
+    // The file has the host's architecture, so it is little-endian.
     let loader = (error == libc::ENOENT && little).then(|| loader(file, start, wide, two))??;
     Some(format!(
-        "no such file or directory: its loader {loader} is missing (it was made for another C library)"
+        "no such file or directory: its loader {loader} is missing (it was built for another C library)"
     ))
 }
 
-/// What the program header of the kind `PT_INTERP` names.
+/// The path in the `PT_INTERP` program header.
 fn loader(
     file: &File,
     start: &[u8],
@@ -133,7 +133,7 @@ fn loader(
     two: impl Fn(usize) -> Option<u16>,
 ) -> Option<String> {
     const INTERPRETER: u64 = 3;
-    /// Bytes of the larger kind of program header.
+    /// The size of a 64-bit program header, the larger kind.
     const HEADER: usize = 56;
     let number = |bytes: &[u8], at: usize, wide: bool| -> Option<u64> {
         let bytes = bytes.get(at..at + if wide { 8 } else { 4 })?;
@@ -187,7 +187,7 @@ mod tests {
     fn scripts() {
         let text = check(b"#!/bin/sh\r\necho\r\n", libc::ENOENT);
         assert!(
-            text.contains("end as on Windows (CR LF)") && text.contains("\"/bin/sh\\r\""),
+            text.contains("Windows line endings (CR LF)") && text.contains("\"/bin/sh\\r\""),
             "{text}"
         );
         let text = check(b"#! /no/bash -e\n", libc::ENOENT);
@@ -226,7 +226,7 @@ mod tests {
             text.contains("its loader /lib/ld-musl.so.1 is missing"),
             "{text}"
         );
-        // Cut short.
+        // A truncated file.
         let text = check(&program[..130], libc::ENOENT);
         assert!(text.ends_with("(its interpreter is missing)"), "{text}");
     }

@@ -1,5 +1,5 @@
-//! Where supervisors live below exec-root: the first one in it, as the first version of Starling knows it; others, which
-//! are started while that one keeps its containers, in `supervisors/N`. Each place has its own lock, socket and records.
+//! The supervisors' directories. The first supervisor uses the exec root itself, as in Starling's first version. Those
+//! started while it still has containers use `supervisors/N`. Each directory has its own lock, socket and records.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use crate::record;
 
 const OTHERS: &str = "supervisors";
-/// A file of this name in exec-root says that the host shuts down, for init systems that nobody can ask.
+/// A file with this name in the exec root signals a host shutdown, for init systems that cannot be queried.
 pub const SHUTDOWN_MARK: &str = "host-shuts-down";
 
-/// exec-root, and the other places that were made, in the order of their numbers.
+/// The exec root and the other existing supervisor directories, in numerical order.
 pub(crate) fn taken(exec_root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut numbers = match std::fs::read_dir(exec_root.join(OTHERS)) {
         Ok(entries) => entries
@@ -26,31 +26,33 @@ pub(crate) fn taken(exec_root: &Path) -> io::Result<Vec<PathBuf>> {
         Err(error) => return Err(error),
     };
     numbers.sort_unstable();
-    let others = numbers.into_iter().map(|number| place(exec_root, number));
+    let others = numbers
+        .into_iter()
+        .map(|number| numbered(exec_root, number));
     Ok([exec_root.to_owned()].into_iter().chain(others).collect())
 }
 
-/// A place that nobody has.
+/// The first unused directory.
 pub(crate) fn next(exec_root: &Path) -> PathBuf {
     let mut numbers = 1..;
-    let free = numbers.find(|number| !place(exec_root, *number).exists());
-    place(exec_root, free.unwrap_or_default())
+    let free = numbers.find(|number| !numbered(exec_root, *number).exists());
+    numbered(exec_root, free.unwrap_or_default())
 }
 
-/// Whether a supervisor has left containers there, running or ended.
-pub(crate) fn has_records(place: &Path) -> bool {
-    let entries = std::fs::read_dir(place.join(record::DIRECTORY));
+/// Whether a supervisor has left records of running or exited containers in the directory.
+pub(crate) fn has_records(dir: &Path) -> bool {
+    let entries = std::fs::read_dir(dir.join(record::DIRECTORY));
     entries.is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// Whether the exec-root of this place is marked so.
-pub(crate) fn host_shuts_down(place: &Path) -> bool {
-    let others = place.parent().filter(|others| others.ends_with(OTHERS));
-    let exec_root = others.and_then(Path::parent).unwrap_or(place);
+/// Whether this directory's exec root contains the shutdown marker.
+pub(crate) fn host_shuts_down(dir: &Path) -> bool {
+    let others = dir.parent().filter(|others| others.ends_with(OTHERS));
+    let exec_root = others.and_then(Path::parent).unwrap_or(dir);
     exec_root.join(SHUTDOWN_MARK).exists()
 }
 
-fn place(exec_root: &Path, number: u32) -> PathBuf {
+fn numbered(exec_root: &Path, number: u32) -> PathBuf {
     exec_root.join(OTHERS).join(number.to_string())
 }
 
@@ -59,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_numbered() {
+    fn directories_are_numbered() {
         let exec_root = tempfile::tempdir().unwrap();
         let root = exec_root.path();
         assert_eq!(taken(root).unwrap(), [root]);
@@ -69,18 +71,18 @@ mod tests {
                 new,
                 root.join("supervisors").join(number.min(3).to_string())
             );
-            std::fs::create_dir_all(place(root, number)).unwrap();
+            std::fs::create_dir_all(numbered(root, number)).unwrap();
         }
         std::fs::create_dir_all(root.join("supervisors/lost+found")).unwrap();
-        let others = [1, 2, 10].map(|number| place(root, number));
+        let others = [1, 2, 10].map(|number| numbered(root, number));
         assert_eq!(taken(root).unwrap()[1..], others);
         assert!(!has_records(root));
         std::fs::create_dir_all(root.join("containers")).unwrap();
         std::fs::write(root.join("containers/a.json"), "").unwrap();
         assert!(has_records(root));
-        let all = [root.to_owned(), place(root, 2)];
-        assert!(!all.iter().any(|place| host_shuts_down(place)));
+        let all = [root.to_owned(), numbered(root, 2)];
+        assert!(!all.iter().any(|dir| host_shuts_down(dir)));
         std::fs::write(root.join(SHUTDOWN_MARK), "").unwrap();
-        assert!(all.iter().all(|place| host_shuts_down(place)));
+        assert!(all.iter().all(|dir| host_shuts_down(dir)));
     }
 }
