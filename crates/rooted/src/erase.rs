@@ -1,7 +1,7 @@
-//! Removes trees that somebody else has filled. All recursive deletion goes through here.
+//! Removes untrusted directory trees. All recursive deletion uses this module.
 //!
-//! The standard library's goes into mounts, where it deletes what is not ours: a network share, a directory of the host. It also
-//! calls itself for each level, and a command can nest more directories than a thread's stack has room for.
+//! The standard library's version descends into mounts, where it would delete a network share or a host directory.
+//! It also recurses for each level, and a command can nest enough directories to overflow a thread's stack.
 
 use std::ffi::{CStr, CString, OsStr};
 use std::io;
@@ -16,49 +16,52 @@ const OPEN: OFlags = OFlags::DIRECTORY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// A directory above the one that is being emptied. It is not kept open: descriptors would run out too.
-struct Above {
+/// An ancestor of the directory being emptied. It is not kept open, because file descriptors would run out.
+struct Ancestor {
     identity: (u64, u64),
-    /// Where the way goes down.
+    /// The subdirectory that was entered.
     entered: CString,
-    /// Its other directories.
+    /// The subdirectories that remain to be removed.
     left: Vec<CString>,
 }
 
-/// Removes `path` with all below it, however deep. No link is followed and no mount is entered, also not one on `path` itself:
-/// the removal ends there with an error that names it. Blocks.
+/// Removes `path` recursively, at any depth. Never follows symlinks or enters mounts, even one on `path` itself: it
+/// stops there with an error that names the mount point. This function blocks.
 pub fn remove_tree(path: &Path) -> io::Result<()> {
     let (parent, name) = parent_and_name(path)?;
-    let mut here = match open_on_same_mount(&parent, &name, OPEN) {
+    let mut current = match open_on_same_mount(&parent, &name, OPEN) {
         Err(Errno::NOTDIR | Errno::LOOP) => return std::fs::remove_file(path),
         Err(Errno::XDEV) => return Err(mounted(path)),
         opened => opened?,
     };
-    let (mut left, mut way) = (remove_files(&here)?, Vec::<Above>::new());
+    let (mut left, mut stack) = (remove_files(&current)?, Vec::<Ancestor>::new());
     loop {
         if let Some(entered) = left.pop() {
-            let below = match open_on_same_mount(&here, &entered, OPEN) {
+            let below = match open_on_same_mount(&current, &entered, OPEN) {
                 Err(Errno::NOENT) => continue,
                 Err(Errno::XDEV) => {
-                    let names = way.iter().map(|above| &above.entered).chain([&entered]);
+                    let names = stack
+                        .iter()
+                        .map(|ancestor| &ancestor.entered)
+                        .chain([&entered]);
                     let mut point = path.to_owned();
                     point.extend(names.map(|name| OsStr::from_bytes(name.to_bytes())));
                     return Err(mounted(&point));
                 }
                 opened => opened?,
             };
-            way.push(Above {
-                identity: identity(&here)?,
+            stack.push(Ancestor {
+                identity: identity(&current)?,
                 entered,
                 left,
             });
-            (left, here) = (remove_files(&below)?, below);
-        } else if let Some(above) = way.pop() {
-            (left, here) = (above.left, open_on_same_mount(&here, c"..", OPEN)?);
-            if identity(&here)? != above.identity {
+            (left, current) = (remove_files(&below)?, below);
+        } else if let Some(ancestor) = stack.pop() {
+            (left, current) = (ancestor.left, open_on_same_mount(&current, c"..", OPEN)?);
+            if identity(&current)? != ancestor.identity {
                 return Err(io::Error::other("a directory was moved during its removal"));
             }
-            match unlinkat(&here, &above.entered, AtFlags::REMOVEDIR) {
+            match unlinkat(&current, &ancestor.entered, AtFlags::REMOVEDIR) {
                 Err(Errno::NOENT) => {}
                 removed => removed?,
             }
@@ -68,8 +71,8 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether something is mounted on `path`. The mounted file system is not asked, so the answer is right, and comes at once, also
-/// when its server fails or is silent.
+/// Whether `path` is a mount point. The mounted filesystem is not accessed, so the result is correct and immediate
+/// even if its server fails or hangs.
 pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     let (parent, name) = parent_and_name(path)?;
     match open_on_same_mount(&parent, &name, OFlags::PATH | crate::STEP) {
@@ -87,14 +90,14 @@ fn parent_and_name(path: &Path) -> io::Result<(OwnedFd, CString)> {
     Ok((parent, CString::new(name.as_bytes())?))
 }
 
-/// EXDEV at a mount point. Device numbers would not tell: a bind mount has those of its source.
+/// Fails with EXDEV at a mount point. Device numbers are not enough, because a bind mount has those of its source.
 fn open_on_same_mount(directory: &OwnedFd, name: &CStr, flags: OFlags) -> Result<OwnedFd> {
     openat2(directory, name, flags, Mode::empty(), ResolveFlags::NO_XDEV)
 }
 
 fn mounted(point: &Path) -> io::Error {
     let text = format!(
-        "{} is a mount point, and nothing in it is deleted: unmount it",
+        "{} is a mount point, so its contents were not deleted: unmount it",
         point.display()
     );
     io::Error::new(io::ErrorKind::ResourceBusy, text)
@@ -104,7 +107,7 @@ fn identity(directory: &OwnedFd) -> Result<(u64, u64)> {
     fstat(directory).map(|stat| (stat.st_dev, stat.st_ino))
 }
 
-/// Gives the names of what stays: the directories.
+/// Removes everything except subdirectories, and returns their names.
 fn remove_files(directory: &OwnedFd) -> Result<Vec<CString>> {
     let mut directories = Vec::new();
     for entry in Dir::read_from(directory)? {
@@ -127,18 +130,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tree_deeper_than_the_stack_goes_and_what_its_links_name_stays() {
-        let place = tempfile::tempdir().unwrap();
-        let (tree, other) = (place.path().join("tree"), place.path().join("other"));
+    fn a_very_deep_tree_is_removed_without_following_symlinks() {
+        let temp = tempfile::tempdir().unwrap();
+        let (tree, other) = (temp.path().join("tree"), temp.path().join("other"));
         std::fs::create_dir_all(other.join("kept")).unwrap();
         std::fs::create_dir_all(tree.join("beside/below")).unwrap();
         std::fs::write(tree.join("beside/file"), "").unwrap();
-        let mut here = rustix::fs::open(&tree, OPEN, Mode::empty()).unwrap();
+        let mut current = rustix::fs::open(&tree, OPEN, Mode::empty()).unwrap();
         for _ in 0..3000 {
-            rustix::fs::mkdirat(&here, "d", Mode::RWXU).unwrap();
-            here = rustix::fs::openat(&here, "d", OPEN, Mode::empty()).unwrap();
+            rustix::fs::mkdirat(&current, "d", Mode::RWXU).unwrap();
+            current = rustix::fs::openat(&current, "d", OPEN, Mode::empty()).unwrap();
         }
-        rustix::fs::symlinkat(&other, here, "link").unwrap();
+        rustix::fs::symlinkat(&other, current, "link").unwrap();
         std::thread::scope(|scope| {
             let small = std::thread::Builder::new().stack_size(64 << 10);
             small

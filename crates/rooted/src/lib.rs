@@ -1,6 +1,6 @@
-//! Paths inside a root that somebody else has filled, and may be changing: a layer, a volume, a container's file system.
-//! No link and no `..` leads out of it. What is found is a descriptor, never a path of the host that could mean something
-//! else a moment later.
+//! Resolves paths inside an untrusted root that may be changing: a layer, a volume or a container's filesystem.
+//! Neither symlinks nor `..` can escape the root. The result is a file descriptor, never a host path, which could refer
+//! to something else a moment later.
 #![forbid(unsafe_code)]
 
 mod erase;
@@ -17,16 +17,16 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat, openat2, readlinkat};
 use rustix::io::{Errno, Result};
 use rustix::path::Arg;
 
-/// How a directory is opened to work in it.
+/// The flags that open a directory for use with `*at` calls.
 pub const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
-/// How one goes down by one part of a path.
+/// The flags that open one path component.
 const STEP: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
-/// Links that are followed on one way, as in the kernel.
+/// The maximum number of symlinks followed in one path, as in the kernel.
 pub const MAX_LINKS: usize = 40;
-/// openat2 gives up with EAGAIN when something on the host is renamed or mounted while it resolves `..`; so often it is tried.
+/// The retry limit for openat2, which fails with EAGAIN if a rename or mount on the host races with resolving `..`.
 const ATTEMPTS: usize = 128;
 
-/// The path without a leading `/`, `.`, `..` and double slashes; empty for the root. None if it leads above the root.
+/// Removes a leading `/`, `.`, `..` and double slashes. The root is empty. Returns `None` if the path escapes the root.
 pub fn clean(name: &[u8]) -> Option<Vec<u8>> {
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in name.split(|byte| *byte == b'/') {
@@ -41,7 +41,7 @@ pub fn clean(name: &[u8]) -> Option<Vec<u8>> {
     Some(parts.join(&b'/'))
 }
 
-/// The directory (empty for the root) and the last part of a clean path. None for the root itself.
+/// Splits a clean path into its directory (empty for the root) and last component. `None` for the root itself.
 pub fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
     if path.is_empty() || path == b"." {
         return None;
@@ -61,18 +61,18 @@ pub fn proc_path(parent: impl AsFd, name: &[u8]) -> PathBuf {
     path.join(OsStr::from_bytes(name))
 }
 
-/// What symbolic links on the way mean. Those of `/proc` that lead to a process's files are never followed.
+/// How symlinks in a path are resolved. Magic links in `/proc` are never followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Links {
-    /// As for a process whose `/` the root is: absolute ones begin there, and `..` leads no higher.
+    /// As in a chroot: absolute symlinks start at the root, and `..` stops there.
     InRoot,
-    /// They are followed while they stay below the root; EXDEV otherwise.
+    /// Symlinks are followed while they stay below the root. Otherwise the call fails with EXDEV.
     Beneath,
-    /// None is followed: ELOOP. The path is relative, and stays below the root.
+    /// Any symlink fails with ELOOP. The path must be relative and stay below the root.
     Refused,
 }
 
-/// Opens `path` inside `root`, in one step of the kernel; the empty path is the root.
+/// Opens `path` inside `root` with a single system call. The empty path is the root.
 pub fn open(root: impl AsFd, path: impl Arg, flags: OFlags, links: Links) -> Result<OwnedFd> {
     let resolve = match links {
         Links::InRoot => ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
@@ -91,14 +91,14 @@ pub fn open(root: impl AsFd, path: impl Arg, flags: OFlags, links: Links) -> Res
     })
 }
 
-/// Opens a path as [`Directory::path`] has them: no link is followed.
+/// Opens a path in the form of [`Directory::path`], without following symlinks.
 pub fn open_real(root: impl AsFd, path: &[u8], flags: OFlags) -> Result<OwnedFd> {
     open(root, path, flags, Links::Refused)
 }
 
 /// A directory within the root.
 pub struct Directory {
-    /// From the root on, without links.
+    /// The path relative to the root, without symlinks.
     pub path: Vec<u8>,
     /// Opened with [`DIRECTORY`].
     pub fd: OwnedFd,
@@ -120,14 +120,14 @@ pub fn join(path: &[u8], name: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The path of `name` at the end of the way.
-fn below(way: &[(Vec<u8>, OwnedFd)], name: &[u8]) -> Vec<u8> {
-    join(way.last().map_or(&b""[..], |(path, _)| path), name)
+/// The path of `name` in the last directory of the stack.
+fn below(stack: &[(Vec<u8>, OwnedFd)], name: &[u8]) -> Vec<u8> {
+    join(stack.last().map_or(&b""[..], |(path, _)| path), name)
 }
 
-/// Goes to the directory `path` as a process would for which `root` is `/`: absolute links begin there, and `..` leads no
-/// higher. It goes step by step, and each step only down into a directory that is there, so there is no way out.
-/// `absent` is asked to make what is missing, by the directory, the name in it, and the path of the whole.
+/// Opens the directory `path` as in a chroot to `root`: absolute symlinks start there, and `..` stops there. Each step
+/// only descends into an existing directory, so the walk cannot escape.
+/// `absent` is called to create a missing component, with the parent directory, the name and the full path.
 pub fn enter(
     root: &OwnedFd,
     path: &[u8],
@@ -138,34 +138,34 @@ pub fn enter(
         left.extend(path.split(|byte| *byte == b'/').rev().map(<[u8]>::to_vec));
     };
     push(&mut left, path);
-    let mut way: Vec<(Vec<u8>, OwnedFd)> = Vec::new();
+    let mut stack: Vec<(Vec<u8>, OwnedFd)> = Vec::new();
     let mut links = 0;
     while let Some(part) = left.pop() {
         match part.as_slice() {
             b"" | b"." => continue,
             b".." => {
-                way.pop();
+                stack.pop();
                 continue;
             }
             _ => {}
         }
-        let here = way.last().map_or(root, |(_, fd)| fd);
-        let open = || openat(here, part.as_slice(), DIRECTORY | STEP, Mode::empty());
+        let current = stack.last().map_or(root, |(_, fd)| fd);
+        let open = || openat(current, part.as_slice(), DIRECTORY | STEP, Mode::empty());
         let opened = match open() {
             Err(Errno::NOENT) => {
-                absent(here, &part, &below(&way, &part))?;
+                absent(current, &part, &below(&stack, &part))?;
                 open()
             }
             opened => opened,
         };
         match opened {
             Ok(fd) => {
-                let path = below(&way, &part);
-                way.push((path, fd));
+                let path = below(&stack, &part);
+                stack.push((path, fd));
             }
             Err(Errno::NOTDIR | Errno::LOOP) => {
-                let target = readlinkat(here, part.as_slice(), Vec::new());
-                // It is no link.
+                let target = readlinkat(current, part.as_slice(), Vec::new());
+                // Not a symlink.
                 let target = target.map_err(|error| match error {
                     Errno::INVAL => Errno::NOTDIR,
                     error => error,
@@ -176,14 +176,14 @@ pub fn enter(
                 }
                 let target = target.as_bytes();
                 if target.starts_with(b"/") {
-                    way.clear();
+                    stack.clear();
                 }
                 push(&mut left, target);
             }
             Err(error) => return Err(error),
         }
     }
-    Ok(match way.pop() {
+    Ok(match stack.pop() {
         Some((path, fd)) => Directory { path, fd },
         None => Directory {
             path: Vec::new(),
@@ -221,10 +221,10 @@ mod tests {
 
     #[test]
     fn links_stay_inside() {
-        let place = tempfile::tempdir().unwrap();
-        let inside = place.path().join("root");
+        let temp = tempfile::tempdir().unwrap();
+        let inside = temp.path().join("root");
         std::fs::create_dir_all(inside.join("data")).unwrap();
-        std::fs::create_dir(place.path().join("data")).unwrap();
+        std::fs::create_dir(temp.path().join("data")).unwrap();
         for (name, target) in [("absolute", "/data"), ("up", "../data"), ("near", "data")] {
             std::os::unix::fs::symlink(target, inside.join(name)).unwrap();
         }
