@@ -1,4 +1,4 @@
-//! Who asks, and the token that proves it.
+//! Registry authentication: credentials and bearer tokens.
 
 use reqwest::StatusCode;
 use serde::Deserialize;
@@ -10,22 +10,22 @@ use crate::error::{Missing, RegistryError};
 use crate::registries::{Connection, check};
 use crate::retry::Attempts;
 
-/// Token servers want to know the program; many know only Docker's.
+/// Token servers require a client ID, and many accept only Docker's.
 const CLIENT_ID: &str = "docker";
 
-/// The credentials for one registry and what came of them.
+/// The credentials for one registry and the tokens obtained with them.
 pub(crate) struct Authorization {
     auth: Option<Auth>,
-    /// What a token must be good for; empty for a login.
+    /// The scope that a token must cover. Empty for a login.
     scope: String,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The header `Authorization` of requests.
+    /// The `Authorization` header for requests.
     header: Option<String>,
-    /// Stands for user and password from now on.
+    /// Replaces the username and password from now on.
     identity_token: Option<String>,
 }
 
@@ -54,14 +54,14 @@ impl Authorization {
         self.state.lock().await.header.clone()
     }
 
-    /// What the token server gave to be kept in place of the password.
+    /// The token that the token server issued for storing instead of the password.
     pub(crate) async fn identity_token(&self) -> Option<String> {
         self.state.lock().await.identity_token.clone()
     }
 }
 
 impl Connection {
-    /// Answers a challenge that came upon a request with the header `sent`.
+    /// Responds to a challenge for a request that had the `Authorization` header `sent`.
     pub(crate) async fn authorize(
         &self,
         challenge: &Challenge,
@@ -69,7 +69,7 @@ impl Connection {
     ) -> Result<(), RegistryError> {
         let mut state = self.authorization.state.lock().await;
         if state.header != sent {
-            // Somebody else has got a new token meanwhile.
+            // Another request has already obtained a new token.
             return Ok(());
         }
         let header = match (challenge, &self.authorization.auth) {
@@ -77,11 +77,12 @@ impl Connection {
             (Challenge::Basic, Some(Auth::Basic { username, password })) => {
                 basic(username, password)
             }
-            // It may answer all the same, or say what is missing.
+            // The registry may respond anyway, or report what is missing.
             (Challenge::Basic, None) => return Ok(()),
             (Challenge::Basic, Some(Auth::Identity(_))) => {
                 return Err(RegistryError::Unauthorized {
-                    said: "it takes a user name and a password, not an identity token".to_owned(),
+                    said: "the registry requires a username and password, not an identity token"
+                        .to_owned(),
                     anonymous: false,
                 });
             }
@@ -93,7 +94,7 @@ impl Connection {
                 },
                 auth,
             ) => {
-                // Requests share the token: one that needs less must not take from the others.
+                // Requests share the token, so a request with a narrower scope must not narrow it for the others.
                 let mut scopes: Vec<&str> = self.authorization.scope.split_whitespace().collect();
                 for asked in scope.split_whitespace() {
                     if !scopes.contains(&asked) {
@@ -108,7 +109,7 @@ impl Connection {
                 }
                 let text = token.token.or(token.access_token);
                 let text = text.filter(|text| !text.is_empty()).ok_or_else(|| {
-                    RegistryError::Answer(format!("the token server {realm} gave no token"))
+                    RegistryError::Answer(format!("the token server {realm} returned no token"))
                 })?;
                 format!("Bearer {text}")
             }
@@ -117,7 +118,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Asks the token server. Its outage is an outage, not a wrong password.
+    /// Requests a token. A token server outage is reported as an outage, not as a wrong password.
     async fn token(
         &self,
         realm: &str,
@@ -127,7 +128,7 @@ impl Connection {
     ) -> Result<Token, RegistryError> {
         let mut attempts = Attempts::default();
         loop {
-            let error = match self.ask_for_token(realm, service, scope, auth).await {
+            let error = match self.request_token(realm, service, scope, auth).await {
                 Ok(token) => return Ok(token),
                 Err(error) => error,
             };
@@ -135,7 +136,7 @@ impl Connection {
         }
     }
 
-    async fn ask_for_token(
+    async fn request_token(
         &self,
         realm: &str,
         service: &str,
@@ -143,7 +144,7 @@ impl Connection {
         auth: Option<&Auth>,
     ) -> Result<Token, RegistryError> {
         let mut fields = vec![("service", service)];
-        // OAuth2 has all scopes in one field, Docker's own protocol a field for each.
+        // OAuth2 puts all scopes in one field. Docker's own protocol uses one field per scope.
         match auth {
             Some(Auth::Identity(_)) => fields.push(("scope", scope)),
             _ => fields.extend(scope.split(' ').map(|one| ("scope", one))),
@@ -177,14 +178,14 @@ impl Connection {
         let answer = request.send().await.map_err(|error| {
             if error.is_builder() {
                 RegistryError::Answer(format!(
-                    "{} names the token server {realm:?}, which is no URL",
+                    "{} names the token server {realm:?}, which is not a valid URL",
                     self.registry
                 ))
             } else {
                 self.broken(&error)
             }
         })?;
-        // OAuth2 servers answer 400 to a token that is not valid any more.
+        // OAuth2 servers respond with 400 to a token that is no longer valid.
         let refused = answer.status() == StatusCode::BAD_REQUEST;
         let anonymous = auth.is_none();
         let answer = match check(answer, Missing::Name, anonymous).await {
@@ -198,7 +199,9 @@ impl Connection {
         };
         let bytes = answer.bytes().await.map_err(|error| self.broken(&error))?;
         serde_json::from_slice(&bytes).map_err(|_| {
-            RegistryError::Answer(format!("the token server {realm} answered with no JSON"))
+            RegistryError::Answer(format!(
+                "the token server {realm} did not return valid JSON"
+            ))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Receiving a large blob over a line that breaks: each attempt goes on where the last one ended.
+//! Downloads a large blob over an unreliable connection. Each attempt resumes where the previous one stopped.
 
 use bytes::Bytes;
 use reqwest::StatusCode;
@@ -10,15 +10,15 @@ use crate::registries::Request;
 use crate::repository::Repository;
 use crate::retry::Attempts;
 
-/// An attempt that brought so many bytes got somewhere: the ones before it do not count any more.
+/// An attempt that received this many bytes counts as progress and resets the failure count.
 const PROGRESS: u64 = 64 << 10;
 
 /// Why an attempt ended.
 enum Stop<E> {
-    /// The registry or the line.
+    /// The registry or the connection failed.
     Transfer(RegistryError),
-    /// Whoever takes the bytes.
-    Taker(E),
+    /// The consumer of the bytes failed.
+    Consumer(E),
 }
 
 impl<E> From<RegistryError> for Stop<E> {
@@ -28,10 +28,10 @@ impl<E> From<RegistryError> for Stop<E> {
 }
 
 impl Repository {
-    /// Hands the bytes of a blob to `take`, each once and in order, and never more than `size`. The caller checks the digest.
+    /// Passes a blob's bytes to `take` once and in order, never more than `size`. The caller verifies the digest.
     ///
     /// # Errors
-    /// Those of `take`, and the registry's when trying again did not help.
+    /// Returns errors from `take`, and registry errors that persist after retries.
     pub async fn blob<E: From<RegistryError>, F: Future<Output = Result<(), E>>>(
         &self,
         digest: &Digest,
@@ -42,17 +42,20 @@ impl Repository {
         let mut received = 0;
         loop {
             let before = received;
-            let error = match self.go_on(digest, size, &mut received, &mut take).await {
+            let error = match self
+                .receive_from_offset(digest, size, &mut received, &mut take)
+                .await
+            {
                 Ok(()) => return Ok(()),
-                Err(Stop::Taker(error)) => return Err(error),
-                // The line broke behind the last byte.
+                Err(Stop::Consumer(error)) => return Err(error),
+                // The connection broke after the last byte.
                 Err(Stop::Transfer(RegistryError::Broken { .. })) if received == size => {
                     return Ok(());
                 }
                 Err(Stop::Transfer(error)) => error,
             };
             if received - before >= PROGRESS {
-                attempts.begin_anew();
+                attempts.reset();
             }
             self.connection
                 .pause(&mut attempts, error, Some(digest))
@@ -60,7 +63,7 @@ impl Repository {
         }
     }
 
-    async fn go_on<E, F: Future<Output = Result<(), E>>>(
+    async fn receive_from_offset<E, F: Future<Output = Result<(), E>>>(
         &self,
         digest: &Digest,
         size: u64,
@@ -75,11 +78,11 @@ impl Repository {
             missing: Missing::Blob,
         };
         let mut answer = match self.connection.ask(request).await {
-            // There is nothing from there on: the blob is shorter than the manifest says.
+            // The range is past the end: the blob is shorter than the manifest states.
             Err(RegistryError::Status { status: 416, .. }) => return Err(wrong()),
             answer => answer?,
         };
-        // A registry that knows no ranges begins anew: what is here already is passed over.
+        // A registry without range support restarts at byte 0, so skip the bytes that were already received.
         let mut known = if answer.status() == StatusCode::PARTIAL_CONTENT {
             let start = answer
                 .headers()
@@ -89,7 +92,7 @@ impl Repository {
                 .filter(|start| start <= received);
             let start = start.ok_or_else(|| {
                 RegistryError::Answer(format!(
-                    "{} sends another part of {digest} than was asked for",
+                    "{} sent a different range of {digest} than requested",
                     self.connection.registry
                 ))
             })?;
@@ -113,14 +116,14 @@ impl Repository {
                 return Err(wrong());
             }
             *received += new.len() as u64;
-            take(new).await.map_err(Stop::Taker)?;
+            take(new).await.map_err(Stop::Consumer)?;
         }
         if *received == size {
             Ok(())
         } else if has_length {
             Err(wrong())
         } else {
-            // Without a length the end may be a connection that was cut.
+            // Without a content length, the end of the body may be a dropped connection.
             Err(Stop::Transfer(RegistryError::Broken {
                 registry: self.connection.registry.clone(),
                 why: "the transfer ended early".to_owned(),

@@ -1,5 +1,5 @@
-//! What the operator laid down for one registry: `<dir>/<host[:port]>/*.crt` are further authorities, `*.cert` with its
-//! `*.key` is who this host is. The layout is Docker's (`/etc/docker/certs.d`).
+//! Per-registry certificates in Docker's layout (`/etc/docker/certs.d`): `<dir>/<host[:port]>/*.crt` are additional
+//! CAs, and `*.cert` with its `*.key` is this host's client certificate.
 
 use std::fs;
 use std::io;
@@ -9,12 +9,12 @@ use reqwest::{Certificate, ClientBuilder, Identity};
 
 use crate::error::RegistryError;
 
-/// Where Docker's users have them.
+/// Docker's certificate directory.
 pub(crate) const DIRECTORY: &str = "/etc/docker/certs.d";
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Adds what there is for `host` to a client.
+/// Adds the certificates for `host` to a client.
 pub(crate) fn add(
     directory: &Path,
     host: &str,
@@ -29,25 +29,26 @@ pub(crate) fn add(
                 let found = Certificate::from_pem_bundle(&read(file)?)
                     .ok()
                     .filter(|found| !found.is_empty())
-                    .ok_or_else(|| bad(file, "it is no certificate in PEM form"))?;
+                    .ok_or_else(|| bad(file, "it is not a PEM certificate"))?;
                 authorities.extend(found);
             }
             Some("cert") => {
                 let key = file.with_extension("key");
                 if !files.contains(&key) {
                     let why = format!(
-                        "its key {} is missing (certificates of authorities end in .crt)",
+                        "its key {} is missing (CA certificates end in .crt)",
                         key.display()
                     );
                     return Err(bad(file, &why));
                 }
                 if identity.is_some() {
-                    tracing::warn!(file = %file.display(), "a second client certificate for a registry is not used");
+                    tracing::warn!(file = %file.display(), "ignoring a second client certificate for a registry");
                     continue;
                 }
                 let both = [read(file)?, b"\n".to_vec(), read(&key)?].concat();
-                let found = Identity::from_pem(&both)
-                    .map_err(|_| bad(file, "it and its key are no pair in PEM form"))?;
+                let found = Identity::from_pem(&both).map_err(|_| {
+                    bad(file, "the certificate and its key are not a valid PEM pair")
+                })?;
                 identity = Some(found);
             }
             Some("key") if !files.contains(&file.with_extension("cert")) => {
@@ -91,7 +92,7 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, RegistryError> {
 
 fn read(file: &Path) -> Result<Vec<u8>, RegistryError> {
     let bytes = fs::read(file).map_err(|error| bad(file, &error.to_string()))?;
-    // Editors on Windows begin a file with it, and PEM would not be found behind it.
+    // Windows editors start a file with a byte order mark, which would hide the PEM header.
     let bare = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes);
     Ok(bare.to_vec())
 }

@@ -1,23 +1,23 @@
-//! What a registry wants to know before it answers: `WWW-Authenticate`.
+//! Parses a registry's `WWW-Authenticate` challenges.
 
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 
-/// A way to say who one is.
+/// An authentication scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Challenge {
-    /// User and password, with each request.
+    /// A username and password with each request.
     Basic,
-    /// A token of the server at `realm`.
+    /// A token from the server at `realm`.
     Bearer {
         realm: String,
         service: String,
-        /// What the token must be good for; the first challenge of a registry names nothing.
+        /// The scope that the token must cover. Empty in a registry's first challenge.
         scope: String,
     },
 }
 
 impl Challenge {
-    /// The best one that we know how to answer.
+    /// Returns the best supported challenge.
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let mut basic = None;
         for value in headers.get_all(WWW_AUTHENTICATE) {

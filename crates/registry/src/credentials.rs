@@ -1,4 +1,4 @@
-//! Credentials for registries, as Docker's clients send them and services keep them: base64 of JSON.
+//! Registry credentials, as Docker clients send them and services store them: base64-encoded JSON.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde_json::{Map, Value};
 
-/// Who Docker's credential helpers say the user is when the secret is an identity token.
+/// The username that Docker's credential helpers return when the secret is an identity token.
 const TOKEN_USER: &str = "<token>";
 
-/// Credentials for a registry. Its `Debug` shows no secret.
+/// Registry credentials. The `Debug` output omits secrets.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Auth {
     /// User and password (or an access token as the password).
@@ -20,9 +20,9 @@ pub enum Auth {
         /// The password.
         password: String,
     },
-    /// What a login gave in place of the password (`identitytoken`): the token server takes it.
+    /// A token that a login returned to replace the password (`identitytoken`). It is sent to the token server.
     Identity(String),
-    /// A token that the registry takes as it is (`registrytoken`).
+    /// A token that is sent directly to the registry (`registrytoken`).
     Bearer(String),
 }
 
@@ -36,22 +36,22 @@ impl fmt::Debug for Auth {
     }
 }
 
-/// Why credentials cannot be read. It shows nothing of them.
+/// Why credentials cannot be parsed. The error never includes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// Neither alphabet fits.
-    #[error("they are no base64")]
+    /// The text is invalid in both base64 alphabets.
+    #[error("they are not valid base64")]
     NotBase64,
-    /// Not what clients send.
-    #[error("they are no JSON object")]
+    /// The content is not the JSON object that clients send.
+    #[error("they are not a JSON object")]
     NotJson,
-    /// `auth` is what configuration files of clients hold.
-    #[error("the field auth is no base64 of user:password")]
+    /// The `auth` field, which client configuration files use, is malformed.
+    #[error("the auth field is not base64-encoded user:password")]
     BadPair,
 }
 
 impl Auth {
-    /// What is in the value of Docker's header `X-Registry-Auth`; none when it says that there are no credentials.
+    /// Parses Docker's `X-Registry-Auth` header. Returns `None` if it contains no credentials.
     ///
     /// # Errors
     /// When it is malformed.
@@ -59,14 +59,14 @@ impl Auth {
         Self::from_json(&decode(header).ok_or(AuthError::NotBase64)?)
     }
 
-    /// What is in the JSON of Docker's `AuthConfig`; none when it has no credentials.
+    /// Parses the JSON of Docker's `AuthConfig`. Returns `None` if it contains no credentials.
     ///
     /// # Errors
     /// When it is malformed.
     pub fn from_json(json: &[u8]) -> Result<Option<Auth>, AuthError> {
         let fields: Map<String, Value> =
             serde_json::from_slice(json).map_err(|_| AuthError::NotJson)?;
-        // As in Go, the case of names does not matter: Python's client has `IdentityToken`.
+        // As in Go, field names are case-insensitive: the Python client sends `IdentityToken`.
         let text = |name: &str| match fields
             .iter()
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
@@ -81,7 +81,7 @@ impl Auth {
             let both = decode(&pair).and_then(|bytes| String::from_utf8(bytes).ok());
             let both = both.as_deref().and_then(|both| both.split_once(':'));
             let (user, secret) = both.ok_or(AuthError::BadPair)?;
-            // Old clients filled the last block with zeros.
+            // Old clients padded the last block with zeros.
             (username, password) = (user.into(), secret.trim_end_matches('\0').into());
         }
         let (identity, ready) = (text("identitytoken")?, text("registrytoken")?);
@@ -97,7 +97,7 @@ impl Auth {
     }
 }
 
-/// The header `Authorization` of a user.
+/// The `Authorization` header for basic authentication.
 pub(crate) fn basic(username: &str, password: &str) -> String {
     let pair = base64::prelude::BASE64_STANDARD.encode(format!("{username}:{password}"));
     format!("Basic {pair}")
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_without_the_secret() {
+    fn errors_omit_the_secret() {
         for (header, expected) in [
             ("%".to_owned(), AuthError::NotBase64),
             (BASE64_STANDARD.encode("hunter2"), AuthError::NotJson),

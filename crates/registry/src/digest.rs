@@ -1,4 +1,4 @@
-//! Digests of content: `sha256:<64 hex digits>`.
+//! Content digests: `sha256:<64 hex digits>`.
 
 use std::fmt::{self, Write as _};
 
@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
-/// Hex digits that Docker shows of an image or a layer.
+/// The number of hex digits that Docker shows for an image or layer.
 const SHORT_HEX: usize = 12;
 
-/// Why a text is not a digest. The texts are those of Docker's clients and daemon.
+/// Why a string is not a valid digest. The messages match Docker's.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DigestError {
-    /// No `algorithm:hex`.
+    /// The string does not have the form `algorithm:hex`.
     #[error("invalid checksum digest format")]
     Format,
-    /// Not as many hex digits as the algorithm has.
+    /// The number of hex digits does not match the algorithm.
     #[error("invalid checksum digest length")]
     Length,
     /// Neither sha256, sha384 nor sha512.
@@ -23,13 +23,13 @@ pub enum DigestError {
     Algorithm,
 }
 
-/// A checked digest, `algorithm:hex` in lower case. Content of our store always has sha256; references may name the others.
+/// A validated digest, `algorithm:hex` in lowercase. The store uses only sha256; references may use the others.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Digest(String);
 
 impl Digest {
-    /// Reads `algorithm:hex`.
+    /// Parses `algorithm:hex`.
     pub fn parse(text: &str) -> Result<Self, DigestError> {
         let (algorithm, hex) = text.split_once(':').ok_or(DigestError::Format)?;
         let length = match algorithm {
@@ -60,7 +60,7 @@ impl Digest {
         Self::parse(&format!("sha256:{hex}"))
     }
 
-    /// The whole text, with the algorithm.
+    /// The full digest, including the algorithm.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -77,7 +77,7 @@ impl Digest {
         &self.hex()[..SHORT_HEX]
     }
 
-    /// Whether our store can hold content of this digest.
+    /// Whether the algorithm is sha256, the only one that the store supports.
     pub fn is_sha256(&self) -> bool {
         self.0.starts_with("sha256:")
     }
@@ -121,17 +121,17 @@ fn is_lower_hex(byte: u8) -> bool {
     matches!(byte, b'0'..=b'9' | b'a'..=b'f')
 }
 
-/// Digests content as it passes.
+/// Computes a digest incrementally.
 #[derive(Default, Clone)]
 pub struct Hasher(Sha256);
 
 impl Hasher {
-    /// More of the content.
+    /// Adds content.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// All of it has passed.
+    /// Returns the digest of all added content.
     pub fn finish(self) -> Digest {
         let mut text = String::from("sha256:");
         for byte in self.0.finalize() {

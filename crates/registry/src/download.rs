@@ -1,4 +1,4 @@
-//! A file of any web server, with the certificates and proxies that registries are reached with: `import URL`.
+//! Downloads a file from any web server for `import URL`, with the certificates and proxies used for registries.
 
 use std::io;
 
@@ -9,11 +9,11 @@ use reqwest::{Response, Url};
 use crate::error::{RegistryError, causes};
 use crate::registries::{Registries, shown};
 
-/// A file that is on its way.
+/// A download in progress.
 pub struct Download {
-    /// Where it is from, without password and query: they may be secrets.
+    /// The source URL without its password and query, which may be secrets.
     pub url: String,
-    /// Its bytes, where the server says.
+    /// The size in bytes, if the server reports it.
     pub size: Option<u64>,
     answer: Response,
 }
@@ -30,10 +30,10 @@ impl Download {
 }
 
 impl Registries {
-    /// Begins to fetch `url`; without a scheme it is HTTP, as in Docker.
+    /// Starts downloading `url`. The scheme defaults to HTTP, as in Docker.
     ///
     /// # Errors
-    /// [`RegistryError::Answer`] when it is no such URL; others when the server does not give the file.
+    /// [`RegistryError::Answer`] if the URL is invalid; other variants if the server does not return the file.
     pub async fn download(&self, url: &str) -> Result<Download, RegistryError> {
         let scheme = if url.contains("://") || url.starts_with('/') {
             ""
@@ -44,7 +44,7 @@ impl Registries {
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         let url = url.ok_or_else(|| {
-            RegistryError::Answer("the source is no URL of HTTP or HTTPS".to_owned())
+            RegistryError::Answer("the source is not an HTTP or HTTPS URL".to_owned())
         })?;
         let mut public = url.clone();
         // These fail only for URLs without a host.
@@ -53,7 +53,7 @@ impl Registries {
             url: shown(&public),
             why,
         };
-        // Plain HTTP must work on a host that trusts no authority.
+        // Plain HTTP must work on a host that has no CA certificates.
         let client = self.client(
             public.authority(),
             url.scheme() == "http",
@@ -65,7 +65,7 @@ impl Registries {
             .await
             .map_err(|error| failed(causes(&error.without_url())))?;
         if !answer.status().is_success() {
-            return Err(failed(format!("the server answers {}", answer.status())));
+            return Err(failed(format!("the server returned {}", answer.status())));
         }
         Ok(Download {
             url: shown(&public),

@@ -1,4 +1,4 @@
-//! What can go wrong with a registry. The registry's own words are kept: they are the reason.
+//! Registry errors. They keep the registry's own message as the reason.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::digest::Digest;
 
-/// A setting about registries is wrong.
+/// A registry setting is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SettingsError {
     /// An entry is neither a host with an optional port nor a network.
@@ -15,12 +15,12 @@ pub enum SettingsError {
         "insecure registry {0:?} is not valid: write host, host:port or a network such as 10.0.0.0/8"
     )]
     Insecure(String),
-    /// A mirror is no plain URL; what is wrong. The entry itself may hold a password.
+    /// A mirror is not a plain URL. Holds the problem rather than the entry, which may contain a password.
     #[error("invalid mirror: {0}: write it as https://mirror.example:5000")]
     Mirror(String),
 }
 
-/// What a registry says that it does not have.
+/// The kind of object that a registry reports as missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
     /// The repository.
@@ -41,18 +41,18 @@ impl fmt::Display for Missing {
     }
 }
 
-/// A request to a registry failed. `said` is what the registry or its token server gave as the reason.
+/// A registry request failed. `said` is the message from the registry or its token server.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegistryError {
-    /// Nobody answers there, or not in the language of registries.
+    /// The server does not respond, or does not speak the registry protocol.
     #[error("Get \"{url}\": {why}")]
     Unreachable {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
         /// The causes.
         why: String,
     },
-    /// The connection broke, and did so again.
+    /// The connection broke repeatedly.
     #[error("the connection to {registry} broke: {why}")]
     Broken {
         /// Host and port.
@@ -65,31 +65,31 @@ pub enum RegistryError {
     Unauthorized {
         /// The reason.
         said: String,
-        /// Whether none were sent.
+        /// Whether the request had no credentials.
         anonymous: bool,
     },
-    /// These credentials may not do it (403).
+    /// The credentials lack permission (403).
     #[error("denied: {said}")]
     Denied {
         /// The reason.
         said: String,
     },
-    /// It is not there (404).
+    /// The object does not exist (404).
     #[error("{what}: {said}")]
     NotFound {
-        /// What is not there.
+        /// The kind of the missing object.
         what: Missing,
         /// The reason.
         said: String,
     },
-    /// Too many requests (429), and the wait that is asked for is too long.
+    /// Too many requests (429), and the requested wait is too long.
     #[error("toomanyrequests: {url} limits the rate: {said}{}", later(*.retry_after))]
     RateLimited {
-        /// Who says so: the registry or its token server.
+        /// The URL of the registry or token server that responded.
         url: String,
         /// The reason.
         said: String,
-        /// When it may be tried again.
+        /// How long to wait before a retry.
         retry_after: Option<Duration>,
     },
     /// Any other status, mostly an outage (5xx).
@@ -97,21 +97,21 @@ pub enum RegistryError {
     Status {
         /// The status.
         status: u16,
-        /// Who says so: the registry or its token server.
+        /// The URL of the registry or token server that responded.
         url: String,
-        /// The reason, where one was given.
+        /// The reason, if the server gave one.
         said: String,
-        /// When it may be tried again.
+        /// How long to wait before a retry.
         retry_after: Option<Duration>,
     },
-    /// The content is not what its digest or its size says.
+    /// The content does not match its digest or size.
     #[error("verification failed for digest {0}")]
     Verification(Digest),
-    /// An answer that cannot be used.
+    /// The response is unusable.
     #[error("{0}")]
     Answer(String),
-    /// What is to be uploaded cannot be read.
-    #[error("cannot read what is to be pushed: {0}")]
+    /// The content to upload cannot be read.
+    #[error("cannot read the content to push: {0}")]
     Content(String),
     /// The operator's certificates for this registry cannot be used.
     #[error("{0}")]
@@ -131,13 +131,13 @@ fn reason(said: &str) -> String {
     }
 }
 
-/// The error with all of its causes: reqwest itself tells only "error sending request".
+/// Formats an error with all its causes, because reqwest itself only prints "error sending request".
 pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     let mut texts: Vec<String> = Vec::new();
     let mut next = Some(error);
     while let Some(error) = next {
         let text = error.to_string();
-        // Some errors have their source in their own text.
+        // Some errors already include their source in their message.
         if !texts.iter().any(|known| known.contains(&text)) {
             texts.push(text);
         }

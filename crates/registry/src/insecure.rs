@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use crate::error::SettingsError;
 
-/// The configured exceptions. Loopback always is one, as in Docker.
+/// The configured insecure registries. Loopback is always insecure, as in Docker.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Insecure {
     hosts: Vec<String>,
@@ -17,7 +17,7 @@ impl Insecure {
         let mut insecure = Self::default();
         for entry in entries {
             let wrong = || SettingsError::Insecure(entry.clone());
-            // A scheme is what users write by mistake, and old Docker tolerated.
+            // Users add a scheme by mistake, and old Docker versions tolerated it.
             let text = entry
                 .trim_start_matches("http://")
                 .trim_start_matches("https://")
@@ -42,9 +42,9 @@ impl Insecure {
         Ok(insecure)
     }
 
-    /// Whether plain HTTP and unverified TLS are allowed for `registry` (`host` or `host:port`). A host without a port stands for
-    /// all of its ports: hosts that were set up so with 0.1.0 go on pulling. A name belongs to a network when one of its
-    /// addresses does.
+    /// Whether plain HTTP and unverified TLS are allowed for `registry` (`host` or `host:port`). A host without a port
+    /// matches all its ports, so that configurations written for 0.1.0 keep working. A name matches a network if one
+    /// of its addresses does.
     pub(crate) async fn allows(&self, registry: &str) -> bool {
         if let Some(known) = self.allows_by_name(registry) {
             return known;
@@ -53,7 +53,7 @@ impl Insecure {
         found.is_ok_and(|addresses| self.allows_one(addresses.map(|address| address.ip())))
     }
 
-    /// None when the addresses of the name decide.
+    /// Returns `None` if the name must be resolved to decide.
     fn allows_by_name(&self, registry: &str) -> Option<bool> {
         let registry = registry.to_ascii_lowercase();
         let host = host_of(&registry);
@@ -79,7 +79,7 @@ impl Insecure {
     }
 }
 
-/// Whether `registry` is on this host, as far as its name tells.
+/// Whether `registry` is a loopback host, judging only by its name.
 pub(crate) fn is_loopback(registry: &str) -> bool {
     let host = host_of(registry);
     host.eq_ignore_ascii_case("localhost")
@@ -143,7 +143,7 @@ mod tests {
         ] {
             assert_eq!(insecure.allows_by_name(registry), want, "{registry}");
         }
-        // What a name that is not listed resolves to.
+        // The resolved addresses of a name that is not listed.
         let inside: IpAddr = "10.1.9.9".parse().unwrap();
         let outside: IpAddr = "192.0.2.1".parse().unwrap();
         assert!(insecure.allows_one([outside, inside]));

@@ -1,10 +1,10 @@
-//! Registries of images: names, credentials, and the client of their HTTP API (the OCI distribution specification and Docker's
+//! Image registries: references, credentials, and an HTTP client (the OCI distribution specification and Docker's
 //! token authentication).
 //!
-//! [`Registries`] knows what the operator allows and reaches a registry; a [`Repository`] gives manifests, blobs and tags,
-//! a [`Destination`] takes them.
-//! What goes wrong for a while is tried again here, for everybody: see [`Wait`]. Bytes are checked against their digests by
-//! whoever stores them, except documents, which are checked here.
+//! [`Registries`] holds the operator's settings and connects to a registry. A [`Repository`] downloads manifests,
+//! blobs and tags, and a [`Destination`] uploads them.
+//! This crate retries transient failures for all callers: see [`Wait`]. It verifies the digests of documents; the
+//! code that stores other content verifies that.
 #![forbid(unsafe_code)]
 
 mod authorization;

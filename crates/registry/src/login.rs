@@ -1,4 +1,4 @@
-//! `docker login`: whether a registry takes these credentials.
+//! `docker login`: checks whether a registry accepts credentials.
 
 use std::sync::Arc;
 
@@ -8,21 +8,21 @@ use crate::error::{Missing, RegistryError};
 use crate::reference::DEFAULT_DOMAIN;
 use crate::registries::{Registries, Request};
 
-/// A registry has taken the credentials.
+/// The result of a successful login.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LoggedIn {
-    /// To be kept in place of the password, where the registry gives one.
+    /// A token to store instead of the password, if the registry issues one.
     pub identity_token: Option<String>,
 }
 
 impl Registries {
-    /// Shows the credentials to the registry at `address`: `host[:port]`, a URL as old clients send it, or nothing for Docker
+    /// Logs in to the registry at `address`: `host[:port]`, a URL as old clients send it, or an empty string for Docker
     /// Hub.
     ///
     /// # Errors
-    /// When the registry does not take them, or cannot say.
+    /// Fails if the registry rejects the credentials or cannot check them.
     pub async fn login(&self, address: &str, auth: Auth) -> Result<LoggedIn, RegistryError> {
-        // Nobody waits in front of this for minutes, but an outage of a moment is none.
+        // A user will not wait minutes for a login, but a brief outage should not fail it.
         let on_wait = Arc::new(|_: &_| {});
         let authorization = Authorization::new(Some(auth), String::new());
         let connection = self
@@ -41,7 +41,7 @@ impl Registries {
     }
 }
 
-/// The registry that a client means by its address.
+/// Extracts the registry from the address that a client sends.
 pub(crate) fn registry_of(address: &str) -> &str {
     let address = address.trim();
     let host = address

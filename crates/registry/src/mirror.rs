@@ -1,4 +1,4 @@
-//! Pull-through mirrors of Docker Hub: they are asked first, in their order.
+//! Pull-through mirrors of Docker Hub. They are tried first, in order.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,14 +23,14 @@ impl FromStr for Mirror {
     fn from_str(text: &str) -> Result<Self, SettingsError> {
         if text.contains(['@', '?', '#']) {
             return Err(SettingsError::Mirror(
-                "it can have no user, password, query or fragment".to_owned(),
+                "it must not have a user, password, query or fragment".to_owned(),
             ));
         }
         let url = Url::parse(text)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         url.map(Self)
-            .ok_or_else(|| SettingsError::Mirror(format!("{text:?} is no URL of HTTP or HTTPS")))
+            .ok_or_else(|| SettingsError::Mirror(format!("{text:?} is not an HTTP or HTTPS URL")))
     }
 }
 
@@ -41,13 +41,13 @@ impl fmt::Display for Mirror {
 }
 
 impl Registries {
-    /// Replaces the mirrors for whatever begins from now on.
+    /// Replaces the mirrors for future operations.
     pub fn set_mirrors(&self, mirrors: Vec<Mirror>) {
         *self.mirrors.write().unwrap_or_else(PoisonError::into_inner) = mirrors;
     }
 
-    /// The mirrors that stand for the registry of `reference`. Only Docker Hub has any: a mirror knows names without their
-    /// registry, and would answer for a private `team/app` with a stranger's.
+    /// The mirrors for the registry of `reference`. Only Docker Hub has mirrors: a mirror sees names without their
+    /// registry, and would serve an unrelated image for a private `team/app`.
     pub fn mirrors_of(&self, reference: &Reference) -> Vec<Mirror> {
         if reference.domain() != DEFAULT_DOMAIN {
             return Vec::new();
@@ -58,10 +58,10 @@ impl Registries {
             .clone()
     }
 
-    /// The repository at a mirror, which never gets the credentials for its origin.
+    /// Opens the repository on a mirror. A mirror never receives the credentials for the origin.
     ///
     /// # Errors
-    /// When it does not answer, or refuses.
+    /// Fails if the mirror does not respond or rejects the request.
     pub async fn mirrored(
         &self,
         mirror: &Mirror,

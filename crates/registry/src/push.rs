@@ -1,4 +1,4 @@
-//! A repository that is written to: what it has, what it can take from another, and manifests.
+//! Pushes to a repository: blob existence checks, cross-repository mounts and manifests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::retry::{Attempts, OnWait};
 /// A repository that is pushed to.
 pub struct Destination {
     pub(crate) connection: Connection,
-    /// Has no time limit of its own.
+    /// The client for uploads, which has no read timeout of its own.
     pub(crate) uploads: Client,
     /// How long the registry may send nothing.
     pub(crate) silence: Duration,
@@ -25,11 +25,11 @@ pub struct Destination {
 }
 
 impl Registries {
-    /// Gets the right to push to the repository of `reference`, and to mount from the repositories `sources` (paths in the
-    /// same registry) if that is to be had.
+    /// Authorizes pushing to the repository of `reference` and, if permitted, mounting from the repositories `sources`
+    /// (paths in the same registry).
     ///
     /// # Errors
-    /// When the registry does not answer, or refuses.
+    /// Fails if the registry does not respond or rejects the request.
     pub async fn destination(
         &self,
         reference: &Reference,
@@ -50,7 +50,7 @@ impl Registries {
             format!("{all} repository:{path}:pull")
         });
         let connection = match connect(all).await {
-            // Some token servers give all or nothing.
+            // Some token servers grant either all scopes or none.
             Err(RegistryError::Unauthorized { .. } | RegistryError::NotFound { .. })
                 if !sources.is_empty() =>
             {
@@ -68,17 +68,17 @@ impl Registries {
 }
 
 impl Destination {
-    /// Whether the blob is there.
+    /// Whether the repository has the blob.
     ///
     /// # Errors
-    /// When the registry cannot say.
+    /// Fails if the registry request fails.
     pub async fn has_blob(&self, digest: &Digest) -> Result<bool, RegistryError> {
         let url = self.url(&format!("blobs/{digest}"))?;
         let mut attempts = Attempts::default();
         loop {
             match self.bare(Method::HEAD, &url).await {
                 Ok(_) => return Ok(true),
-                // An answer to HEAD has no words: the upload will be told why.
+                // A HEAD response has no body. The upload will receive the error message.
                 Err(
                     RegistryError::NotFound { .. }
                     | RegistryError::Denied { .. }
@@ -93,7 +93,7 @@ impl Destination {
         }
     }
 
-    /// Lets the registry take the blob from its repository `from`; whether it did.
+    /// Mounts the blob from the repository `from` in the same registry. Returns whether that succeeded.
     pub async fn mount(&self, digest: &Digest, from: &str) -> bool {
         let Ok(url) = self.url(&format!("blobs/uploads/?mount={digest}&from={from}")) else {
             return false;
@@ -104,7 +104,7 @@ impl Destination {
         if answer.status() == StatusCode::CREATED {
             return true;
         }
-        // It has begun an upload instead. One that cannot be cancelled expires.
+        // The registry started an upload instead. If it cannot be cancelled, it expires.
         if let Ok(upload) = self.location(&answer) {
             let _ = self.bare(Method::DELETE, &upload).await;
         }
@@ -114,7 +114,7 @@ impl Destination {
     /// Stores a manifest under a tag or its digest.
     ///
     /// # Errors
-    /// When the registry refuses, or says that it has stored something else.
+    /// Fails if the registry rejects the manifest or reports a different digest.
     pub async fn put_manifest(
         &self,
         version: &str,
@@ -159,7 +159,7 @@ impl Destination {
         self.connection.send(url, Missing::Name, build).await
     }
 
-    /// Where an upload goes on.
+    /// The URL at which an upload continues.
     pub(crate) fn location(&self, answer: &Response) -> Result<Url, RegistryError> {
         let wrong = |what| RegistryError::Answer(format!("{} {what}", self.connection.registry));
         let text = answer
@@ -167,17 +167,17 @@ impl Destination {
             .get(LOCATION)
             .and_then(|value| value.to_str().ok());
         let url = text.and_then(|text| answer.url().join(text).ok());
-        let url = url.ok_or_else(|| wrong("does not say where to upload"))?;
+        let url = url.ok_or_else(|| wrong("returned no upload location"))?;
         if answer.url().scheme() == "https" && url.scheme() != "https" {
             return Err(wrong(
-                "wants the upload without TLS: a proxy in front of it must set X-Forwarded-Proto",
+                "returned an upload location without TLS: a proxy in front of it must set X-Forwarded-Proto",
             ));
         }
         Ok(url)
     }
 }
 
-/// Where the registry says what it has stored, it must be what was sent.
+/// Checks that the digest that the registry reports, if any, matches the uploaded content.
 pub(crate) fn confirm(answer: &Response, digest: &Digest) -> Result<(), RegistryError> {
     let said = answer.headers().get("docker-content-digest");
     match said.and_then(|said| Digest::parse(said.to_str().ok()?).ok()) {

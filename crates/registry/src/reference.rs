@@ -1,7 +1,7 @@
-//! Names of images, as Docker reads them: `busybox`, `localhost:5000/team/app:1.2@sha256:…`.
+//! Image references, as Docker parses them: `busybox`, `localhost:5000/team/app:1.2@sha256:…`.
 //!
-//! The grammar is that of the distribution project (`[domain[:port]/]path[:tag][@digest]`); the familiar form leaves out
-//! `docker.io/` and `library/`. A reference that was parsed is always the normalized one.
+//! The grammar is that of the distribution project (`[domain[:port]/]path[:tag][@digest]`). The familiar form omits
+//! `docker.io/` and `library/`. A parsed reference is always normalized.
 
 #[cfg(test)]
 mod tests;
@@ -17,10 +17,10 @@ use crate::digest::{Digest, DigestError};
 
 pub use notation::reference::{DEFAULT_DOMAIN, DEFAULT_TAG};
 
-/// An image ID in full, in hex digits.
+/// The number of hex digits in a full image ID.
 const ID_HEX: usize = 64;
 
-/// Why a text is not a reference, in Docker's words.
+/// Why a string is not a valid reference. The messages match Docker's.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReferenceError {
     /// It does not follow the grammar.
@@ -54,7 +54,8 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Reads a familiar or a full name. It adds the default domain and `library/`, but no tag: see [`Reference::or_latest`].
+    /// Parses a familiar or full name. Adds the default domain and `library/`, but no tag: see
+    /// [`Reference::or_latest`].
     ///
     /// ```
     /// # use registry::Reference;
@@ -119,7 +120,7 @@ impl Reference {
         self.familiar_name() + &self.suffix()
     }
 
-    /// With the tag `latest` if it has neither a tag nor a digest.
+    /// Adds the tag `latest` if the reference has neither a tag nor a digest.
     #[must_use]
     pub fn or_latest(mut self) -> Self {
         if self.tag.is_none() && self.digest.is_none() {
@@ -155,7 +156,7 @@ impl Reference {
         self.tag.is_none() && self.digest.is_none()
     }
 
-    /// `:tag@digest`, what is there of it.
+    /// `:tag@digest`, omitting the parts that are absent.
     fn suffix(&self) -> String {
         let tag = self
             .tag
@@ -199,17 +200,17 @@ impl From<Reference> for String {
     }
 }
 
-/// What a user may name an image by.
+/// An image ID or name given by a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AnyReference {
     /// An image ID in full, with or without `sha256:`.
     Id(Digest),
-    /// A name; it may still turn out to be the beginning of an ID.
+    /// A name, which may still turn out to be an ID prefix.
     Name(Reference),
 }
 
 impl AnyReference {
-    /// Reads what a user gives.
+    /// Parses user input.
     pub fn parse(text: &str) -> Result<Self, ReferenceError> {
         if is_full_id(text) {
             return Ok(Self::Id(Digest::from_hex(text)?));

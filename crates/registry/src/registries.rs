@@ -1,4 +1,4 @@
-//! Reaching a registry: which scheme it speaks, what it wants to know, and requests that are tried again.
+//! Connects to a registry: scheme detection, authentication and retries.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,34 +23,34 @@ use crate::retry::{Attempts, OnWait, Wait};
 
 /// A registry that does not accept a connection within this time is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// A registry that sends nothing for so long has gone.
+/// A registry that sends nothing for this long is considered down.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// How this daemon introduces itself.
+/// The daemon's `User-Agent` header.
 const USER_AGENT: &str = concat!("starling/", env!("CARGO_PKG_VERSION"));
-/// Where Docker Hub answers.
+/// The host of Docker Hub's registry API.
 const HUB: &str = "registry-1.docker.io";
-/// What is read of an answer that tells of an error.
+/// The maximum number of bytes read from an error response.
 const MAX_REASON: usize = 64 << 10;
-/// What rustls says when the other side does not speak TLS.
+/// The rustls error for a peer that does not speak TLS.
 const NO_TLS: &str = "InvalidContentType";
-/// What the verifier says on a host without certificates.
+/// The verifier's error on a host without CA certificates.
 const NO_AUTHORITIES: &str = "No CA certificates were loaded";
-/// What Docker says when the other side does not speak TLS.
+/// Docker's error for a peer that does not speak TLS.
 const PLAIN_HTTP: &str = "http: server gave HTTP response to HTTPS client";
 
-/// What the operator says about registries.
+/// The operator's registry settings.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     /// Registries that may be reached without verified TLS or by plain HTTP: `host` (on its standard port), `host:port` or
     /// networks (`10.0.0.0/8`). Loopback registries always may, as in Docker.
     pub insecure: Vec<String>,
-    /// Directories with certificates, one for each registry; none: Docker's, `/etc/docker/certs.d`.
+    /// The directory with a certificate subdirectory per registry. Defaults to Docker's `/etc/docker/certs.d`.
     pub certificates: Option<PathBuf>,
-    /// How long a registry may send nothing; none: a minute.
+    /// How long a registry may send nothing. Defaults to one minute.
     pub silence: Option<Duration>,
 }
 
-/// All registries, as this host may reach them.
+/// This host's client for all registries.
 #[derive(Debug)]
 pub struct Registries {
     insecure: RwLock<Insecure>,
@@ -60,10 +60,10 @@ pub struct Registries {
 }
 
 impl Registries {
-    /// Checks the settings.
+    /// Validates the settings and creates the client.
     ///
     /// # Errors
-    /// When an entry is wrong.
+    /// Fails if an entry is invalid.
     pub fn new(settings: Settings) -> Result<Self, SettingsError> {
         install_crypto();
         let certificates = settings.certificates;
@@ -75,10 +75,10 @@ impl Registries {
         })
     }
 
-    /// Replaces the list of [`Settings::insecure`] for whatever begins from now on; the old one stays when an entry is wrong.
+    /// Replaces [`Settings::insecure`] for future operations.
     ///
     /// # Errors
-    /// When an entry is wrong.
+    /// Fails, and keeps the old list, if an entry is invalid.
     pub fn set_insecure(&self, entries: &[String]) -> Result<(), SettingsError> {
         let new = Insecure::parse(entries)?;
         *self
@@ -88,10 +88,10 @@ impl Registries {
         Ok(())
     }
 
-    /// The same registries, of which `domain` alone is insecure: for a command's `--insecure`.
+    /// Returns a client for which only `domain` is insecure, for a command's `--insecure` flag.
     ///
     /// # Errors
-    /// When `domain` is no host.
+    /// Fails if `domain` is not a valid host.
     pub fn trusting(&self, domain: &str) -> Result<Self, SettingsError> {
         Self::new(Settings {
             insecure: vec![domain.to_owned()],
@@ -109,10 +109,10 @@ impl Registries {
         insecure.allows(domain).await
     }
 
-    /// Finds out how the registry of `reference` is reached, and gets the right to pull from the repository.
+    /// Connects to the registry of `reference` and authorizes pulling from the repository.
     ///
     /// # Errors
-    /// When it does not answer, or refuses.
+    /// Fails if the registry does not respond or rejects the request.
     pub async fn repository(
         &self,
         reference: &Reference,
@@ -127,7 +127,7 @@ impl Registries {
         Ok(Repository::new(connection, reference.path()))
     }
 
-    /// An insecure registry is tried by unverified TLS and then by plain HTTP, as Docker does.
+    /// For an insecure registry, tries unverified TLS and then plain HTTP, as Docker does.
     pub(crate) async fn connect(
         &self,
         domain: &str,
@@ -148,7 +148,7 @@ impl Registries {
             Err(RegistryError::Unreachable { url, why }) if insecure => {
                 connection.base = format!("http://{host}");
                 match connection.greet().await {
-                    // Why TLS failed tells more, unless there is none.
+                    // The TLS error is more informative, unless the server does not speak TLS.
                     Err(RegistryError::Unreachable { .. }) if !why.starts_with(PLAIN_HTTP) => {
                         return Err(RegistryError::Unreachable { url, why });
                     }
@@ -160,7 +160,7 @@ impl Registries {
         Ok(connection)
     }
 
-    /// `silence` counts from the beginning of a request, also while its body is sent: uploads cannot use it.
+    /// `silence` counts from the start of a request, including the time to send its body, so uploads cannot use it.
     pub(crate) fn client(
         &self,
         host: &str,
@@ -175,7 +175,7 @@ impl Registries {
             client = client.read_timeout(silence);
         }
         if crate::insecure::is_loopback(host) {
-            // A proxy would look for it on its own host.
+            // A proxy would connect to its own loopback address.
             client = client.no_proxy();
         }
         let client = certificates::add(&self.certificates, host, client)?;
@@ -185,7 +185,7 @@ impl Registries {
     }
 }
 
-/// Where a registry answers.
+/// The host that serves a registry's API.
 pub(crate) fn host_of(domain: &str) -> &str {
     if domain == DEFAULT_DOMAIN {
         HUB
@@ -194,17 +194,16 @@ pub(crate) fn host_of(domain: &str) -> &str {
     }
 }
 
-/// Why there can be no TLS; on a host that trusts nobody, with what to do.
+/// Describes a TLS setup failure, with advice if the host has no CA certificates.
 fn no_tls(causes: &str) -> String {
     if causes.contains(NO_AUTHORITIES) {
-        "this host has no certificate authorities that it trusts: install the package ca-certificates"
-            .to_owned()
+        "this host has no trusted CA certificates: install the package ca-certificates".to_owned()
     } else {
         format!("cannot set up TLS: {causes}")
     }
 }
 
-/// The HTTP client takes the process's cryptography; the daemon may have installed it already.
+/// The HTTP client uses the process-wide crypto provider, which the daemon may have installed already.
 fn install_crypto() {
     if rustls::crypto::CryptoProvider::get_default().is_none() {
         // An error means that another thread was faster.
@@ -212,40 +211,40 @@ fn install_crypto() {
     }
 }
 
-/// A registry that has answered.
+/// A connection to a registry that has responded.
 pub(crate) struct Connection {
     pub(crate) client: Client,
     /// `https://host:port`
     pub(crate) base: String,
-    /// As users name it.
+    /// The registry's name as users write it.
     pub(crate) registry: String,
     pub(crate) authorization: Authorization,
     pub(crate) on_wait: OnWait,
-    /// Another one can be asked in its place: only blobs are tried again.
+    /// Whether this is a mirror. Another registry can be tried instead, so only blob requests are retried.
     pub(crate) is_mirror: bool,
 }
 
-/// One thing that is asked for.
+/// A GET request to a registry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Request<'a> {
-    /// Below the base.
+    /// The path relative to the base URL.
     pub(crate) path: &'a str,
     pub(crate) accept: &'a [&'a str],
-    /// From which byte on.
+    /// The offset of the first requested byte.
     pub(crate) from: u64,
-    /// What is missing when the registry has no such thing.
+    /// The kind of object to report as missing on a 404.
     pub(crate) missing: Missing,
 }
 
 impl Connection {
-    /// Asks whether a registry is there and what it wants to know. Who is not there is not waited for: a service's task is
-    /// tried elsewhere, or an image that is here already is used.
+    /// Pings the registry and handles its authentication challenge. An unreachable registry is not retried: a service's
+    /// task is tried on another node, or a local image is used.
     pub(crate) async fn greet(&self) -> Result<(), RegistryError> {
         let url = format!("{}/v2/", self.base);
         let mut attempts = Attempts::default();
         loop {
             let error = match self.client.get(&url).send().await {
-                // Whoever hangs up on plain HTTP may be no registry at all; TLS shows that it is the right one.
+                // A server that hangs up on plain HTTP may not be a registry at all. TLS proves its identity.
                 Err(error) if error.is_connect() || self.base.starts_with("http:") => {
                     return Err(RegistryError::Unreachable {
                         why: not_reached(&self.registry, causes(&error)),
@@ -269,7 +268,7 @@ impl Connection {
                             error @ (RegistryError::RateLimited { .. }
                             | RegistryError::Status { status: 500.., .. }),
                         ) => error,
-                        // Whatever else it says of this path, only the answer about the repository counts.
+                        // Ignore other errors for this path. Only the response for the repository matters.
                         _ => return Ok(()),
                     }
                 }
@@ -278,7 +277,7 @@ impl Connection {
         }
     }
 
-    /// Asks for one thing.
+    /// Sends a GET request.
     pub(crate) async fn ask(&self, request: Request<'_>) -> Result<Response, RegistryError> {
         let build = |url| {
             let mut builder = self.client.get(url).header(ACCEPT_ENCODING, "identity");
@@ -303,8 +302,8 @@ impl Connection {
         })
     }
 
-    /// Sends a request once, or twice when the registry wants to know more. Another host that the registry points to gets no
-    /// credentials, and cannot name a token server for them.
+    /// Sends a request, and repeats it once after an authentication challenge. A host that the registry redirects to
+    /// receives no credentials and cannot name a token server for them.
     pub(crate) async fn send(
         &self,
         url: &Url,
@@ -329,7 +328,7 @@ impl Connection {
         }
     }
 
-    /// Waits before the next attempt, or gives the error back when there shall be none.
+    /// Waits before the next attempt, or returns the error if the request must not be retried.
     pub(crate) async fn pause(
         &self,
         attempts: &mut Attempts,
@@ -342,7 +341,7 @@ impl Connection {
         else {
             return Err(error);
         };
-        tracing::warn!(registry = self.registry, %error, ?time, "a request to a registry is tried again");
+        tracing::warn!(registry = self.registry, %error, ?time, "retrying a registry request");
         let wait = Wait {
             blob: blob.cloned(),
             time,
@@ -365,7 +364,7 @@ impl Connection {
     }
 }
 
-/// An error of reqwest without its URL: that may hold a signature which opens the blob to everybody.
+/// A reqwest error without its URL, which may contain a signature that gives anyone access to the blob.
 struct CauseOf<'a>(&'a reqwest::Error);
 
 impl std::fmt::Debug for CauseOf<'_> {
@@ -377,7 +376,7 @@ impl std::fmt::Debug for CauseOf<'_> {
 impl std::fmt::Display for CauseOf<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if self.0.is_timeout() {
-            "it sends nothing"
+            "timed out waiting for data"
         } else if self.0.is_connect() {
             "cannot connect"
         } else {
@@ -392,7 +391,7 @@ impl std::error::Error for CauseOf<'_> {
     }
 }
 
-/// Why a registry was not reached; of one without TLS in Docker's words, and what to do.
+/// Explains why a registry is unreachable. If it has no TLS, uses Docker's message and adds advice.
 fn not_reached(domain: &str, causes: String) -> String {
     if causes.contains(NO_TLS) {
         format!(
@@ -403,7 +402,7 @@ fn not_reached(domain: &str, causes: String) -> String {
     }
 }
 
-/// The answer, or what it says is wrong.
+/// Returns a successful response, or converts an error response to an error.
 pub(crate) async fn check(
     answer: Response,
     missing: Missing,
@@ -456,13 +455,13 @@ pub(crate) async fn check(
     })
 }
 
-/// Without the query, which may hold a signature.
+/// Formats a URL without the query, which may contain a signature.
 pub(crate) fn shown(url: &reqwest::Url) -> String {
     let text = url.as_str();
     text.split(['?', '#']).next().unwrap_or(text).to_owned()
 }
 
-/// Seconds, or the date of the end of the wait.
+/// Parses `Retry-After`, which is a number of seconds or a date.
 fn parse_retry_after(text: &str) -> Option<Duration> {
     if let Ok(seconds) = text.trim().parse() {
         return Some(Duration::from_secs(seconds));
@@ -474,7 +473,7 @@ fn parse_retry_after(text: &str) -> Option<Duration> {
     )
 }
 
-/// The first error's code and message: registries and token servers have several forms for them.
+/// Extracts the first error's code and message. Registries and token servers use several formats.
 async fn reason(mut answer: Response) -> (String, String) {
     let mut bytes = Vec::new();
     while let Ok(Some(chunk)) = answer.chunk().await {
@@ -508,7 +507,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registry_without_tls_gets_an_advice() {
+    fn a_registry_without_tls_gets_a_hint() {
         let said = |causes: &str| not_reached("r:5000", causes.to_owned());
         assert_eq!(
             said("client error (Connect): received corrupt message of type InvalidContentType"),
@@ -518,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_authorities_gets_an_advice() {
+    fn a_host_without_ca_certificates_gets_a_hint() {
         let said = no_tls("builder error: No CA certificates were loaded from the system");
         assert!(
             said.ends_with("install the package ca-certificates"),

@@ -10,21 +10,21 @@ use crate::retry::Attempts;
 
 /// The largest manifest or configuration: real ones are a few KiB, and registries refuse manifests above 4 MiB.
 const MAX_DOCUMENT: u64 = 8 << 20;
-/// Pages of tags that are read: registries give 100 to 1,000 tags on each.
+/// The maximum number of tag pages to read. Registries return 100 to 1,000 tags per page.
 pub(crate) const MAX_PAGES: usize = 1000;
 
-/// A small file of a registry.
+/// A small file from a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document {
-    /// As it came; checked when it was asked for by its digest.
+    /// The bytes as received. They are verified if they were requested by digest.
     pub bytes: Vec<u8>,
     /// Its sha256 digest.
     pub digest: Digest,
-    /// What the registry says it is.
+    /// The media type that the registry reports.
     pub media_type: String,
 }
 
-/// A repository of a registry that has answered.
+/// A repository in a connected registry.
 pub struct Repository {
     pub(crate) connection: Connection,
     pub(crate) path: String,
@@ -47,10 +47,10 @@ impl Repository {
         format!("/v2/{}/blobs/{digest}", self.path)
     }
 
-    /// The manifest of a tag, in one of the forms `accept`.
+    /// Fetches the manifest of a tag, in one of the media types in `accept`.
     ///
     /// # Errors
-    /// When there is none, or the registry refuses.
+    /// Fails if the manifest does not exist or the registry rejects the request.
     pub async fn manifest_of_tag(
         &self,
         tag: &str,
@@ -60,10 +60,10 @@ impl Repository {
         self.document(&path, accept, Missing::Manifest).await
     }
 
-    /// The manifest of this digest.
+    /// Fetches the manifest with this digest.
     ///
     /// # Errors
-    /// When there is none, the registry refuses, or it gives another.
+    /// Fails if the manifest does not exist, the registry rejects the request, or the digest does not match.
     pub async fn manifest(
         &self,
         digest: &Digest,
@@ -76,10 +76,10 @@ impl Repository {
         )
     }
 
-    /// A small blob, whole.
+    /// Fetches a small blob into memory.
     ///
     /// # Errors
-    /// When there is none, the registry refuses, or it gives another.
+    /// Fails if the blob does not exist, the registry rejects the request, or the digest does not match.
     pub async fn small_blob(&self, digest: &Digest) -> Result<Document, RegistryError> {
         let path = self.blob_path(digest);
         checked(self.document(&path, &[], Missing::Blob).await?, digest)
@@ -88,7 +88,7 @@ impl Repository {
     /// All tags, in the registry's order.
     ///
     /// # Errors
-    /// When there is no such repository, or the registry refuses.
+    /// Fails if the repository does not exist or the registry rejects the request.
     pub async fn tags(&self) -> Result<Vec<String>, RegistryError> {
         let mut tags = Vec::new();
         let mut next = Some(format!("/v2/{}/tags/list", self.path));
@@ -97,7 +97,7 @@ impl Repository {
             let (document, link) = self.connection.page(&path, &[], Missing::Name).await?;
             let page: Tags = serde_json::from_slice(&document.bytes).map_err(|_| {
                 RegistryError::Answer(format!(
-                    "{} answers with no list of tags",
+                    "{} did not return a valid tag list",
                     self.connection.registry
                 ))
             })?;
@@ -118,7 +118,7 @@ impl Repository {
 }
 
 impl Connection {
-    /// A document and where the next one is; tried again when that may help.
+    /// Fetches a document and the path of the next page. Retries transient failures.
     pub(crate) async fn page(
         &self,
         path: &str,
@@ -176,7 +176,7 @@ fn checked(document: Document, digest: &Digest) -> Result<Document, RegistryErro
     }
 }
 
-/// The path in `</v2/app/tags/list?last=x&n=100>; rel="next"`. Another host gets no request: it could collect credentials.
+/// The path in `</v2/app/tags/list?last=x&n=100>; rel="next"`. The host is ignored: it could collect credentials.
 fn next_page(link: &str) -> Option<String> {
     let (url, rest) = link.trim().strip_prefix('<')?.split_once('>')?;
     if !rest.contains("next") {

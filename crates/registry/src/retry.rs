@@ -1,4 +1,4 @@
-//! What is tried again, how often, and how long one waits in between.
+//! The retry policy: which errors are retried, how often, and with what delay.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -8,40 +8,40 @@ use std::time::Duration;
 use crate::digest::Digest;
 use crate::error::RegistryError;
 
-/// How often something is tried without getting anywhere, as in Docker.
+/// The maximum number of attempts without progress, as in Docker.
 pub const ATTEMPTS: u32 = 5;
-/// The longest wait that a registry may ask for (`Retry-After`): whoever is to wait longer is told so at once.
+/// The longest wait that a registry may request (`Retry-After`). A longer one fails the request immediately.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// The wait before the second attempt; each further one waits twice as long: 7.5 s in all.
+/// The wait before the second attempt. It doubles for each further attempt: 7.5 s in total.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
 
-/// Something is tried again after a while.
+/// A wait before a retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
-    /// The blob that it is about; none for everything else.
+    /// The affected blob, or `None` for other requests.
     pub blob: Option<Digest>,
-    /// How long from now.
+    /// The length of the wait.
     pub time: Duration,
-    /// Why.
+    /// The error that caused the retry.
     pub reason: RegistryError,
 }
 
-/// Hears of each wait when it begins; it must not block.
+/// A callback for the start of each wait. It must not block.
 pub type OnWait = Arc<dyn Fn(&Wait) + Send + Sync>;
 
-/// Attempts at one thing.
+/// Counts the failed attempts of one operation.
 #[derive(Default)]
 pub(crate) struct Attempts {
     failed: u32,
 }
 
 impl Attempts {
-    /// Something was achieved: what failed before does not count any more.
-    pub(crate) fn begin_anew(&mut self) {
+    /// Resets the failure count after progress.
+    pub(crate) fn reset(&mut self) {
         self.failed = 0;
     }
 
-    /// The wait before the next attempt; none when there shall be none.
+    /// Returns the wait before the next attempt, or `None` if the operation must not be retried.
     pub(crate) fn after(&mut self, error: &RegistryError) -> Option<Duration> {
         self.failed += 1;
         if self.failed >= ATTEMPTS {
@@ -58,7 +58,7 @@ impl Attempts {
                 Some(asked) => Some(*asked).filter(|asked| *asked <= LONGEST_WAIT),
                 None => Some(spread(own)),
             },
-            // Without a time it is a quota that more requests would only use up.
+            // Without `Retry-After`, this is a quota that more requests would only use up.
             RegistryError::RateLimited { retry_after, .. } => {
                 retry_after.filter(|asked| *asked <= LONGEST_WAIT)
             }
@@ -67,7 +67,7 @@ impl Attempts {
     }
 }
 
-/// Up to a quarter more, by chance: the hosts of a cluster ask at the same time, and shall not do so again.
+/// Adds up to 25% of random jitter, so that hosts that made a request at the same time do not retry together.
 fn spread(wait: Duration) -> Duration {
     let chance = RandomState::new().build_hasher().finish() % 256;
     wait + wait * u32::try_from(chance).unwrap_or(0) / 1024
@@ -106,12 +106,12 @@ mod tests {
             let least = FIRST_WAIT * 2u32.pow(at as u32);
             assert!(*wait >= least && *wait <= least * 5 / 4, "{waits:?}");
         }
-        attempts.begin_anew();
+        attempts.reset();
         assert!(attempts.after(&status(500, None)).is_some());
     }
 
     #[test]
-    fn the_registry_says_when_to_come_back() {
+    fn retry_after_sets_the_wait() {
         let after = |error: RegistryError| Attempts::default().after(&error);
         assert_eq!(after(status(503, Some(7))), Some(Duration::from_secs(7)));
         assert_eq!(after(status(503, Some(61))), None);

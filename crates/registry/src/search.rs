@@ -1,4 +1,4 @@
-//! `search`: by a registry's index where it has one (Docker Hub, Quay), otherwise in its catalogue.
+//! `search`: uses a registry's index if it has one (Docker Hub, Quay), and otherwise its catalog.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use crate::reference::DEFAULT_DOMAIN;
 use crate::registries::{Connection, Registries};
 use crate::repository::MAX_PAGES;
 
-/// Where Docker Hub is searched.
+/// The URL of Docker Hub's search index.
 const HUB_INDEX: &str = "https://index.docker.io";
 
 /// A repository that was found.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Found {
-    /// As it can be pulled.
+    /// The name to pull.
     pub name: String,
-    /// A catalogue has none.
+    /// The description. Catalog results have none.
     pub description: Option<String>,
-    /// A catalogue has none.
+    /// The number of stars. Catalog results have none.
     pub star_count: i64,
-    /// Whether the registry's owner keeps it.
+    /// Whether the registry's owner maintains the repository.
     pub is_official: bool,
 }
 
@@ -42,10 +42,10 @@ struct Catalogue {
 }
 
 impl Registries {
-    /// At most `limit` repositories for `[registry/]words`.
+    /// Returns at most `limit` repositories that match `[registry/]words`.
     ///
     /// # Errors
-    /// When the registry does not answer, or shows neither an index nor its catalogue.
+    /// Fails if the registry does not respond, or offers neither an index nor a catalog.
     pub async fn search(
         &self,
         term: &str,
@@ -60,12 +60,12 @@ impl Registries {
                 .at(&index, Authorization::new(auth, String::new()), on_wait)
                 .await?;
             return hub
-                .ask_index(words.trim_start_matches("library/"), limit)
+                .query_index(words.trim_start_matches("library/"), limit)
                 .await;
         }
         let authorization = Authorization::new(auth, "registry:catalog:*".to_owned());
         let registry = self.connect(domain, authorization, on_wait).await?;
-        let mut found = match registry.ask_index(words, limit).await {
+        let mut found = match registry.query_index(words, limit).await {
             Ok(found) => found,
             Err(_) => registry.read_catalogue(words, limit).await?,
         };
@@ -80,7 +80,7 @@ impl Registries {
     }
 }
 
-/// The registry and the words, by the rule of references.
+/// Splits a term into the registry and the search words, by the same rule as references.
 fn split(term: &str) -> (&str, &str) {
     match term.split_once('/') {
         Some((host, words)) if host.contains(['.', ':']) || host == "localhost" => {
@@ -91,7 +91,7 @@ fn split(term: &str) -> (&str, &str) {
 }
 
 impl Connection {
-    async fn ask_index(&self, words: &str, limit: usize) -> Result<Vec<Found>, RegistryError> {
+    async fn query_index(&self, words: &str, limit: usize) -> Result<Vec<Found>, RegistryError> {
         let mut url = self.url("/")?;
         url.query_pairs_mut()
             .append_pair("q", words)
@@ -131,7 +131,7 @@ impl Connection {
     ) -> Result<(T, Option<String>), RegistryError> {
         let none = || {
             RegistryError::Answer(format!(
-                "{} cannot be searched: it shows no list of its repositories",
+                "{} cannot be searched: it does not list its repositories",
                 self.registry
             ))
         };

@@ -1,5 +1,5 @@
-//! Sending a blob. It goes in one request, which is the fastest way and the only one that all registries know. Where a proxy
-//! finds that too large or the line breaks, it goes in chunks, and each attempt goes on where the registry has got to.
+//! Uploads a blob. A single request is fastest and the only method that all registries support. If a proxy rejects
+//! it as too large or the connection breaks, the upload switches to chunks and resumes at the registry's offset.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
@@ -21,18 +21,18 @@ use crate::error::{Missing, RegistryError};
 use crate::push::{Destination, confirm};
 use crate::retry::Attempts;
 
-/// Bytes of the first chunks: below the 100 MB that common proxies allow, above the 5 MiB that object stores want.
+/// The initial chunk size: below the 100 MB that common proxies allow, above the 5 MiB that object stores require.
 const LARGEST_CHUNK: u64 = 16 << 20;
-/// Bytes of the smallest chunks: below nginx's default limit of 1 MiB.
+/// The minimum chunk size: below nginx's default limit of 1 MiB.
 const SMALLEST_CHUNK: u64 = 256 << 10;
-/// After a failure chunks are so many times smaller: from the largest to the smallest within the attempts that there are.
+/// The factor by which chunks shrink after a failure. It reaches the minimum size within the allowed attempts.
 const SHRINK: u64 = 4;
 /// Bytes read from the file at once.
 const READ_BYTES: usize = 256 << 10;
-/// An upload may stand still so many times as long as a download: some registries copy a blob before they answer.
-const PATIENCE: u32 = 5;
+/// The upload stall timeout as a multiple of the download timeout. Some registries copy a blob before responding.
+const STALL_FACTOR: u32 = 5;
 
-/// Hears how many bytes of a blob are on their way; it must not block.
+/// A callback that receives the number of bytes sent so far. It must not block.
 pub type OnSent = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// A blob to be sent.
@@ -41,18 +41,18 @@ pub struct Upload<'a> {
     pub path: &'a Path,
     /// Its digest.
     pub digest: &'a Digest,
-    /// Its bytes.
+    /// Its size in bytes.
     pub size: u64,
-    /// Who follows it.
+    /// The progress callback.
     pub on_sent: OnSent,
 }
 
-/// An upload that the registry has begun.
+/// An upload session on the registry.
 struct Session {
     url: Url,
-    /// Bytes that it has.
+    /// The number of bytes that the registry has received.
     offset: u64,
-    /// Bytes that it wants in a chunk at least.
+    /// The minimum chunk size that the registry requires.
     least: u64,
 }
 
@@ -60,7 +60,7 @@ impl Destination {
     /// Sends a blob.
     ///
     /// # Errors
-    /// When the registry refuses, or trying again did not help.
+    /// Fails if the registry rejects the blob or the retries are exhausted.
     pub async fn upload(&self, blob: &Upload<'_>) -> Result<(), RegistryError> {
         let mut attempts = Attempts::default();
         let (mut session, mut furthest) = (None, 0);
@@ -73,7 +73,7 @@ impl Destination {
             let Err(error) = sent else { return Ok(()) };
             if let Some(session) = session.as_ref().filter(|session| session.offset > furthest) {
                 furthest = session.offset;
-                attempts.begin_anew();
+                attempts.reset();
             }
             let length = chunk.unwrap_or(blob.size);
             let smaller = (length / SHRINK).clamp(SMALLEST_CHUNK, LARGEST_CHUNK);
@@ -86,7 +86,7 @@ impl Destination {
                     (chunk, knows_chunks) = (None, false);
                 }
                 error => {
-                    // A proxy may hang up on what is too large before its answer is read.
+                    // A proxy may close the connection on an oversized request before the client reads its response.
                     if can_shrink && matches!(error, RegistryError::Broken { .. }) {
                         chunk = Some(smaller);
                     }
@@ -141,11 +141,11 @@ impl Destination {
         })
     }
 
-    /// Asks how far an upload has got; none when the registry has forgotten it or cannot say.
+    /// Queries an upload's progress. Returns `None` if the registry has dropped the session or reports no offset.
     async fn resume(&self, session: Session) -> Option<Session> {
         let answer = self.bare(Method::GET, &session.url).await.ok()?;
         let last: u64 = header(&answer, "range")?.rsplit_once('-')?.1.parse().ok()?;
-        // `0-0` is said of no byte and of one.
+        // `0-0` can mean zero bytes or one.
         (last > 0).then(|| Session {
             url: self.location(&answer).unwrap_or(session.url),
             offset: last.saturating_add(1),
@@ -153,7 +153,7 @@ impl Destination {
         })
     }
 
-    /// Sends what is left, and the digest.
+    /// Sends the remaining bytes and the digest.
     async fn finish(&self, blob: &Upload<'_>, session: &Session) -> Result<(), RegistryError> {
         let mut url = session.url.clone();
         url.query_pairs_mut()
@@ -185,7 +185,7 @@ impl Destination {
                 .header(CONTENT_TYPE, "application/octet-stream")
                 .header(CONTENT_LENGTH, part.end - part.start))
         };
-        let silence = self.silence * PATIENCE;
+        let silence = self.silence * STALL_FACTOR;
         let stalled = async {
             while tokio::time::timeout(silence, moved.notified())
                 .await
@@ -196,7 +196,7 @@ impl Destination {
             answer = self.connection.send(url, Missing::Blob, build) => answer,
             () = stalled => Err(RegistryError::Broken {
                 registry: self.connection.registry.clone(),
-                why: "it takes nothing and says nothing".to_owned(),
+                why: "the upload stalled without a response".to_owned(),
             }),
         }
     }

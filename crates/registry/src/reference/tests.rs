@@ -1,10 +1,10 @@
-//! References as Docker reads them. Many cases are from the rules of the distribution project's grammar.
+//! Tests of reference parsing. Many cases come from the rules of the distribution project's grammar.
 
 use super::*;
 
 const HEX: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// The canonical form of `text`, or the error's words.
+/// The canonical form of `text`, or the error message.
 fn canonical(text: &str) -> String {
     let text = text.replace("HEX", HEX);
     match Reference::parse_normalized(&text) {
@@ -27,7 +27,7 @@ fn check_valid(table: &str) {
             *familiar,
             "{text}"
         );
-        // Both forms mean the same when they are read again.
+        // Both forms parse to the same reference.
         assert_eq!(
             Reference::parse_normalized(&reference.to_string()).unwrap(),
             reference,
@@ -237,7 +237,7 @@ fn domains_follow_the_grammar() {
 }
 
 #[test]
-fn wrong_references_are_refused_in_dockers_words() {
+fn invalid_references_get_dockers_messages() {
     for (text, want) in [
         ("", "! invalid reference format"),
         ("/", "! invalid reference format"),
@@ -335,7 +335,7 @@ fn parts_can_be_taken_and_replaced() {
 }
 
 #[test]
-fn ids_are_told_from_names() {
+fn ids_are_distinguished_from_names() {
     let id = |text: &str| matches!(AnyReference::parse(text), Ok(AnyReference::Id(_)));
     assert!(id(HEX));
     assert!(id(&format!("sha256:{HEX}")));
@@ -358,7 +358,7 @@ fn references_are_texts_in_json() {
 }
 
 proptest::proptest! {
-    /// No text makes it panic, and what it takes it reads again as the same.
+    /// Parsing never panics, and accepted references round-trip.
     #[test]
     fn any_text_is_read_or_refused(text in "\\PC{0,40}") {
         if let Ok(reference) = Reference::parse_normalized(&text) {

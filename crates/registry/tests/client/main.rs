@@ -1,4 +1,4 @@
-//! The client against registries on loopback that break off, refuse and ask to wait.
+//! Tests the client against loopback registries that drop connections, reject requests and rate-limit.
 
 mod mock;
 mod pushing;
@@ -32,7 +32,7 @@ fn user() -> Auth {
     }
 }
 
-/// Content that is never the same twice, of three times what a cut lets through.
+/// Non-repeating content, three times as long as one connection delivers before it is cut.
 fn content() -> Vec<u8> {
     (0..3_000_000u32)
         .flat_map(|n| n.to_le_bytes())
@@ -51,8 +51,8 @@ async fn receive(repository: &Repository, content: &[u8]) -> Result<Vec<u8>, Reg
     Ok(got)
 }
 
-/// Serves a blob of which each connection brings at most `cut` bytes.
-fn poor_line(content: Vec<u8>, cut: usize, ranges: bool) -> Mock {
+/// Serves a blob, sending at most `cut` bytes per connection.
+fn flaky_registry(content: Vec<u8>, cut: usize, ranges: bool) -> Mock {
     Mock::start(move |head| {
         if !head.path.contains("/blobs/") {
             return Reply::new(200, "{}");
@@ -65,12 +65,12 @@ fn poor_line(content: Vec<u8>, cut: usize, ranges: bool) -> Mock {
 }
 
 #[tokio::test]
-async fn a_large_blob_arrives_over_a_line_that_breaks() {
+async fn a_large_blob_resumes_after_dropped_connections() {
     let content = content();
-    let mock = poor_line(content.clone(), 400_000, true);
+    let mock = flaky_registry(content.clone(), 400_000, true);
     let (repository, waits) = repository(&mock, None).await;
     assert_eq!(receive(&repository.unwrap(), &content).await, Ok(content));
-    // More attempts than are allowed without any progress, each from where the last one ended.
+    // There are more attempts than are allowed without progress, and each resumes the previous one.
     let starts: Vec<usize> = mock
         .requests()
         .iter()
@@ -104,7 +104,7 @@ async fn a_registry_without_ranges_gives_a_blob_whole() {
 }
 
 #[tokio::test]
-async fn outages_are_waited_for_and_told() {
+async fn outages_are_retried_and_reported() {
     let answers = Mutex::new(vec![
         Reply::new(
             503,
@@ -137,7 +137,7 @@ async fn outages_are_waited_for_and_told() {
     assert_eq!(waits[1].time, Duration::ZERO);
 }
 
-/// A registry whose token server answers with `reply`, and takes `Bearer good`.
+/// A registry that accepts `Bearer good`, and whose token server responds with `reply`.
 fn with_tokens(reply: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> Mock {
     Mock::start(move |head| {
         if head.path.starts_with("/token") {
@@ -156,7 +156,7 @@ fn with_tokens(reply: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> Mock {
 }
 
 #[tokio::test]
-async fn trouble_of_the_token_server_is_no_wrong_password() {
+async fn a_token_server_outage_is_not_a_wrong_password() {
     let limited = with_tokens(|_| Reply::new(429, "").with("Retry-After: 3600"));
     let (error, _) = repository(&limited, Some(user())).await;
     let error = error.err().unwrap();
@@ -253,7 +253,7 @@ async fn tags_come_in_pages() {
     assert_eq!(repository.unwrap().tags().await.unwrap(), ["a", "b", "c"]);
 }
 
-/// A registry whose certificate only `certs.d` makes good, and that wants to see one of its clients.
+/// A registry whose certificate is trusted only through `certs.d`, and that requires a client certificate.
 #[tokio::test]
 async fn certificates_of_a_registry_are_used() {
     let registry = rcgen::generate_simple_self_signed(["registry.test".to_owned()]).unwrap();
@@ -282,10 +282,10 @@ async fn certificates_of_a_registry_are_used() {
     );
     let directory = tempfile::tempdir().unwrap();
     let port = mock.address.rsplit(':').next().unwrap();
-    // A name that means this host and is no exception for Docker's sake would need a resolver; loopback is not verified,
-    // so that what shows is the client's certificate.
+    // A name for this host that is not insecure by default would need a resolver. Loopback is not verified, so this
+    // tests the client certificate.
     let address = format!("localhost:{port}");
-    let place = directory.path().join(&address);
+    let host_dir = directory.path().join(&address);
     let login = async || {
         let settings = Settings {
             insecure: Vec::new(),
@@ -295,19 +295,23 @@ async fn certificates_of_a_registry_are_used() {
         let registries = Registries::new(settings).unwrap();
         registries.login(&address, user()).await.map(drop)
     };
-    std::fs::create_dir(&place).unwrap();
+    std::fs::create_dir(&host_dir).unwrap();
     // As Notepad saves it.
     let pem = format!("\u{feff}{}", registry.cert.pem().replace('\n', "\r\n"));
-    std::fs::write(place.join("ca.crt"), pem).unwrap();
-    std::fs::write(place.join("client.cert"), client.cert.pem()).unwrap();
+    std::fs::write(host_dir.join("ca.crt"), pem).unwrap();
+    std::fs::write(host_dir.join("client.cert"), client.cert.pem()).unwrap();
     let error = login().await.unwrap_err().to_string();
     assert!(error.contains("client.key is missing"), "{error}");
-    std::fs::write(place.join("client.key"), client.signing_key.serialize_pem()).unwrap();
+    std::fs::write(
+        host_dir.join("client.key"),
+        client.signing_key.serialize_pem(),
+    )
+    .unwrap();
     login().await.unwrap();
 }
 
 #[tokio::test]
-async fn nobody_is_not_waited_for() {
+async fn an_unreachable_registry_is_not_retried() {
     let nobody = Mock::silent();
     let (error, waits) = repository(&nobody, None).await;
     let error = error.err().unwrap().to_string();
@@ -316,7 +320,7 @@ async fn nobody_is_not_waited_for() {
     assert!(waits.lock().unwrap().is_empty());
 }
 
-/// Answers with `reply`, but never to the first request of which `stalls` is true; and settings that do not wait long for it.
+/// A mock that responds with `reply` but stalls on the first request that matches `stalls`, and short timeouts.
 fn stalling(stalls: fn(&Head) -> bool, reply: fn() -> Reply) -> (Mock, Settings) {
     let seen = AtomicUsize::new(0);
     let mock = Mock::start(move |head| {
@@ -337,7 +341,7 @@ fn stalling(stalls: fn(&Head) -> bool, reply: fn() -> Reply) -> (Mock, Settings)
 }
 
 #[tokio::test]
-async fn a_registry_that_stalls_is_asked_again() {
+async fn a_stalled_request_is_retried() {
     let (mock, settings) = stalling(
         |head| head.path.contains("/blobs/"),
         || Reply::new(200, "abc"),

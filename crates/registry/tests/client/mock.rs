@@ -1,4 +1,4 @@
-//! A registry on loopback that answers as a test says, also wrongly. Its threads end with the tests.
+//! A loopback registry whose responses, valid or not, are set by the test. Its threads exit with the test process.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,10 +10,10 @@ use std::time::Duration;
 pub(crate) struct Head {
     /// `GET`, `POST`
     pub(crate) method: String,
-    /// With its query.
+    /// The path, including the query.
     pub(crate) path: String,
     lines: Vec<String>,
-    /// What was posted.
+    /// The request body.
     pub(crate) body: String,
 }
 
@@ -27,7 +27,7 @@ impl Head {
         found.unwrap_or_default()
     }
 
-    /// The first byte of the range that is asked for.
+    /// The first byte of the requested range.
     pub(crate) fn from(&self) -> usize {
         let range = self.header("range").strip_prefix("bytes=");
         range
@@ -36,20 +36,20 @@ impl Head {
     }
 }
 
-/// What is answered.
+/// A response.
 pub(crate) struct Reply {
-    /// Such as 200.
+    /// The status code, such as 200.
     pub(crate) status: u16,
-    /// Further lines of the head.
+    /// Additional header lines.
     pub(crate) headers: Vec<String>,
     /// The content.
     pub(crate) body: Vec<u8>,
-    /// After how many bytes of it the connection breaks.
+    /// The number of body bytes after which the connection is closed.
     pub(crate) cut: Option<usize>,
 }
 
 impl Reply {
-    /// An answer with this content.
+    /// A response with this body.
     pub(crate) fn new(status: u16, body: impl Into<Vec<u8>>) -> Self {
         Self {
             status,
@@ -59,14 +59,14 @@ impl Reply {
         }
     }
 
-    /// With a further header.
+    /// Adds a header.
     #[must_use]
     pub(crate) fn with(mut self, header: impl Into<String>) -> Self {
         self.headers.push(header.into());
         self
     }
 
-    /// The connection breaks after so many bytes.
+    /// Closes the connection after this many bytes.
     #[must_use]
     pub(crate) fn cut(mut self, after: usize) -> Self {
         self.cut = Some(after);
@@ -82,17 +82,17 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
-    /// Answers each request with what `answer` gives. It speaks plain HTTP.
+    /// Starts a plain HTTP server that responds to each request with the result of `answer`.
     pub(crate) fn start(answer: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> Self {
         Self::wrapped(answer, |stream| Some(Box::new(stream)))
     }
 
-    /// Hangs up on everybody, as a port behind which no registry is.
+    /// Closes every connection, like a port that does not serve a registry.
     pub(crate) fn silent() -> Self {
         Self::wrapped(|_| Reply::new(500, ""), |_| None)
     }
 
-    /// The same behind `wrap`, for TLS.
+    /// Starts a server whose streams are wrapped by `wrap`, for TLS.
     pub(crate) fn wrapped(
         answer: impl Fn(&Head) -> Reply + Send + Sync + 'static,
         wrap: impl Fn(TcpStream) -> Option<Box<dyn Connection>> + Send + Sync + 'static,
@@ -107,7 +107,7 @@ impl Mock {
                 std::thread::spawn(move || {
                     let _ = stream.set_read_timeout(Some(Duration::from_secs(10)));
                     if let Some(mut stream) = both.1(stream) {
-                        // A client that speaks TLS to a plain registry is hung up on.
+                        // A client that speaks TLS to a plain registry is disconnected.
                         let _ = serve(&mut *stream, &both.0, &log);
                     }
                 });
@@ -146,7 +146,7 @@ fn serve(
     let mut head = Vec::new();
     let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") {
-        // The first byte of TLS is no letter.
+        // The first byte of a TLS handshake is not a letter.
         if stream.read(&mut byte)? == 0 || (head.is_empty() && byte[0] == 0x16) {
             return Ok(());
         }

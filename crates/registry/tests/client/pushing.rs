@@ -1,4 +1,4 @@
-//! Uploads to registries that limit, fail, stall, lie and point elsewhere.
+//! Uploads to registries that limit sizes, fail, stall, report wrong digests and redirect.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -35,7 +35,7 @@ fn accepted() -> Reply {
 }
 
 #[tokio::test]
-async fn what_is_too_large_goes_in_chunks_and_goes_on_after_a_failure() {
+async fn an_oversized_upload_is_chunked_and_resumed() {
     let content: String = (0..300_000).map(|n| format!("{n},")).collect();
     let stored = Arc::new(Mutex::new(String::new()));
     let (kept, failed) = (stored.clone(), AtomicBool::new(false));
@@ -80,7 +80,7 @@ async fn what_is_too_large_goes_in_chunks_and_goes_on_after_a_failure() {
 }
 
 #[tokio::test]
-async fn a_stall_is_got_over_and_another_digest_is_refused() {
+async fn a_stall_is_retried_and_a_wrong_digest_is_rejected() {
     let (mock, settings) = stalling(|head| head.method == "PUT", accepted);
     upload_with(settings, &mock, "abc").await.unwrap();
     assert!(mock.count("digest=") >= 2);
