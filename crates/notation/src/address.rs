@@ -1,13 +1,13 @@
-//! Where a daemon listens, as `-H` has it.
+//! Parses daemon addresses as given to `-H`.
 
 /// Docker's ports for its API.
 const PLAIN_PORT: u16 = 2375;
 const TLS_PORT: u16 = 2376;
 
-/// Host and port of `tcp://HOST:PORT`; each may be left out. An IPv6 address keeps its brackets.
+/// Parses `tcp://HOST:PORT`. Host and port are both optional. An IPv6 address keeps its brackets.
 ///
 /// # Errors
-/// In words, when it is something else.
+/// Returns a message for the user if the text has another form.
 pub fn tcp(text: &str, has_tls: bool) -> Result<(&str, u16), String> {
     let rest = text.strip_prefix("tcp://").unwrap_or(text);
     let (host, port) = host_and_port(rest.trim_end_matches('/'))
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_is_dockers() {
+    fn omitted_parts_use_dockers_defaults() {
         assert_eq!(tcp("tcp://", false), Ok(("localhost", 2375)));
         assert_eq!(tcp("tcp://[::1]", true), Ok(("[::1]", 2376)));
         assert_eq!(tcp("tcp://a.b:7/", true), Ok(("a.b", 7)));

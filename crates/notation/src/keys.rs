@@ -1,28 +1,28 @@
-//! Detach keys, such as `ctrl-a,d`, and finding them in what is typed.
+//! Parses detach keys, such as `ctrl-a,d`, and detects them in terminal input.
 
 /// Ctrl-p, then ctrl-q.
 const DEFAULT: [u8; 2] = [16, 17];
 
-/// The keys that leave a terminal and let its program run on.
+/// The key sequence that detaches from a terminal and leaves its process running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DetachKeys {
     keys: Vec<u8>,
-    /// The last bytes typed, which may be their beginning.
+    /// The most recent input bytes, which may be the start of the sequence.
     held: Vec<u8>,
 }
 
 impl DetachKeys {
-    /// The empty text is the default.
+    /// Parses a key sequence. An empty string selects the default.
     ///
     /// # Errors
-    /// In words for the user.
+    /// Returns a message for the user if a key is invalid.
     pub fn parse(text: &str) -> Result<DetachKeys, String> {
         let keys = match text {
             "" => Some(DEFAULT.to_vec()),
             _ => text.split(',').map(key).collect(),
         };
         let keys = keys.ok_or_else(|| {
-            format!("invalid detach keys ({text}): write single characters or ctrl-X with commas between, such as ctrl-a,d")
+            format!("invalid detach keys ({text}): use a comma-separated list of single characters or ctrl-X, such as ctrl-a,d")
         })?;
         Ok(DetachKeys {
             keys,
@@ -30,13 +30,13 @@ impl DetachKeys {
         })
     }
 
-    /// What a terminal sends for them.
+    /// The bytes that a terminal sends for the keys.
     pub fn bytes(&self) -> &[u8] {
         &self.keys
     }
 
-    /// After how many of these bytes the keys are complete, if they are. What is known by now to be for the program is added to
-    /// `passed`.
+    /// Returns the number of bytes of `typed` after which the sequence is complete, if any. Bytes that cannot be part
+    /// of the sequence are appended to `passed`.
     pub fn find(&mut self, typed: &[u8], passed: &mut Vec<u8>) -> Option<usize> {
         let last = typed.iter().position(|byte| {
             self.held.push(*byte);

@@ -1,4 +1,4 @@
-//! Docker's and Go's notations, read and written in one place, so that the command line, a manager and a node judge a text alike.
+//! Parses and formats Docker's and Go's notations in one crate, so that the CLI, managers and nodes agree on them.
 #![forbid(unsafe_code)]
 
 pub mod address;

@@ -1,4 +1,4 @@
-//! Names of images: `[domain[:port]/]path[:tag][@digest]`, by the grammar of the distribution project.
+//! Image references: `[domain[:port]/]path[:tag][@digest]`, following the grammar of the distribution project.
 
 mod grammar;
 
@@ -7,31 +7,31 @@ use std::fmt;
 
 pub use grammar::{is_digest, is_tag};
 
-/// The registry of a name that names none.
+/// The registry used when a reference has none.
 pub const DEFAULT_DOMAIN: &str = "docker.io";
 /// The tag of a name that has neither tag nor digest.
 pub const DEFAULT_TAG: &str = "latest";
-/// What the index of Docker Hub was called once; still accepted.
+/// The former domain of Docker Hub's index, which is still accepted.
 const LEGACY_DEFAULT_DOMAIN: &str = "index.docker.io";
 /// The namespace of Docker Hub's official images, which familiar names leave out.
 const OFFICIAL_PREFIX: &str = "library/";
 /// The longest repository path, in bytes (the distribution project's limit).
 pub const MAX_PATH: usize = 255;
-/// Hex digits from which a word in a file may be the beginning of an ID: as many as lists show.
+/// The minimum number of hex digits for a name in a file to count as an ID prefix: the length shown in listings.
 const SHORT_ID: usize = 12;
 
-/// Why a text is no reference.
+/// Why a string is not a valid reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Malformed {
     /// It does not follow the grammar.
     Format,
-    /// This repository has an upper-case letter.
+    /// The repository name contains an uppercase letter.
     Uppercase(String),
     /// The path is longer than [`MAX_PATH`].
     TooLong,
 }
 
-/// Docker's words.
+/// Uses Docker's messages.
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
@@ -48,21 +48,21 @@ impl fmt::Display for Malformed {
     }
 }
 
-/// The parts of a name, with what the familiar form leaves out.
+/// The parts of a reference, including the defaults that the familiar form omits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parts {
     /// The registry with its port.
     pub domain: String,
     /// The repository within it.
     pub path: String,
-    /// Behind the colon.
+    /// The part after the colon.
     pub tag: Option<String>,
-    /// Behind the at sign; its digits are not checked here.
+    /// The part after the `@`. Its digits are not validated here.
     pub digest: Option<String>,
 }
 
 impl Parts {
-    /// Reads a familiar or a full name.
+    /// Parses a familiar or fully qualified name.
     pub fn parse(text: &str) -> Result<Self, Malformed> {
         let (domain, remainder) = split_domain(text);
         let repository = remainder.split(':').next().unwrap_or_default();
@@ -96,7 +96,7 @@ impl Parts {
     }
 }
 
-/// A repository as people write it: `busybox`, `localhost:5000/app`.
+/// The familiar form of a repository name: `busybox`, `localhost:5000/app`.
 pub fn familiar_name(domain: &str, path: &str) -> String {
     if domain != DEFAULT_DOMAIN {
         return format!("{domain}/{path}");
@@ -108,7 +108,7 @@ pub fn familiar_name(domain: &str, path: &str) -> String {
         .to_owned()
 }
 
-/// What to look up for an image that a file names: `db` gets its tag, or it would also find any image whose ID begins so.
+/// The reference to look up for an image named in a file. `db` gets a tag, or it would also match ID prefixes.
 ///
 /// ```
 /// use notation::reference::never_a_short_id;
@@ -124,8 +124,8 @@ pub fn never_a_short_id(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Splits off the registry. The first element is one if it has a dot or a colon, is `localhost`, or has an upper-case letter
-/// (which no namespace of Docker Hub can have).
+/// Splits off the registry. The first component is a registry if it has a dot or a colon, is `localhost`, or has an
+/// uppercase letter (which a Docker Hub namespace cannot have).
 pub fn split_domain(text: &str) -> (String, String) {
     let official = |name: &str| {
         (

@@ -1,20 +1,20 @@
-//! Points in time as Go reads and prints them: RFC 3339.
+//! Parses and formats RFC 3339 timestamps as Go does.
 
 const SECONDS_PER_DAY: i64 = 86_400;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// In UTC, with as many digits after the second as are not zero.
+/// Formats a time in UTC, without trailing zeros in the fraction.
 pub fn format(seconds: i64, nanos: u32) -> String {
     let fraction = format!(".{nanos:09}");
     whole(seconds) + fraction.trim_end_matches(['0', '.']) + "Z"
 }
 
-/// Always nine digits after the second, as log lines with time stamps have.
+/// Formats a time with nine fractional digits, as in log timestamps.
 pub fn format_fixed(seconds: i64, nanos: u32) -> String {
     format!("{}.{nanos:09}Z", whole(seconds))
 }
 
-/// As [`format()`], of nanoseconds since 1970.
+/// Like [`format()`], for nanoseconds since 1970.
 pub fn format_nanos(nanos: i64) -> String {
     format(
         nanos.div_euclid(NANOS_PER_SECOND),
@@ -22,7 +22,7 @@ pub fn format_nanos(nanos: i64) -> String {
     )
 }
 
-/// Nanoseconds since 1970. None if it is no time, or one that does not fit (before 1677 or after 2262).
+/// Parses a time into nanoseconds since 1970. `None` if it is invalid or out of range (before 1677 or after 2262).
 pub fn parse_nanos(text: &str) -> Option<i64> {
     let (seconds, nanos) = parse(text)?;
     seconds
@@ -52,7 +52,7 @@ fn whole(seconds: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")
 }
 
-/// Seconds since 1970 and nanoseconds within the second, of RFC 3339 with `Z` or an offset.
+/// Parses RFC 3339 with `Z` or an offset into seconds since 1970 and nanoseconds within the second.
 pub fn parse(text: &str) -> Option<(i64, u32)> {
     if !text.is_ascii() || text.len() < 20 {
         return None;
@@ -166,13 +166,13 @@ fn civil_from_days(days: i64) -> (i64, u32, u32) {
     )
 }
 
-/// A point as flags and filters give it: Unix seconds, a date with or without a time, or a duration that long before `now`
-/// (nanoseconds). Gives seconds and nanoseconds.
+/// Parses a time from a flag or filter: Unix seconds, a date with or without a time, or a duration before `now`
+/// (in nanoseconds). Returns seconds and nanoseconds.
 pub fn point(text: &str, now: i64) -> Result<(i64, u32), String> {
     const SECOND: i64 = 1_000_000_000;
     let bad = || {
         format!(
-            "{text:?} is no point in time: write for example 2026-11-21T10:00:00Z, 1795255200, or 10m for ten minutes ago"
+            "{text:?} is not a valid time: write for example 2026-11-21T10:00:00Z, 1795255200, or 10m for ten minutes ago"
         )
     };
     let number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_of_five_centuries_comes_back() {
+    fn every_day_of_five_centuries_round_trips() {
         for day in -100_000..100_000 {
             let (year, month, of_month) = civil_from_days(day);
             assert_eq!(days_from_civil(year, month.into(), of_month.into()), day);

@@ -1,6 +1,6 @@
-//! Limits of a process: `nofile=1024:2048`.
+//! Process resource limits: `nofile=1024:2048`.
 
-/// The limits that Docker knows, by the names of `setrlimit`.
+/// The limits that Docker supports, named as in `setrlimit`.
 pub const NAMES: &[&str] = &[
     "core",
     "cpu",
@@ -19,7 +19,7 @@ pub const NAMES: &[&str] = &[
     "stack",
 ];
 
-/// The name, the soft and the hard limit; -1 is no limit.
+/// Parses the name, the soft limit and the hard limit. -1 means unlimited.
 pub fn parse(text: &str) -> Result<(&str, i64, i64), String> {
     let wrong = || format!("invalid ulimit argument: {text} (write for example nofile=1024:2048)");
     let (name, numbers) = text
@@ -36,13 +36,13 @@ pub fn parse(text: &str) -> Result<(&str, i64, i64), String> {
     Ok((name, soft, hard))
 }
 
-/// `1024:2048`; one number is both.
+/// Parses `1024:2048`. A single number sets both limits.
 pub fn limits(text: &str) -> Option<(i64, i64)> {
     let (soft, hard) = text.split_once(':').unwrap_or((text, text));
     soft.parse().ok().zip(hard.parse().ok())
 }
 
-/// Whether there can be such a limit.
+/// Validates a limit's name and values.
 pub fn check(name: &str, soft: i64, hard: i64) -> Result<(), String> {
     if !NAMES.contains(&name) {
         return Err(format!(

@@ -1,10 +1,10 @@
-//! Durations, sizes and processor shares: what people write, and what they like to read.
+//! Parses and formats durations, sizes and CPU counts.
 
 use std::time::Duration;
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// Reads a duration as Go does (`1h2m3.5s`, `100ms`, `0`), into nanoseconds.
+/// Parses a duration as Go does (`1h2m3.5s`, `100ms`, `0`) into nanoseconds.
 pub fn parse_duration(text: &str) -> Result<i64, String> {
     let wrong = || {
         format!(
@@ -45,7 +45,7 @@ pub fn parse_duration(text: &str) -> Result<i64, String> {
     i64::try_from(total).map_err(|_| wrong())
 }
 
-/// As [`parse_duration`], and not negative.
+/// Like [`parse_duration`], but rejects negative durations.
 pub fn parse_positive_duration(text: &str) -> Result<i64, String> {
     match parse_duration(text)? {
         nanos if nanos < 0 => Err("duration cannot be negative".to_owned()),
@@ -53,7 +53,7 @@ pub fn parse_positive_duration(text: &str) -> Result<i64, String> {
     }
 }
 
-/// As [`parse_duration`], for health checks: zero, or a millisecond at least (a bare number would be nanoseconds).
+/// Like [`parse_duration`], for health checks: zero or at least a millisecond (a bare number would be nanoseconds).
 pub fn parse_probe_duration(text: &str) -> Result<i64, String> {
     match parse_positive_duration(text)? {
         nanos if nanos != 0 && nanos < NANOS_PER_SECOND / 1000 => {
@@ -75,7 +75,7 @@ fn unit_nanos(unit: &str) -> Option<i128> {
     })
 }
 
-/// `number` times `unit`, where the number may have a fraction; what is below one is dropped.
+/// Multiplies the decimal `number` by `unit` and truncates the result.
 fn decimal(number: &str, unit: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || whole.len() > 19 {
@@ -128,7 +128,7 @@ pub fn format_duration(nanos: i64) -> String {
     format!("{sign}{text}")
 }
 
-/// Reads a number of bytes with a unit of powers of 1024 (`50M`, `1g`, `1.5GiB`, `512`).
+/// Parses a size with an optional binary unit (`50M`, `1g`, `1.5GiB`, `512`) into bytes.
 pub fn parse_bytes(text: &str) -> Result<i64, String> {
     let wrong = || format!("invalid size: '{text}'");
     let trimmed = text.trim();
@@ -152,13 +152,11 @@ pub fn parse_bytes(text: &str) -> Result<i64, String> {
         .ok_or_else(wrong)
 }
 
-/// Reads a number of processors (`0.5`), into billionths.
+/// Parses a number of CPUs (`0.5`) into billionths of a CPU.
 pub fn parse_cpus(text: &str) -> Result<i64, String> {
     let (_, fraction) = text.split_once('.').unwrap_or((text, ""));
     if fraction.len() > 9 {
-        return Err(
-            "value is too precise: a share of a processor has at most nine decimals".to_owned(),
-        );
+        return Err("value is too precise: a CPU count has at most nine decimal places".to_owned());
     }
     let wrong =
         || format!("failed to parse {text} as a rational number: write for example 0.5 or 2");
@@ -173,7 +171,7 @@ pub fn parse_cpus(text: &str) -> Result<i64, String> {
         .ok_or_else(wrong)
 }
 
-/// About how long: `5 seconds`, `About a minute`, `3 weeks`.
+/// Formats an approximate duration: `5 seconds`, `About a minute`, `3 weeks`.
 pub fn human_duration(duration: Duration) -> String {
     let (seconds, minutes) = (duration.as_secs(), duration.as_secs() / 60);
     let hours = (duration.as_secs_f64() / 3600.0 + 0.5) as u64;
@@ -222,7 +220,7 @@ fn scaled(mut value: f64, base: f64, units: &[&str], digits: usize) -> String {
     format!("{}{}", significant(value, digits), units[unit])
 }
 
-/// As C's `%.{digits}g` for values in the range of [`scaled`]: trailing zeros are dropped.
+/// Like C's `%.{digits}g` for values in the range of [`scaled`]: trailing zeros are dropped.
 fn significant(value: f64, digits: usize) -> String {
     if value == 0.0 {
         return "0".to_owned();
@@ -269,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_come_back() {
+    fn durations_round_trip() {
         for text in [
             "1h2m3.5s",
             "100ms",
@@ -310,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn for_people() {
+    fn human_readable_formats() {
         let human = |seconds: u64| human_duration(Duration::from_secs(seconds));
         assert_eq!(human(0), "Less than a second");
         assert_eq!(

@@ -1,11 +1,11 @@
-//! Cuts a command line into words as a shell does, without its other powers.
+//! Splits a command line into words as a shell does, without expansions or operators.
 
-/// The words of `text`; quotes and backslashes keep blanks together, `#` begins a comment.
+/// Splits `text` into words. Quotes and backslashes preserve whitespace, and `#` starts a comment.
 pub fn split(text: &str) -> Result<Vec<String>, String> {
     words(text, true)
 }
 
-/// As [`split`], for the arguments of a Dockerfile's instruction, where `#` is a letter like any other.
+/// Like [`split`], for the arguments of a Dockerfile instruction, where `#` is an ordinary character.
 pub fn split_arguments(text: &str) -> Result<Vec<String>, String> {
     words(text, false)
 }
@@ -53,11 +53,11 @@ fn words(text: &str, comments: bool) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
-/// Words that came from one text.
+/// The words split from one string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Words(pub Vec<String>);
 
-/// As [`split`], for flags.
+/// Like [`split`], for use as a flag's value parser.
 pub fn split_all(text: &str) -> Result<Words, String> {
     split(text).map(Words)
 }

@@ -1,15 +1,15 @@
-//! The grammar of references, by hand: a few character classes do not need a regular expression engine.
+//! A hand-written reference grammar: a few character classes do not need a regular expression engine.
 
 /// The longest tag, in bytes.
 const MAX_TAG: usize = 128;
-/// The fewest hex digits of a digest in the grammar; whoever knows the algorithm checks the exact length.
+/// The minimum number of hex digits in a digest. Code that knows the algorithm checks the exact length.
 const MIN_DIGEST_HEX: usize = 32;
 
 fn is_lower_alphanumeric(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
-/// A host name or a bracketed IPv6 address, with a port of digits if there is one.
+/// A hostname or a bracketed IPv6 address, with an optional numeric port.
 pub(super) fn is_domain(text: &str) -> bool {
     if let Some(rest) = text.strip_prefix('[') {
         let Some((address, port)) = rest.split_once(']') else {
@@ -67,7 +67,7 @@ pub fn is_tag(text: &str) -> bool {
         && text.bytes().all(|b| is_word(&b) || b == b'.' || b == b'-')
 }
 
-/// An algorithm of words that begin with a letter, a colon, and at least 32 hex digits.
+/// An algorithm whose components start with a letter, then a colon and at least 32 hex digits.
 pub fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else {
         return false;

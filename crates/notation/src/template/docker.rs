@@ -1,14 +1,14 @@
-//! The functions that Docker adds for `--format` and the tags of logs.
+//! The template functions that Docker adds for `--format` and log tags.
 
 use super::functions::{kind, one, print, text, wrong_count};
 use serde_json::Value;
 
-/// Their names.
+/// The function names.
 pub const FUNCTIONS: &[&str] = &[
     "json", "join", "upper", "lower", "title", "split", "pad", "truncate",
 ];
 
-/// Calls one of them.
+/// Calls a function by name.
 pub fn call(name: &str, values: &[Value]) -> Result<Value, String> {
     Ok(match name {
         "pad" => pad(values)?.into(),

@@ -1,10 +1,10 @@
-//! Fills a template in.
+//! Evaluates a template.
 
 use super::parser::{Base, Node, Operand, Pipeline};
 use super::{Dialect, Found, functions};
 use serde_json::Value;
 
-/// Bytes that a template may make: secrets and configs are at most 1000 KiB, and what they quote is smaller still.
+/// The output limit in bytes. Secrets and configs are at most 1000 KiB, and the values they include are smaller.
 const MAX_OUTPUT: usize = 16 << 20;
 
 pub(super) fn run(nodes: &[Node], data: &Value, dialect: &dyn Dialect) -> Result<String, String> {
@@ -128,7 +128,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// The value of a pipeline, which its variable takes too.
+    /// Evaluates a pipeline and assigns the result to its variable, if it has one.
     fn pipeline(&mut self, pipeline: &Pipeline, dot: &Value) -> Result<Found, String> {
         let found = self.commands(pipeline, dot)?;
         if let Some(name) = pipeline.variables.first() {

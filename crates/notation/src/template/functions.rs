@@ -1,4 +1,4 @@
-//! The functions of templates, and how values are printed.
+//! Built-in template functions and value formatting.
 
 use super::Found;
 use super::printf::printf;
@@ -11,7 +11,7 @@ pub(super) const NAMES: &[&str] = &[
     "le", "gt", "ge",
 ];
 
-/// What errors say of a value: the value itself may be a secret.
+/// Describes a value's type for errors, because the value itself may be a secret.
 pub(super) fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "nil",
@@ -23,7 +23,7 @@ pub(super) fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// What Go calls true: not zero, not empty, not nil.
+/// Go's truthiness: not zero, not empty, not nil.
 pub(super) fn truth(value: &Value) -> bool {
     match value {
         Value::Null => false,
@@ -53,9 +53,9 @@ pub fn print(value: &Value) -> String {
     }
 }
 
-/// `.Label "key"`: the value of a label, empty when it is not there.
+/// `.Label "key"`: the value of a label, or an empty string if it is not set.
 pub(super) fn label(labels: &Value, name: &Value) -> Result<Found, String> {
-    let key = name.as_str().ok_or("Label wants the name of a label")?;
+    let key = name.as_str().ok_or("Label requires a label name")?;
     Ok(match labels {
         Value::Object(map) => map.get(key).cloned().unwrap_or_else(|| "".into()).into(),
         heading => heading.clone().into(),
@@ -123,7 +123,7 @@ fn pick(arguments: Vec<Found>, name: &str, wanted: bool) -> Result<Found, String
 fn same(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
-        // A field that the daemon left out is empty text or zero, and people compare with that.
+        // A field that the daemon omitted stands for an empty string or zero, and users compare it with those.
         (Value::Null, other) | (other, Value::Null) => !truth(other),
         (a, b) => a == b,
     }
@@ -177,7 +177,7 @@ fn index(values: &[Value]) -> Result<Found, String> {
                     .ok_or_else(|| format!("index out of range: {number}"))?
                     .into()
             }
-            (Value::Null, _) => return Err("index of nothing".to_owned()),
+            (Value::Null, _) => return Err("index of nil".to_owned()),
             (value, key) => {
                 return Err(format!("can't index {} with {}", kind(value), kind(key)));
             }
@@ -203,7 +203,7 @@ fn slice(values: &[Value]) -> Result<Value, String> {
         Value::String(text) => text
             .get(range(text.len())?)
             .map(Into::into)
-            .ok_or_else(|| "slice cuts a character".to_owned()),
+            .ok_or_else(|| "slice splits a multi-byte character".to_owned()),
         Value::Array(list) => Ok(Value::Array(list[range(list.len())?].to_vec())),
         other => Err(format!("slice of {}", kind(other))),
     }

@@ -1,25 +1,25 @@
-//! Cuts a template into text and the words between braces.
+//! Splits a template into text and the tokens between braces.
 
 use serde_json::{Number, Value};
 
-/// A piece of a template.
+/// A template token.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Token {
-    /// Outside of braces.
+    /// Text outside of braces.
     Text(String),
     /// Two opening braces.
     Open,
     /// Two closing braces.
     Close,
-    /// `.Name`, without the dot; `true` when it hangs directly on what is before it.
+    /// `.Name`, without the dot. The flag is `true` if it directly follows the previous token.
     Field(String, bool),
     /// A dot alone.
     Dot,
     /// `$name`, without the dollar sign.
     Variable(String),
-    /// A function or a word of the language.
+    /// A function name or keyword.
     Word(String),
-    /// Text in quotes or a number.
+    /// A quoted string or a number.
     Literal(Value),
     /// One of `|`, `(`, `)`, `,`, `:=` and `=`.
     Symbol(&'static str),
@@ -53,12 +53,12 @@ pub(super) fn lex(text: &str) -> Result<Vec<Token>, String> {
     Ok(tokens)
 }
 
-/// Whether an action begins with `- `, which takes the blanks before it away.
+/// Whether an action starts with `- `, which trims the preceding whitespace.
 fn trims(inside: &str) -> bool {
     inside.starts_with('-') && inside[1..].starts_with(char::is_whitespace)
 }
 
-/// Reads up to and with the closing braces; how long that is, and whether the blanks behind go away.
+/// Reads through the closing braces. Returns the length and whether to trim the following whitespace.
 fn action(inside: &str, tokens: &mut Vec<Token>) -> Result<(usize, bool), String> {
     let start = inside.len() - inside.trim_start().len();
     if inside[start..].starts_with("/*") {
@@ -176,7 +176,7 @@ fn quoted(rest: &str, tokens: &mut Vec<Token>) -> Result<usize, String> {
     Err("unterminated quoted string".to_owned())
 }
 
-/// What stands behind a backslash.
+/// Decodes the escape sequence after a backslash.
 fn escaped(chars: &mut std::str::Chars) -> Option<char> {
     let (digits, radix) = match chars.next()? {
         'n' => return Some('\n'),

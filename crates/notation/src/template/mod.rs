@@ -1,5 +1,5 @@
-//! Go's text/template: fields, pipelines, `if`, `range`, `with`, variables, comments and Go's functions. Errors repeat no
-//! value, since a template may be filled with secrets.
+//! Go's text/template: fields, pipelines, `if`, `range`, `with`, variables, comments and Go's functions. Errors never
+//! include values, because the data may contain secrets.
 
 pub mod docker;
 mod eval;
@@ -12,31 +12,31 @@ pub mod service;
 pub use functions::print;
 pub use serde_json::{Map, Value};
 
-/// A template, ready to be used any number of times.
+/// A parsed template that can be rendered any number of times.
 #[derive(Debug, Clone)]
 pub struct Template {
     nodes: Vec<parser::Node>,
 }
 
 impl Template {
-    /// Reads a template that may use `functions` beside Go's own.
+    /// Parses a template that may use `functions` in addition to Go's built-ins.
     pub fn parse(text: &str, functions: &[&str]) -> Result<Self, String> {
         let nodes = parser::parse(&lexer::lex(text)?, functions)?;
         Ok(Template { nodes })
     }
 
-    /// Fills it in.
+    /// Renders the template.
     pub fn render(&self, data: &Value, dialect: &dyn Dialect) -> Result<String, String> {
         eval::run(&self.nodes, data, dialect)
     }
 }
 
-/// A value that a template asked for.
+/// The result of a lookup in a template's data.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Found {
     /// Null when it is absent.
     pub value: Value,
-    /// When it is not there at all, the name that was looked for.
+    /// The name that was looked up, if the value is absent.
     pub absent: Option<String>,
 }
 
@@ -49,17 +49,17 @@ impl From<Value> for Found {
     }
 }
 
-/// What differs between the places where templates are used. A function alone, such as [`docker::call`], is one too.
+/// The behaviour that differs between uses of templates. A plain function such as [`docker::call`] implements it.
 pub trait Dialect {
-    /// Calls one of the functions that were named to [`Template::parse`].
+    /// Calls one of the functions that were passed to [`Template::parse`].
     fn call(&self, name: &str, arguments: &[Value]) -> Result<Value, String>;
 
-    /// What stands for a field that the map does not have.
+    /// Returns the value to use for a field that the map does not have.
     fn missing(&self, _map: &Map<String, Value>, name: &str) -> Result<Found, String> {
         Err(format!("map has no entry for key {name:?}"))
     }
 
-    /// What an action prints; with the name of the field when it is nothing but one.
+    /// Formats the output of an action. The field name is passed if the action is a single field.
     fn print(&self, found: &Found, _field: Option<&str>) -> Result<String, String> {
         Ok(print(&found.value))
     }

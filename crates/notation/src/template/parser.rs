@@ -1,4 +1,4 @@
-//! Builds the tree of a template.
+//! Builds the syntax tree of a template.
 
 use super::functions;
 use super::lexer::Token;
@@ -15,12 +15,12 @@ pub(super) enum Node {
     Range(Pipeline, Vec<Node>, Vec<Node>),
 }
 
-/// Commands, each of which gets the value of the one before as its last argument.
+/// A chain of commands. Each receives the previous command's value as its last argument.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Pipeline {
-    /// Names of variables that take the value (two only in `range`).
+    /// The variables that the value is assigned to (two only in `range`).
     pub(super) variables: Vec<String>,
-    /// Whether the variable is new here.
+    /// Whether the pipeline declares the variable.
     pub(super) declares: bool,
     pub(super) commands: Vec<Vec<Operand>>,
 }
@@ -31,11 +31,11 @@ pub(super) enum Operand {
     Literal(Value),
     Dot,
     Function(String),
-    /// Names hanging on something.
+    /// A chain of field accesses.
     Fields(Box<Base>, Vec<String>),
 }
 
-/// On what names hang.
+/// The value that a chain of field accesses starts from.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Base {
     Dot,
@@ -56,18 +56,18 @@ pub(super) fn parse(tokens: &[Token], functions: &[&str]) -> Result<Vec<Node>, S
     }
 }
 
-/// Deeper templates are refused: nobody writes them, and they would use up the stack.
+/// The nesting limit. Real templates are never this deep, and deeper ones would overflow the stack.
 const MAX_DEPTH: usize = 100;
 
 struct Parser<'a> {
     tokens: std::iter::Peekable<std::iter::Cloned<std::slice::Iter<'a, Token>>>,
-    /// Those beyond Go's own.
+    /// The functions allowed in addition to Go's built-ins.
     functions: &'a [&'a str],
     depth: usize,
 }
 
 impl Parser<'_> {
-    /// Nodes up to `{{end}}` or `{{else}}`, and which of them it was; none at the end of the template.
+    /// Parses nodes up to `{{end}}` or `{{else}}` and returns which it was, or `None` at the end of the template.
     fn nodes(&mut self) -> Result<(Vec<Node>, Option<String>), String> {
         self.deeper()?;
         let mut nodes = Vec::new();
@@ -102,7 +102,7 @@ impl Parser<'_> {
     fn deeper(&mut self) -> Result<(), String> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            Err(format!("more than {MAX_DEPTH} levels"))
+            Err(format!("nested more than {MAX_DEPTH} levels deep"))
         } else {
             Ok(())
         }
@@ -127,7 +127,7 @@ impl Parser<'_> {
         })
     }
 
-    /// What follows `else`: another condition, or plain nodes.
+    /// Parses what follows `else`: another condition, or plain nodes.
     fn otherwise(&mut self, word: &str) -> Result<Vec<Node>, String> {
         if let Some(Token::Word(next)) = self.tokens.peek()
             && matches!(next.as_str(), "if" | "with")
@@ -152,7 +152,7 @@ impl Parser<'_> {
         match self.tokens.next() {
             Some(Token::Close) => Ok(()),
             Some(Token::Symbol(symbol)) => Err(format!("unexpected {symbol:?} in command")),
-            _ => Err("unexpected word where }} belongs".to_owned()),
+            _ => Err("unexpected token: expected }}".to_owned()),
         }
     }
 
@@ -254,7 +254,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Names that hang on what was just read.
+    /// Parses the field accesses that directly follow the previous operand.
     fn chain(&mut self, mut names: Vec<String>) -> Vec<String> {
         while let Some(Token::Field(name, _)) = self
             .tokens

@@ -56,7 +56,7 @@ fn verb_text(verb: char, options: &str, value: &Value) -> String {
         },
         (verb, value) => format!("%!{verb}({})", print(value)),
     };
-    // Nobody reads a table wider than this; the bound keeps a typing error from filling the memory.
+    // No real table is wider than this. The limit keeps a typo from exhausting memory.
     const MAX_WIDTH: usize = 10_000;
     let missing = width.min(MAX_WIDTH).saturating_sub(shown.chars().count());
     match (left, zeros) {

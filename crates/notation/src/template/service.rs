@@ -1,5 +1,5 @@
-//! The templates of services: in environments, host names, mounts, secrets and configs. A field that is not there is an error,
-//! as in Docker (`missingkey=error`).
+//! Service templates, used in environment variables, hostnames, mounts, secrets and configs. A missing field is an
+//! error, as in Docker (`missingkey=error`).
 
 use super::parser::{Base, Node, Operand, Pipeline};
 use super::{Template, Value};
@@ -7,13 +7,13 @@ use super::{Template, Value};
 const FUNCTIONS: &[&str] = &["join"];
 const SECRET_OR_CONFIG_FUNCTIONS: &[&str] = &["join", "env", "secret", "config"];
 
-/// What an error may quote of a text. The value of a variable or of a mount's option can be a password.
+/// The part of a string that an error may quote. The value of a variable or mount option can be a password.
 pub fn quotable(text: &str) -> String {
     text.split_once('=')
         .map_or_else(|| text.to_owned(), |(name, _)| format!("{name}=…"))
 }
 
-/// Replaces what stands in braces.
+/// Expands the template actions in a string.
 pub fn expand(text: &str, dot: &Value) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
@@ -21,7 +21,7 @@ pub fn expand(text: &str, dot: &Value) -> Result<String, String> {
     Template::parse(text, FUNCTIONS)?.render(dot, &|_: &str, arguments: &[Value]| join(arguments))
 }
 
-/// As [`expand`], for a secret or a config. `look_up` gets `env`, `secret` or `config`, and the name that is asked for.
+/// Like [`expand`], for a secret or config. `look_up` receives `env`, `secret` or `config`, and the requested name.
 pub fn expand_secret_or_config(
     text: &str,
     dot: &Value,
@@ -30,7 +30,7 @@ pub fn expand_secret_or_config(
     let call = |function: &str, arguments: &[Value]| match arguments {
         _ if function == "join" => join(arguments),
         [Value::String(name)] => look_up(function, name).map(Value::from),
-        _ => Err(format!("{function} wants one name")),
+        _ => Err(format!("{function} requires exactly one name")),
     };
     Template::parse(text, SECRET_OR_CONFIG_FUNCTIONS)?.render(dot, &call)
 }
@@ -44,7 +44,7 @@ fn join(arguments: &[Value]) -> Result<Value, String> {
     }
 }
 
-/// The fields that a text for [`expand`] asks its data for, such as `.Task.Slot`; or what is wrong with it whatever the data.
+/// Lists the fields that a template for [`expand`] uses, such as `.Task.Slot`. Fails if it is invalid for any data.
 pub fn fields(text: &str) -> Result<Vec<String>, String> {
     let template = Template::parse(text, FUNCTIONS)?;
     let mut survey = Survey {
@@ -55,7 +55,7 @@ pub fn fields(text: &str) -> Result<Vec<String>, String> {
     Ok(survey.fields)
 }
 
-/// Goes through all branches. `top` says whether the dot still means the data as a whole.
+/// Visits all branches. `top` is whether the dot still refers to the root of the data.
 struct Survey<'a> {
     fields: Vec<String>,
     variables: Vec<&'a str>,
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn managers_nodes_and_clients_judge_alike() {
+    fn managers_nodes_and_clients_validate_consistently() {
         for (text, good) in [
             ("{{if nil}}a{{end}}", false),
             ("{{nil}}", false),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn errors_describe_the_problem() {
         for (text, why) in [
             ("{{.Nope}}", "Nope"),
             ("{{.Service.Labels.none}}", "no entry for key \"none\""),
