@@ -1,11 +1,11 @@
-//! A task's claimed volumes: they are the ones that the claims were made for, or the task does not start.
+//! Checks a task's claimed volumes. The task starts only if they are the volumes that the claims were created for.
 
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeMark, VolumeRequest};
 use model::{Claim, ClaimState};
 use std::sync::Arc;
 
-/// Checks and marks the volumes. Only that of a new claim is created.
+/// Checks and marks the volumes. A volume is created only for a new claim.
 pub(crate) async fn secure(
     engine: &Engine,
     config: &ContainerConfig,
@@ -49,6 +49,6 @@ fn check(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
         }
     };
     Err(ExecError::permanent(format!(
-        "the claimed volume {volume} on host {host} {problem}: restore its directory, or give it up with 'starling volume release {volume}'"
+        "the claimed volume {volume} on host {host} {problem}: restore its directory, or release it with 'starling volume release {volume}'"
     )))
 }

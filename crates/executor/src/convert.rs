@@ -1,4 +1,4 @@
-//! From an assignment to a container.
+//! Converts an assigned task to a container configuration.
 
 use crate::template::expand;
 use crate::{
@@ -21,23 +21,23 @@ use std::path::PathBuf;
 /// The node that a task runs on, for labels, templates and its policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeContext {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its host name.
+    /// The node's hostname.
     pub hostname: String,
-    /// What it is.
+    /// The node's architecture and operating system.
     pub platform: Platform,
-    /// Services may ask for devices and privileges here.
+    /// Whether services may request devices and privileged mode on this node.
     pub allows_privileged: bool,
-    /// Where the network namespaces of tasks are mounted, by the tasks' ids.
+    /// The directory in which the tasks' network namespaces are mounted, named by task ID.
     pub namespaces: PathBuf,
-    /// Names of networks.
+    /// Network names by ID.
     pub networks: BTreeMap<NetworkId, String>,
-    /// The network of published ports, if the task is on it.
+    /// The ingress network, if the task is attached to it.
     pub ingress: Option<NetworkId>,
 }
 
-/// Docker's name of a task's container: the slot of a global service is its node.
+/// Docker's name for a task's container. The slot of a global service's task is its node ID.
 pub(crate) fn task_name(task: &AssignedTask, node: &NodeContext) -> String {
     format!("{}.{}.{}", task.service_name, slot(task, node), task.id)
 }
@@ -53,10 +53,10 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
     Err(CreateError::Invalid(text.into()))
 }
 
-/// What a task's container is to be, with Docker's name and labels.
+/// Builds the configuration of a task's container, with Docker's name and labels.
 ///
 /// # Errors
-/// When the task asks for what is not built or not allowed here, or for nonsense.
+/// Fails if the task spec is invalid, or requests something that is unsupported or not allowed on this node.
 pub fn container_config(
     task: &AssignedTask,
     node: &NodeContext,
@@ -141,7 +141,7 @@ pub fn container_config(
     Ok(config)
 }
 
-/// What is not allowed here, or not built.
+/// Rejects options that are unsupported or not allowed on this node.
 fn check(spec: &ContainerSpec, node: &NodeContext) -> Result<(), CreateError> {
     let asks = match (spec.privileged, spec.devices.is_empty()) {
         (true, _) => Some("privileges"),
@@ -195,7 +195,7 @@ fn healthcheck(check: &Healthcheck) -> HealthConfig {
     }
 }
 
-/// A device without a path inside, or without permissions, gets Docker's defaults.
+/// Uses Docker's defaults if the container path or the permissions are empty.
 fn device(device: &Device) -> DeviceConfig {
     let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
     DeviceConfig {
@@ -215,7 +215,7 @@ fn seccomp(option: Option<&SeccompOption>) -> Result<SeccompConfig, CreateError>
     })
 }
 
-/// Parts that are not given are those of the usual policy of containers.
+/// Empty parts get the defaults of the standard container policy.
 fn selinux(context: &SelinuxContext) -> Option<String> {
     let parts = [
         (&context.user, "system_u"),
@@ -233,7 +233,7 @@ fn selinux(context: &SelinuxContext) -> Option<String> {
     Some(parts.join(":"))
 }
 
-/// The system's labels win over the user's.
+/// System labels override user labels.
 fn labels(task: &AssignedTask, node: &NodeContext) -> Labels {
     let mut labels = task.spec.container.labels.clone();
     let system = [
@@ -256,7 +256,7 @@ fn ulimit(ulimit: &Ulimit) -> UlimitConfig {
     }
 }
 
-/// 0 is what Docker's CLI leaves out.
+/// 0 means unset, because Docker's CLI omits it.
 fn oom_score_adj(score: i64) -> Result<Option<i32>, CreateError> {
     match i32::try_from(score) {
         Ok(0) => Ok(None),
@@ -410,7 +410,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn security_options_are_taken_over() {
+    fn security_options_are_converted() {
         let task = task(|spec| {
             spec.container.privileges = Some(Privileges {
                 no_new_privileges: true,
@@ -461,7 +461,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_specs_are_rejected() {
         let isolation = refused(|spec| spec.container.isolation = "hyperv".into());
         assert!(isolation.contains("hyperv"), "{isolation}");
         let score = refused(|spec| spec.container.oom_score_adj = 2000);
@@ -471,7 +471,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_a_task_leaves_open_is_the_hosts() {
+    fn unset_options_use_the_host_defaults() {
         let limit = |name: &str, soft| UlimitConfig {
             name: name.into(),
             soft,

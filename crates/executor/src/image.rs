@@ -1,4 +1,4 @@
-//! Getting an image for a container, as Docker's worker does before every task.
+//! Pulls the image for a container, as Docker's worker does before every task.
 
 use agent::Say;
 use engine::Engine;
@@ -9,117 +9,118 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A registry that says nothing for so long is given up when the image is here anyway.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// A tag for which its registry was asked is not asked for again within this time for tasks of the same service with
-/// the same spec, when it is here: the many tasks of one update ask once, and a registry that is down does not hold up
-/// each of them. A new spec (`service update`, `--force` included) asks at once, and so does another service: only a
+/// If the image exists locally, a pull is abandoned after the registry has sent nothing for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a tag that exists locally is not pulled again for tasks of the same service and spec. The tasks of one
+/// update thus query the registry once, and a registry that is down does not delay each of them. A new spec
+/// (`service update`, including `--force`) or another service pulls immediately, so only a restart or a replica
+/// added within this time misses a tag that has moved.
 /// restart or a replica that is added within this time does not see a tag that has moved meanwhile.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// Questions that are remembered.
+const PULL_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of remembered pulls at which expired ones are dropped.
 const REMEMBERED: usize = 1024;
-/// A pull that takes longer is told to the user; a shorter one is not worth a report to the manager.
-const SAY_AFTER: Duration = Duration::from_millis(500);
+/// A pull that takes longer is reported to the user. A shorter one is not worth a report to the manager.
+const REPORT_AFTER: Duration = Duration::from_millis(500);
 
-/// An image for a container could not be had.
+/// A container's image is not available.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImageError {
-    /// It is not here, and its registry did not give it.
+    /// The image does not exist locally and the pull failed.
     #[error("No such image: {image}: {pull}")]
     Pull {
         /// The reference.
         image: String,
-        /// Why not.
+        /// Why the pull failed.
         pull: images::PullError,
     },
-    /// It is not here and has no registry.
+    /// The image does not exist locally and has no registry.
     #[error(transparent)]
     Lookup(#[from] images::LookupError),
 }
 
-/// An image that is wanted.
-pub(crate) struct Wanted<'a> {
+/// A request for an image.
+pub(crate) struct ImageRequest<'a> {
     pub(crate) reference: &'a str,
     pub(crate) auth: Option<Auth>,
-    /// For which service and spec; nobody else shares the answer.
-    pub(crate) asker: (&'a ServiceId, &'a Arc<TaskSpec>),
+    /// The requesting service and spec. The result is not shared with other services or specs.
+    pub(crate) requester: (&'a ServiceId, &'a Arc<TaskSpec>),
 }
 
-/// When registries were last asked, by reference and service.
+/// The time of the last pull, by reference and service.
 #[derive(Debug, Default)]
-pub(crate) struct Pulls(Mutex<BTreeMap<(String, ServiceId), Asked>>);
+pub(crate) struct Pulls(Mutex<BTreeMap<(String, ServiceId), LastPull>>);
 
 #[derive(Debug)]
-struct Asked {
+struct LastPull {
     at: Instant,
     spec: Arc<TaskSpec>,
 }
 
 impl Pulls {
-    fn asked_lately(&self, wanted: &Wanted<'_>) -> bool {
-        let asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, spec) = wanted.asker;
-        asked
-            .get(&wanted.key())
-            .is_some_and(|last| last.at.elapsed() < ASK_AGAIN && last.spec == *spec)
+    fn pulled_recently(&self, request: &ImageRequest<'_>) -> bool {
+        let pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, spec) = request.requester;
+        pulls
+            .get(&request.key())
+            .is_some_and(|last| last.at.elapsed() < PULL_INTERVAL && last.spec == *spec)
     }
 
-    fn asked_now(&self, wanted: &Wanted<'_>) {
-        let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if asked.len() >= REMEMBERED {
-            asked.retain(|_, last| last.at.elapsed() < ASK_AGAIN);
+    fn record_pull(&self, request: &ImageRequest<'_>) {
+        let mut pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if pulls.len() >= REMEMBERED {
+            pulls.retain(|_, last| last.at.elapsed() < PULL_INTERVAL);
         }
-        let now = Asked {
+        let now = LastPull {
             at: Instant::now(),
-            spec: Arc::clone(wanted.asker.1),
+            spec: Arc::clone(request.requester.1),
         };
-        asked.insert(wanted.key(), now);
+        pulls.insert(request.key(), now);
     }
 }
 
-impl Wanted<'_> {
+impl ImageRequest<'_> {
     fn key(&self) -> (String, ServiceId) {
-        (self.reference.to_owned(), self.asker.0.clone())
+        (self.reference.to_owned(), self.requester.0.clone())
     }
 }
 
-/// Why a pull brought nothing.
+/// Why a pull failed.
 #[derive(Debug, thiserror::Error)]
 enum PullFailure {
-    #[error("the registry says nothing for {PATIENCE:?}")]
+    #[error("the registry sent nothing for {STALL_TIMEOUT:?}")]
     Silent,
     #[error(transparent)]
     Failed(images::PullError),
 }
 
 impl Pulls {
-    /// The image of a reference, pulled if that is necessary or usual: a reference with a digest that is here needs no
-    /// pull; a tag is asked for at its registry, and the image that is here is used when that fails.
+    /// Returns the image for a reference, pulling it if needed. A digest that exists locally needs no pull. A tag is
+    /// pulled from its registry, and the local image is used if that fails.
     ///
     /// # Errors
-    /// When it is not here and cannot be had; the text says both.
+    /// Fails if the image does not exist locally and cannot be pulled. The message states both.
     pub(crate) async fn get(
         &self,
         engine: &Engine,
-        wanted: Wanted<'_>,
+        request: ImageRequest<'_>,
         say: &Say,
     ) -> Result<Arc<ImageRecord>, ImageError> {
         let images = engine.images();
-        let reference = wanted.reference;
-        let here = images.inspect(reference);
-        if let Ok(image) = &here
+        let reference = request.reference;
+        let local = images.inspect(reference);
+        if let Ok(image) = &local
             && (engine.config().prefer_offline_images
                 || !is_tag(reference)
-                || self.asked_lately(&wanted))
+                || self.pulled_recently(&request))
         {
             return Ok(Arc::clone(image));
         }
-        let pull = Self::pull(images, &wanted, here.is_ok(), say).await;
-        self.asked_now(&wanted);
+        let pull = Self::pull(images, &request, local.is_ok(), say).await;
+        self.record_pull(&request);
         match (images.inspect(reference), pull) {
             (Ok(image), Ok(())) => Ok(image),
             (Ok(image), Err(error)) => {
-                tracing::warn!(reference, %error, "pull failed; the image that is here is used");
+                tracing::warn!(reference, %error, "pull failed; using the local image");
                 Ok(image)
             }
             (Err(_), Err(PullFailure::Failed(pull))) => Err(ImageError::Pull {
@@ -130,32 +131,32 @@ impl Pulls {
         }
     }
 
-    /// Pulls; a registry that falls silent is waited for only if there is no other way.
+    /// Pulls the image. Waits for a stalled registry only if there is no local image.
     async fn pull(
         images: &images::Images,
-        wanted: &Wanted<'_>,
-        here: bool,
+        request: &ImageRequest<'_>,
+        local: bool,
         say: &Say,
     ) -> Result<(), PullFailure> {
         let started = Instant::now();
-        let heard = Arc::new(AtomicU64::new(0));
-        let listener = Arc::clone(&heard);
+        let last_progress = Arc::new(AtomicU64::new(0));
+        let listener = Arc::clone(&last_progress);
         let millis = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let progress = Progress::new(move |_| listener.store(millis(), Ordering::Relaxed));
-        let auth = wanted.auth.clone();
-        let pull = images.pull(wanted.reference, auth, None, progress);
+        let auth = request.auth.clone();
+        let pull = images.pull(request.reference, auth, None, progress);
         tokio::pin!(pull);
-        let mut said = false;
+        let mut reported = false;
         loop {
             tokio::select! {
                 result = &mut pull => return result.map(drop).map_err(PullFailure::Failed),
-                () = tokio::time::sleep(SAY_AFTER), if !said => {
-                    said = true;
-                    say(format!("pulling image {}", wanted.reference));
+                () = tokio::time::sleep(REPORT_AFTER), if !reported => {
+                    reported = true;
+                    say(format!("pulling image {}", request.reference));
                 }
-                () = tokio::time::sleep(PATIENCE), if here => {
-                    let heard = Duration::from_millis(heard.load(Ordering::Relaxed));
-                    if started.elapsed().saturating_sub(heard) >= PATIENCE {
+                () = tokio::time::sleep(STALL_TIMEOUT), if local => {
+                    let last_progress = Duration::from_millis(last_progress.load(Ordering::Relaxed));
+                    if started.elapsed().saturating_sub(last_progress) >= STALL_TIMEOUT {
                         return Err(PullFailure::Silent);
                     }
                 }
@@ -164,7 +165,7 @@ impl Pulls {
     }
 }
 
-/// Whether a registry may have something else under this reference by now: neither an id nor pinned by a digest.
+/// Whether the reference can move to another image: it is neither an ID nor pinned by a digest.
 fn is_tag(reference: &str) -> bool {
     let hex = |text: &str| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
     if hex(reference.strip_prefix("sha256:").unwrap_or(reference)) {

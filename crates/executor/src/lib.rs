@@ -1,7 +1,7 @@
-//! The tasks of services as containers.
+//! Runs service tasks as containers.
 //!
-//! The agent decides what becomes of a task, the engine knows containers only. Here an assignment becomes a container
-//! ([`Tasks`]), and what the engine says of that becomes what the agent reports ([`outcome`]).
+//! The agent manages tasks, while the engine knows only containers. This crate turns an assignment into a container
+//! ([`Tasks`]), and the container's state into the status that the agent reports ([`outcome`]).
 #![forbid(unsafe_code)]
 
 mod claims;
@@ -17,15 +17,15 @@ pub use agent::worker::SecretsAndConfigs;
 pub use convert::{NodeContext, container_config};
 pub use tasks::{TaskContainer, Tasks};
 
-/// Label that every container of a task has, with an empty value.
+/// The label that every task container has, with an empty value.
 pub const TASK_LABEL: &str = "com.docker.swarm.task";
-/// Label with the task's id.
+/// The label with the task's ID.
 pub const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
-/// Label with the task's name, `service.slot.id`.
+/// The label with the task's name, `service.slot.id`.
 pub const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
-/// Label with the node's id.
+/// The label with the node's ID.
 pub const NODE_ID_LABEL: &str = "com.docker.swarm.node.id";
-/// Label with the service's id.
+/// The label with the service's ID.
 pub const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
-/// Label with the service's name.
+/// The label with the service's name.
 pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";

@@ -1,11 +1,11 @@
-//! Mounts of a task, as mounts of its container.
+//! Converts a task's mounts to container mounts.
 
 use engine::CreateError;
 use engine::{MountConfig, MountKind, ReadOnlyRecursion, VolumeMount};
 use model::Labels;
 use model::container::{BindOptions, Mount, MountKind as Kind, TmpfsOptions, VolumeOptions};
 
-/// Expands a text's placeholders.
+/// Expands the template placeholders in a string.
 type Text<'a> = &'a dyn Fn(&str) -> Result<String, CreateError>;
 
 pub(crate) fn mounts(
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn binds_are_taken_over() {
+    fn binds_are_converted() {
         let options = BindOptions {
             create_mountpoint: true,
             read_only_force_recursive: true,
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_are_taken_over() {
+    fn volumes_are_converted() {
         let labels: Labels = [("slot".to_owned(), "{{.Task.Slot}}".to_owned())].into();
         let options = VolumeOptions {
             no_copy: true,
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tmpfs_is_taken_over() {
+    fn a_tmpfs_is_converted() {
         let options = TmpfsOptions {
             size_bytes: 4096,
             mode: 0o700,

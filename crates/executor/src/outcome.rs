@@ -1,4 +1,4 @@
-//! What the state of a container means for its task.
+//! Derives a task's status from the state of its container.
 
 use agent::worker::{Existing, Exit, Health};
 use engine::{ContainerView, HealthStatus, Phase, Probe, State};
@@ -8,12 +8,12 @@ use model::Timestamp;
 use model::task::ContainerStatus;
 use tokio::sync::watch;
 
-/// Docker's words for the end of a container whose health check had failed.
+/// Docker's error for a container that exited after its health check failed.
 const UNHEALTHY: &str = "dockerexec: unhealthy container";
-/// Bytes of a probe's output that fit into a task's reason.
+/// The maximum number of bytes of probe output in a task's status message.
 const SHOWN_OUTPUT: usize = 100;
 
-/// Docker's `Exit`, with the cause that only its health tells.
+/// Docker's `Exit`, including the cause that only the container's health status reveals.
 pub(crate) fn exit(state: &State) -> Exit {
     let unhealthy = state
         .health
@@ -32,7 +32,7 @@ pub(crate) fn exit(state: &State) -> Exit {
     }
 }
 
-/// What the last probes of a container mean for its task.
+/// Converts a container's latest probe results to the task's health.
 fn health(probe: &Probe, health: &engine::Health) -> Health {
     let failed = health.log.back().filter(|last| last.exit_code != 0);
     let why = failed.map_or(String::new(), |last| {
@@ -52,7 +52,7 @@ fn health(probe: &Probe, health: &engine::Health) -> Health {
     }
 }
 
-/// Where a program usually says what went wrong, cut to what fits into a message.
+/// The last non-empty line, where a command usually prints its error, truncated to fit in a message.
 fn last_line(output: &str) -> &str {
     let lines = output.lines().map(str::trim);
     let line = lines.rev().find(|line| !line.is_empty()).unwrap_or("");
@@ -60,9 +60,9 @@ fn last_line(output: &str) -> &str {
     &line[..end.unwrap_or(0)]
 }
 
-/// What of a container's health is news to the managers, who write each down: the verdict; and while it starts the
-/// first failure in the start period, then the first, second, fourth, eighth … that counts. Not what the probe says
-/// in other words each time.
+/// The part of a container's health whose changes are reported to the managers, which store every report: the status
+/// and, while starting, the first failure in the start period, then the 1st, 2nd, 4th, 8th … counted failure. The
+/// probe's output is excluded, because it may differ every time.
 fn verdict(health: &engine::Health) -> (HealthStatus, Option<Option<u32>>) {
     let failed = health.log.back().is_some_and(|last| last.exit_code != 0);
     let starting = health.status == HealthStatus::Starting;
@@ -70,14 +70,14 @@ fn verdict(health: &engine::Health) -> (HealthStatus, Option<Option<u32>>) {
     (health.status, (starting && failed).then_some(doublings))
 }
 
-/// None when there is nothing to check.
+/// Returns `None` if the container has no health check.
 fn checked(view: &ContainerView) -> Option<Health> {
     let probe = view.record.process.probe.as_ref()?;
     let last = view.state.health.clone().unwrap_or_default();
     Some(health(probe, &last))
 }
 
-/// What an agent that begins is told of it.
+/// The state of an existing container, as passed to an agent at startup.
 pub fn existing(view: &ContainerView) -> Option<Existing> {
     match view.state.phase {
         Phase::Created => Some(Existing::Created),
@@ -90,7 +90,7 @@ pub fn existing(view: &ContainerView) -> Option<Existing> {
     }
 }
 
-/// What a manager is told of it.
+/// The container status that is reported to the manager.
 pub fn status(view: &ContainerView) -> ContainerStatus {
     ContainerStatus {
         id: view.record.id.clone(),
@@ -99,21 +99,21 @@ pub fn status(view: &ContainerView) -> ContainerStatus {
     }
 }
 
-/// Its health as it is now, and each new [`verdict`] while it runs.
-pub(crate) fn health_news(
+/// Yields the container's current health, then each new [`verdict`] while it runs.
+pub(crate) fn health_updates(
     probe: Probe,
     states: watch::Receiver<State>,
 ) -> BoxStream<'static, Health> {
-    let news = stream::unfold((states, None), |(mut states, told)| async move {
-        let is_news = |state: &State| {
-            state.phase != Phase::Running || state.health.as_ref().map(verdict) != told
+    let updates = stream::unfold((states, None), |(mut states, reported)| async move {
+        let has_changed = |state: &State| {
+            state.phase != Phase::Running || state.health.as_ref().map(verdict) != reported
         };
-        let state = states.wait_for(is_news).await.ok()?.clone();
+        let state = states.wait_for(has_changed).await.ok()?.clone();
         let seen = state.health.filter(|_| state.phase == Phase::Running)?;
-        let told = Some(verdict(&seen));
-        Some((seen, (states, told)))
+        let reported = Some(verdict(&seen));
+        Some((seen, (states, reported)))
     });
-    news.map(move |seen| health(&probe, &seen)).boxed()
+    updates.map(move |seen| health(&probe, &seen)).boxed()
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_is_told_in_words() {
+    fn probe_failures_are_described() {
         use HealthStatus::{Healthy, Starting, Unhealthy};
         let starting = |text: &str| Health::Starting(text.into());
         let cases = [
@@ -162,8 +162,8 @@ mod tests {
                 Health::Unhealthy("health probe failed 3 of 3 times: exit code 1".into()),
             ),
         ];
-        for (told, expected) in cases {
-            assert_eq!(told, expected);
+        for (reported, expected) in cases {
+            assert_eq!(reported, expected);
         }
         let Health::Starting(long) = last(Starting, 1, 1, &"ä".repeat(100)) else {
             panic!("it is starting");
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn only_some_failures_are_news() {
+    fn only_some_failures_are_reported() {
         let seen = |status, failing_streak, exit_code| {
             let result = ProbeResult {
                 start: 1,
@@ -188,9 +188,9 @@ mod tests {
         };
         use HealthStatus::{Healthy, Starting, Unhealthy};
         let failures = (0..1000).map(|streak| seen(Starting, streak, 1));
-        let mut told: Vec<_> = failures.collect();
-        told.dedup();
-        assert_eq!(told.len(), 11);
+        let mut reported: Vec<_> = failures.collect();
+        reported.dedup();
+        assert_eq!(reported.len(), 11);
         assert_ne!(seen(Starting, 0, 0), seen(Starting, 0, 1));
         assert_ne!(seen(Starting, 2, 1), seen(Unhealthy, 3, 1));
         assert_eq!(seen(Healthy, 0, 0), seen(Healthy, 2, 1));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unhealthy_end_has_its_cause() {
+    fn an_unhealthy_exit_reports_its_cause() {
         let mut state = State {
             exit_code: 137,
             health: Some(engine::Health {

@@ -1,4 +1,4 @@
-//! Secrets and configs of a task, as files and variables of its container.
+//! Converts a task's secrets and configs to files and environment variables in its container.
 
 use crate::{NodeContext, SecretsAndConfigs};
 use engine::CreateError;
@@ -10,9 +10,9 @@ use notation::template::{Value, service};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Where secrets are, as in Docker.
+/// The default directory of secrets, as in Docker.
 const SECRETS: &str = "/run/secrets";
-/// Where configs are, as in Docker.
+/// The default directory of configs, as in Docker.
 const CONFIGS: &str = "/";
 /// Permission bits that a file can have.
 const MODE_BITS: u32 = 0o7777;
@@ -21,7 +21,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
     Err(CreateError::Invalid(text.into()))
 }
 
-/// What the task's container is given. `env` is its environment with templates expanded.
+/// The files and variables to inject into the task's container. `env` is its environment with templates expanded.
 pub(crate) fn injected(
     task: &AssignedTask,
     node: &NodeContext,
@@ -54,7 +54,7 @@ pub(crate) fn injected(
         let value = String::from_utf8(data.to_vec()).ok();
         let Some(value) = value.filter(|value| !value.contains('\0')) else {
             let text = format!(
-                "secret {} cannot be the variable {}: it is no text",
+                "secret {} cannot be used as variable {}: it is not text",
                 secret.name, secret.variable
             );
             return invalid(text);
@@ -72,10 +72,10 @@ fn file(base: &str, target: &FileTarget, data: Arc<[u8]>) -> Result<InjectedFile
         "" => Ok(0),
         text => text
             .parse()
-            .or_else(|_| invalid(format!("{}: {what} {text:?} is no number", target.name))),
+            .or_else(|_| invalid(format!("{}: {what} {text:?} is not a number", target.name))),
     };
     Ok(InjectedFile {
-        // An absolute target takes the base's place.
+        // An absolute target replaces the base.
         target: Path::new(base).join(&target.name),
         uid: number("uid", &target.uid)?,
         gid: number("gid", &target.gid)?,
@@ -108,7 +108,7 @@ impl Source<'_> {
         }
     }
 
-    /// With its template expanded, if it is one. The error does not repeat the content.
+    /// Returns the content, expanded if it is a template. Errors never include the content.
     fn content(
         &self,
         kind: SecretOrConfigKind,
@@ -122,7 +122,7 @@ impl Source<'_> {
             Some(driver) if driver.name == TEMPLATING_GOLANG => {
                 let what = || format!("the template of {} {name}", kind.name());
                 let Ok(text) = std::str::from_utf8(data) else {
-                    return invalid(format!("{} is no text", what()));
+                    return invalid(format!("{} is not text", what()));
                 };
                 let expanded = service::expand_secret_or_config(text, &self.context, |f, a| {
                     self.function(f, a)
@@ -136,7 +136,7 @@ impl Source<'_> {
         }
     }
 
-    /// Docker's functions of secrets and configs: `env`, `secret`, `config`. What they give is not expanded again.
+    /// Docker's template functions for secrets and configs: `env`, `secret`, `config`. Results are not expanded again.
     fn function(&self, name: &str, wanted: &str) -> Result<String, String> {
         match name {
             "env" => Ok(self.variable(wanted)),
@@ -176,7 +176,7 @@ impl Source<'_> {
             .secret_or_config(kind, id, name)
             .map_err(|e| e.to_string())?;
         let text = std::str::from_utf8(&secret_or_config.spec.data.0);
-        let text = text.map_err(|_| format!("{} {name} is no text", kind.name()))?;
+        let text = text.map_err(|_| format!("{} {name} is not text", kind.name()))?;
         Ok(text.to_owned())
     }
 }
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_secret_and_keep_it() {
+    fn errors_name_the_secret_without_revealing_it() {
         for (id, why) in [
             ("bad", "template of secret bad"),
             ("gone", "secret not found: gone"),

@@ -1,6 +1,6 @@
-//! Containers of a service's tasks: from an assignment to a container, and the life of the latter by task id.
+//! Task containers: creates a container from an assignment and manages its lifecycle by task ID.
 
-use crate::image::{Pulls, Wanted};
+use crate::image::{ImageRequest, Pulls};
 use crate::{
     NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome, secrets_and_configs,
 };
@@ -21,11 +21,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, watch};
 
-/// The containers of this host's tasks. Cheap to clone; an engine has one.
+/// The containers of this host's tasks. Cheap to clone; there is one per engine.
 #[derive(Clone, Debug)]
 pub struct Tasks {
     engine: Engine,
-    /// Ids of containers. A user may have removed some of them.
+    /// Container IDs by task. A user may have removed some of the containers.
     index: watch::Sender<BTreeMap<TaskId, String>>,
     locks: Arc<Locks>,
     pulls: Arc<Pulls>,
@@ -40,7 +40,7 @@ pub(crate) fn not_created(error: CreateError) -> ExecError {
     failure(error.is_permanent(), &error)
 }
 
-/// A task's container at the start of the daemon.
+/// A task's container, as found when the daemon starts.
 #[derive(Clone, Debug)]
 pub struct TaskContainer {
     /// The task.
@@ -49,7 +49,7 @@ pub struct TaskContainer {
     pub container: ContainerView,
 }
 
-/// One lock per task that is being prepared or taken down.
+/// One lock per task that is being prepared, stopped or removed.
 #[derive(Debug, Default)]
 struct Locks(Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -57,14 +57,14 @@ impl Locks {
     async fn lock(&self, task: &TaskId) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // Those that nobody holds or waits for are of no use any more.
+            // Drop the locks that are neither held nor awaited.
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(locks.entry(task.clone()).or_default())
         };
         lock.lock_owned().await
     }
 
-    /// Waits until what is under way now is over.
+    /// Waits for the operations that are currently in progress to finish.
     async fn settle(&self) {
         let held: Vec<_> = {
             let locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -76,19 +76,19 @@ impl Locks {
     }
 }
 
-/// The credentials of a service. Their text is not shown when they cannot be read.
+/// Parses a service's registry credentials. The error never includes them.
 fn auth(auth: Option<&RegistryAuth>) -> Result<Option<images::Auth>, ExecError> {
     let Some(auth) = auth.filter(|auth| !auth.0.is_empty()) else {
         return Ok(None);
     };
     images::Auth::from_header(&auth.0).map_err(|why| ExecError {
-        message: format!("the service's credentials for the registry cannot be read: {why}"),
+        message: format!("the service's registry credentials cannot be read: {why}"),
         permanent: true,
     })
 }
 
 impl Tasks {
-    /// Finds the tasks among an engine's containers. A label alone makes none: anybody may give it to a container.
+    /// Finds the task containers in an engine. The label alone is not enough, because any user can set it.
     pub fn new(engine: Engine) -> Tasks {
         let of_task = |view: ContainerView| {
             let config = &view.record.config;
@@ -107,19 +107,19 @@ impl Tasks {
         }
     }
 
-    /// What runs them.
+    /// The engine that runs the containers.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// Gets the image and makes the container of a task. One that is there already is no error. The future may be
-    /// dropped: a pull is given up then; a container in the making is finished, and found by [`Tasks::stop`] and
-    /// [`Tasks::remove`].
+    /// Pulls the image and creates a task's container, unless it already exists. The future may be dropped: a pull is
+    /// then cancelled, but a container that is being created is completed, and [`Tasks::stop`] and [`Tasks::remove`]
+    /// find it.
     ///
     /// # Errors
-    /// With Docker's text where it has one.
+    /// Errors use Docker's message where there is one.
     ///
-    /// A container that was made by an earlier daemon gets its secrets and configs, which that one had in memory.
+    /// A container created by an earlier daemon gets its secrets and configs again, as they were only in memory.
     pub async fn prepare(
         &self,
         task: &AssignedTask,
@@ -134,13 +134,13 @@ impl Tasks {
             self.engine.inject(&view.record.id, injected);
             return Ok(());
         }
-        let wanted = Wanted {
+        let request = ImageRequest {
             reference: &config.image,
             auth: auth(task.registry_auth.as_ref())?,
-            asker: (&task.service, &task.spec),
+            requester: (&task.service, &task.spec),
         };
         self.pulls
-            .get(&self.engine, wanted, say)
+            .get(&self.engine, request, say)
             .await
             .map_err(|error| failure(true, &error))?;
         crate::claims::secure(&self.engine, &config, &task.claims).await?;
@@ -165,7 +165,7 @@ impl Tasks {
     /// Starts a task's container.
     ///
     /// # Errors
-    /// When there is none or its program cannot be executed.
+    /// Fails if the container does not exist or its command cannot be executed.
     pub async fn start(&self, task: &TaskId) -> Result<ContainerStatus, ExecError> {
         let id = self.container_id(task)?;
         match self.engine.start(&id).await {
@@ -174,7 +174,7 @@ impl Tasks {
                 let permanent = !matches!(error, StartError::Supervisor(_));
                 let ExecError { message, .. } = failure(permanent, &error);
                 Err(ExecError {
-                    // Docker's words.
+                    // Docker's message.
                     message: format!("starting container failed: {message}"),
                     permanent,
                 })
@@ -182,10 +182,10 @@ impl Tasks {
         }
     }
 
-    /// Returns how a task's container ended, once it has.
+    /// Waits for a task's container to exit and returns its exit status.
     ///
     /// # Errors
-    /// When there is none, or it is removed before it has run.
+    /// Fails if the container does not exist or is removed before it has run.
     pub async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError> {
         let id = self.container_id(task)?;
         let state = self.engine.wait(&id).await;
@@ -194,10 +194,10 @@ impl Tasks {
             .map_err(|error| failure(true, &error))
     }
 
-    /// Stops a task's container within its grace period. None, or one that does not run, is no error.
+    /// Stops a task's container within its grace period. Succeeds if the container is missing or not running.
     ///
     /// # Errors
-    /// When its processes do not end; trying again is of use.
+    /// Fails if its processes do not exit. A retry may succeed.
     pub async fn stop(&self, task: &TaskId) -> Result<(), ExecError> {
         let _guard = self.locks.lock(task).await;
         let Some(view) = self.find(task) else {
@@ -209,10 +209,10 @@ impl Tasks {
         }
     }
 
-    /// Removes a task's container with its root and logs. None is no error.
+    /// Removes a task's container with its root filesystem and logs. Succeeds if the container is missing.
     ///
     /// # Errors
-    /// When it runs and cannot be killed; trying again is of use.
+    /// Fails if the container is running and cannot be killed. A retry may succeed.
     pub async fn remove(&self, task: &TaskId) -> Result<(), ExecError> {
         let _guard = self.locks.lock(task).await;
         let Some(id) = self.index.borrow().get(task).cloned() else {
@@ -227,17 +227,17 @@ impl Tasks {
         }
     }
 
-    /// News of the health of a task's container, until it does not run any more. None without a container or a health check.
+    /// Streams health updates until the task's container stops. `None` if there is no container or health check.
     pub fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
         let record = self.find(task)?.record;
         let probe = record.process.probe.clone()?;
-        Some(outcome::health_news(
+        Some(outcome::health_updates(
             probe,
             self.engine.follow(&record.id).ok()?,
         ))
     }
 
-    /// All containers of tasks.
+    /// All task containers.
     pub fn containers(&self) -> Vec<TaskContainer> {
         let index = self.index.borrow().clone();
         let found = |(task, id): (TaskId, String)| {
@@ -261,17 +261,17 @@ impl Tasks {
         Ok(view.record.id.clone())
     }
 
-    /// Lines of a task's log. When it follows, a container that is not there yet is waited for.
+    /// Streams a task's log lines. In follow mode, waits for the container to be created.
     ///
     /// # Errors
-    /// When there is no container and none is waited for, or its log cannot be read.
+    /// Fails if the log cannot be read, or if the container does not exist and `follow` is not set.
     pub async fn logs(
         &self,
         task: &TaskId,
         options: &LogOptions,
     ) -> Result<BoxStream<'static, LogLine>, LogError> {
         if options.follow {
-            // The sender is here, so the channel stays open.
+            // `self` holds the sender, so the channel stays open.
             drop(
                 self.index
                     .subscribe()
@@ -284,8 +284,8 @@ impl Tasks {
         self.engine.logs(&id, options)
     }
 
-    /// Removes all containers of tasks: this node leaves its cluster. To be called when nobody prepares tasks any more.
-    /// What cannot be removed is said in the log.
+    /// Removes all task containers when this node leaves the swarm. Call it only after task preparation has stopped.
+    /// Failures are logged.
     pub async fn remove_all(&self) {
         self.locks.settle().await;
         let removals = self.containers().into_iter().map(|found| async move {
@@ -293,10 +293,10 @@ impl Tasks {
             if matches!(found.container.state.phase, Phase::Running)
                 && let Err(error) = self.stop(&task).await
             {
-                tracing::warn!(%task, %error, "not stopped in time");
+                tracing::warn!(%task, %error, "the task's container did not stop in time");
             }
             if let Err(error) = self.remove(&task).await {
-                tracing::error!(%task, %error, "not removed");
+                tracing::error!(%task, %error, "cannot remove the task's container");
             }
         });
         futures_util::future::join_all(removals).await;

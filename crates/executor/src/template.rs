@@ -1,19 +1,19 @@
-//! Docker's placeholders in a service's host name, environment, mounts and secrets and configs: what they see.
+//! The context for Docker's template placeholders in a service's hostname, environment, mounts, secrets and configs.
 
 use crate::NodeContext;
 use model::assignment::AssignedTask;
 use notation::template::{Value, service};
 
-/// Replaces the placeholders of a text.
+/// Expands the placeholders in a string.
 ///
 /// # Errors
-/// When one is not known, or the template is not well-formed.
+/// Fails if a placeholder is unknown or the template is malformed.
 pub(crate) fn expand(text: &str, context: &Value) -> Result<String, String> {
     service::expand(text, context)
         .map_err(|why| format!("invalid template in {:?}: {why}", service::quotable(text)))
 }
 
-/// What a task's templates see.
+/// The data available to a task's templates.
 pub(crate) fn context(task: &AssignedTask, node: &NodeContext) -> Value {
     serde_json::json!({
         "Service": {

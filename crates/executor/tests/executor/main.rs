@@ -1,4 +1,4 @@
-//! Tasks as real containers, on the hosts of the engine's tests: these need root and busybox, too.
+//! Runs tasks as real containers on the engine's test hosts. These tests also need root and busybox.
 
 mod pulls;
 mod secrets;

@@ -1,4 +1,4 @@
-//! When registries are asked, and as whom.
+//! When images are pulled, and with which credentials.
 
 use crate::Host;
 use crate::support::IMAGE;
@@ -11,7 +11,7 @@ use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// A registry that refuses everybody; it keeps what it was asked.
+/// A registry that rejects and records every request.
 async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
@@ -30,7 +30,7 @@ async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
                  Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
                 body.len()
             );
-            // The client may be gone.
+            // The client may have disconnected.
             let _ = stream.write_all(answer.as_bytes()).await;
         }
     });
@@ -72,7 +72,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
         .iter()
         .any(|request| request.to_ascii_lowercase().contains(&basic));
     assert!(sent, "{asked:?}");
-    // Credentials that cannot be read are said without being shown.
+    // Malformed credentials are reported but not printed.
     task.id = "t2".into();
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
     let error = prepare_with(host.tasks(), &task, &SecretsAndConfigs::new())
@@ -83,7 +83,7 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
 }
 
 #[tokio::test]
-async fn a_tag_is_asked_for_once_for_each_spec() {
+async fn a_tag_is_pulled_once_per_spec() {
     let host = online().await;
     let (addr, asked) = registry().await;
     let name = format!("{addr}/here:1");
@@ -103,5 +103,5 @@ async fn a_tag_is_asked_for_once_for_each_spec() {
     prepare("t2", "true").await;
     assert_eq!(count(), once, "another task of the same spec");
     prepare("t3", "exit 0").await;
-    assert!(count() > once, "an update asks anew");
+    assert!(count() > once, "an update pulls again");
 }

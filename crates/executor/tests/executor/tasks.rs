@@ -1,4 +1,4 @@
-//! Containers of tasks, by task.
+//! The lifecycle of task containers.
 
 use crate::Host;
 use crate::support::IMAGE;
@@ -20,7 +20,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
     spec.container.command = vec!["sh".into(), "-c".into()];
     spec.container.args = vec![script.into()];
     spec.container.stop_grace_period = Some(Duration::ZERO);
-    // Others make networks of their own before a start.
+    // In other network modes, the network must be set up before the start.
     spec.networks = vec![NetworkAttachment {
         target: HOST_NETWORK_ID.into(),
         aliases: Vec::new(),
@@ -65,21 +65,21 @@ pub(crate) async fn prepare_with(
 }
 
 #[tokio::test]
-async fn a_task_goes_its_way_by_its_id() {
+async fn a_task_is_managed_by_its_id() {
     let mut host = Host::new().await;
     let task = task("t1", IMAGE, "echo hello; exec sleep 1000");
     let id = TaskId::from("t1");
     for _ in 0..2 {
         prepare(host.tasks(), &task)
             .await
-            .expect("twice is no error");
+            .expect("a second call succeeds");
     }
     let status = host.tasks().start(&id).await.unwrap();
     assert!(status.pid > 0);
     let view = host.engine().inspect("web.1.t1").unwrap();
     assert_eq!(view.record.id, status.id);
     assert_eq!(view.record.config.labels[TASK_ID_LABEL], "t1");
-    // Found again by a new daemon.
+    // A new daemon finds the container again.
     host.close();
     host.open().await;
     let tasks = host.tasks();
@@ -90,13 +90,16 @@ async fn a_task_goes_its_way_by_its_id() {
     let exit = in_time("its end", tasks.wait(&id)).await.unwrap();
     assert_eq!(exit.code, 137);
     tasks.remove(&id).await.unwrap();
-    tasks.remove(&id).await.expect("twice is no error");
-    tasks.stop(&id).await.expect("nothing to stop is no error");
+    tasks.remove(&id).await.expect("a second call succeeds");
+    tasks
+        .stop(&id)
+        .await
+        .expect("stopping a missing container succeeds");
     assert!(tasks.find(&id).is_none());
 }
 
 #[tokio::test]
-async fn a_start_that_fails_says_so_in_dockers_words() {
+async fn a_failed_start_uses_dockers_message() {
     let host = Host::new().await;
     let mut task = task("t1", IMAGE, "");
     Arc::make_mut(&mut task.spec).container.command = vec!["nope".into()];
@@ -110,9 +113,9 @@ async fn a_start_that_fails_says_so_in_dockers_words() {
 }
 
 #[tokio::test]
-async fn an_image_that_cannot_be_had_is_a_permanent_reason() {
+async fn an_unavailable_image_is_a_permanent_error() {
     let host = Host::new().await;
-    // Nobody listens on this port.
+    // Nothing listens on this port.
     let task = task("t1", "127.0.0.1:1/nothere:1", "true");
     let error = in_time("a refusal", prepare(host.tasks(), &task))
         .await
@@ -124,7 +127,7 @@ async fn an_image_that_cannot_be_had_is_a_permanent_reason() {
 }
 
 #[tokio::test]
-async fn an_image_that_is_here_is_used_when_its_registry_is_off() {
+async fn a_local_image_is_used_when_its_registry_is_down() {
     let mut host = Host::new().await;
     host.close();
     host.below.offline = false;
@@ -143,7 +146,7 @@ async fn an_image_that_is_here_is_used_when_its_registry_is_off() {
 }
 
 #[tokio::test]
-async fn logs_of_a_task_may_be_asked_for_before_it_is_there() {
+async fn logs_can_be_followed_before_the_container_exists() {
     let host = Host::new().await;
     let tasks = host.tasks().clone();
     let id = TaskId::from("t1");
@@ -198,7 +201,7 @@ async fn a_node_that_leaves_its_cluster_keeps_other_containers() {
 }
 
 #[tokio::test]
-async fn a_task_asks_in_vain_for_what_the_node_does_not_allow() {
+async fn options_that_the_node_forbids_are_rejected() {
     let host = Host::new().await;
     let mut task = task("t1", IMAGE, "true");
     let mut spec = (*task.spec).clone();
@@ -213,7 +216,7 @@ async fn a_task_asks_in_vain_for_what_the_node_does_not_allow() {
 }
 
 #[tokio::test]
-async fn what_belongs_to_a_task_goes_with_it() {
+async fn a_tasks_resources_are_removed_with_it() {
     let host = Host::new().await;
     let mut task = task("t1", IMAGE, "true");
     let mut spec = (*task.spec).clone();
@@ -235,7 +238,7 @@ async fn what_belongs_to_a_task_goes_with_it() {
 }
 
 #[tokio::test]
-async fn a_label_makes_no_task() {
+async fn a_label_alone_does_not_identify_a_task() {
     let host = Host::new().await;
     let mut copy = host.shell("copy", "true");
     copy.labels.insert(TASK_ID_LABEL.into(), "t1".into());
