@@ -3,10 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-/// Runs `case` for the seeds from 0 to `cases`; it returns whether its input was accepted, and both outcomes must occur.
+/// Runs `case` for the seeds from 0 to `cases`. It returns whether its input was accepted; both outcomes must occur.
 ///
-/// `STARLING_SEED` runs the one case that a failure names. `scripts/soak` sets `STARLING_FUZZ_FROM`, the first seed,
-/// and `STARLING_FUZZ_SECONDS`, for which each target goes on.
+/// `STARLING_SEED` runs the single case that a failure reports. `scripts/soak` sets `STARLING_FUZZ_FROM`, the first
+/// seed, and `STARLING_FUZZ_SECONDS`, the time for which each target runs.
 pub fn fuzz(cases: u64, case: impl Fn(u64) -> bool) {
     if let Some(seed) = setting("STARLING_SEED") {
         case(seed);
@@ -22,7 +22,10 @@ pub fn fuzz(cases: u64, case: impl Fn(u64) -> bool) {
         done += 1;
     }
     println!("{done} cases, {accepted} accepted");
-    assert!(0 < accepted && accepted < done, "the cases are all alike");
+    assert!(
+        0 < accepted && accepted < done,
+        "the cases were all accepted or all rejected"
+    );
 }
 
 fn setting(name: &str) -> Option<u64> {

@@ -1,4 +1,4 @@
-//! What the tests of all crates share. The product does not depend on this crate.
+//! Helpers shared by the tests of all crates. The product does not depend on this crate.
 #![forbid(unsafe_code)]
 
 mod fuzz;

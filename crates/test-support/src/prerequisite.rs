@@ -4,12 +4,12 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// Names the file from which `scripts/verify` lists these checks at its end.
+/// The variable that names the file from which `scripts/verify` lists the skipped checks at the end.
 const REPORT: &str = "STARLING_NOT_CHECKED";
-/// Names a directory that has one for each released version.
+/// The variable that names a directory with a subdirectory for each released version.
 const RELEASES: &str = "STARLING_RELEASES";
 
-/// Records that the calling test leaves out a check because a prerequisite is missing. The gate lists the test with
+/// Records that the calling test skips a check because a prerequisite is missing. The gate lists the test with
 /// `reason` and does not count it as passed.
 #[track_caller]
 pub fn not_checked(reason: &str) {
@@ -20,13 +20,13 @@ pub fn not_checked(reason: &str) {
     eprint!("NOT CHECKED {line}");
     if let Some(path) = std::env::var_os(REPORT) {
         let report = OpenOptions::new().create(true).append(true).open(path);
-        // One write, so that the lines of tests that run side by side do not mix.
+        // Use a single write, so that the lines of concurrent tests do not interleave.
         let written = report.and_then(|mut report| report.write_all(line.as_bytes()));
         written.unwrap_or_else(|error| panic!("cannot write to the file in {REPORT}: {error}"));
     }
 }
 
-/// The file `name` of a released version, `starling` or `data.tar`. Where it is missing, the test is [`not_checked`].
+/// The file `name` (`starling` or `data.tar`) of a released version. If it is missing, the test is [`not_checked`].
 #[track_caller]
 pub fn released(version: &str, name: &str) -> Option<PathBuf> {
     let path = std::env::var_os(RELEASES).map(|all| PathBuf::from(all).join(version).join(name));

@@ -1,12 +1,12 @@
-//! Bounds on speed, which only an idle machine can judge.
+//! Speed limits, which are meaningful only on an idle machine.
 
 use std::time::Duration;
 
 /// Set by `scripts/soak`, which runs these tests one at a time.
 const ENFORCE: &str = "STARLING_CHECK_SPEED";
 
-/// Prints how long `what` took. Panics if that is `limit` or more, but only under `scripts/soak`: the gate runs tests
-/// side by side and judges order and outcome.
+/// Prints how long `what` took. Panics if that is `limit` or more, but only under `scripts/soak`, because the gate runs
+/// tests concurrently and checks only order and outcome.
 #[track_caller]
 pub fn expect_within(what: &str, took: Duration, limit: Duration) {
     let line = format!("{what} took {took:.2?}; the limit is {limit:.2?}");

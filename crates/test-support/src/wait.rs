@@ -3,10 +3,10 @@
 use std::future::ready;
 use std::time::Duration;
 
-/// The bound of every wait in a test. It ends a test that hangs and says nothing about speed, so it is far above what
+/// The timeout of every wait in a test. It only stops hung tests and does not measure speed, so it is far above what
 /// any step needs on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(90);
-/// Between two polls: short against what tests wait for, long enough to leave the processor to it.
+/// The pause between polls: short compared to what tests wait for, but long enough to leave the CPU to that work.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The output of `future`. Panics after [`DEADLINE`].
@@ -40,7 +40,7 @@ pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
 mod tests {
     #[tokio::test(start_paused = true)]
     #[should_panic(expected = "waited 90s for: the impossible")]
-    async fn a_wait_ends_and_says_what_it_was_for() {
+    async fn a_timeout_names_what_was_awaited() {
         super::eventually("the impossible", || false).await;
     }
 }
