@@ -1,5 +1,4 @@
-//! Carries out what the worker asks of the executor: actions of one task one after another, different tasks beside
-//! one another.
+//! Runs the worker's actions on the executor: sequentially for one task, concurrently for different tasks.
 
 use crate::driver::Event;
 use crate::executor::{ExecError, Executor, Say, Started};
@@ -13,18 +12,18 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Containers started at once, per core: a start is mostly the kernel's work, and beyond a few per core the kernel's
-/// own locks make it slower.
+/// Concurrent container starts per core. A start is mostly kernel work, and beyond a few per core, kernel lock
+/// contention slows it down.
 pub(crate) const STARTS_PER_CORE: usize = 4;
-/// Preparations at once: mostly waiting for a registry.
+/// Maximum concurrent preparations. They mostly wait for a registry.
 const PREPARATIONS: usize = 64;
-/// The end of a container is usually seen just before its stop returns; it is waited for this long, because it
-/// carries the exit code.
+/// How long to wait for a container's exit event, which carries the exit code. It usually arrives just before the stop
+/// returns.
 const EXIT_AFTER_STOP: Duration = Duration::from_secs(1);
-/// Exit code of a container whose end nobody could watch, as Docker gives it.
+/// Exit code of a container whose exit could not be observed, as in Docker.
 const EXIT_UNKNOWN: i64 = 255;
 
-/// The time by this host's clock.
+/// The current time on this host's clock.
 pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let nanos = since.map_or(0, |since| since.as_nanos());
@@ -39,13 +38,13 @@ pub(crate) struct Actions {
     tasks: BTreeMap<TaskId, Busy>,
 }
 
-/// What is under way for a task.
+/// The work in progress for a task.
 #[derive(Default)]
 struct Busy {
     last: Option<JoinHandle<()>>,
     preparing: bool,
-    /// Ends the wait for its networks, and for a container that was started.
-    impatient: CancellationToken,
+    /// Cancels the waits for the task's networks and for its started container to become reachable.
+    stop_requested: CancellationToken,
     waiter: Option<JoinHandle<()>>,
     health: Option<JoinHandle<()>>,
 }
@@ -65,7 +64,7 @@ impl Actions {
         }
     }
 
-    /// Begins an action; its outcome comes as an event.
+    /// Starts an action. Its outcome arrives as an event.
     pub(crate) fn begin(&mut self, action: Action) {
         let id = match &action {
             Action::Prepare(task, _) => task.id.clone(),
@@ -78,11 +77,11 @@ impl Actions {
             before.abort();
         }
         if stops {
-            busy.impatient.cancel();
+            busy.stop_requested.cancel();
         }
         busy.preparing = matches!(action, Action::Prepare(..));
         let waiter = busy.waiter.take_if(|_| stops);
-        let impatient = busy.impatient.clone();
+        let stop_requested = busy.stop_requested.clone();
         let executor = Arc::clone(&self.executor);
         let events = self.events.clone();
         let slots = match action {
@@ -92,41 +91,41 @@ impl Actions {
         };
         let work = async move {
             if let Some(before) = before {
-                // It was cancelled, or it ended: both are well.
+                // Cancelled or finished: either is fine.
                 let _ = before.await;
             }
             if let Action::Start(_) = action {
-                let say = teller(&id, &events, Outcome::Waits);
-                // Without a slot, so that it holds up no task of other networks.
+                let progress = progress_sender(&id, &events, Outcome::Waits);
+                // Wait without holding a slot, so that tasks on other networks are not blocked.
                 tokio::select! {
                     biased;
-                    () = executor.networks_ready(&id, &say) => {}
-                    // The stop that follows answers for it.
-                    () = impatient.cancelled() => return,
+                    () = executor.networks_ready(&id, &progress) => {}
+                    // The stop that follows reports the outcome.
+                    () = stop_requested.cancelled() => return,
                 }
             }
             let slot = match slots {
                 Some(slots) => slots.acquire_owned().await.ok(),
                 None => None,
             };
-            let say = teller(&id, &events, Outcome::Says);
-            let mut outcome = carry_out(&*executor, action, waiter, &say).await;
-            // It is the program's turn now, which may take its time.
+            let progress = progress_sender(&id, &events, Outcome::Progress);
+            let mut outcome = carry_out(&*executor, action, waiter, &progress).await;
+            // Release the slot: the process may take long to become reachable.
             drop(slot);
             if let Outcome::Started(container) = &outcome {
-                let reachable = impatient.run_until_cancelled(executor.reachable(&id));
+                let reachable = stop_requested.run_until_cancelled(executor.reachable(&id));
                 if reachable.await == Some(false) {
-                    // It never did what it should; its end comes next.
+                    // The container never became reachable. Its exit event follows.
                     outcome = Outcome::Checked(container.clone());
                 }
             }
-            // Nobody listens only when the agent ends.
+            // The receiver is only dropped at shutdown.
             let _ = events.send(Event::Did(id, outcome)).await;
         };
         busy.last = Some(tokio::spawn(work));
     }
 
-    /// Watches a container that runs until it ends.
+    /// Watches a running container until it exits.
     pub(crate) fn watch(&mut self, id: &TaskId) {
         let executor = Arc::clone(&self.executor);
         let events = self.events.clone();
@@ -142,14 +141,14 @@ impl Actions {
                     ..Exit::default()
                 },
             };
-            // Nobody listens only when the agent ends.
+            // The receiver is only dropped at shutdown.
             let _ = events.send(Event::Did(task, Outcome::Exited(exit))).await;
         };
         let busy = self.tasks.entry(id.clone()).or_default();
         busy.waiter = Some(tokio::spawn(work));
     }
 
-    /// Watches the health of a container that runs, if it has a health check.
+    /// Watches the health of a running container, if it has a health check.
     pub(crate) fn watch_health(&mut self, id: &TaskId) {
         let Some(mut changes) = self.executor.health(id) else {
             return;
@@ -157,8 +156,8 @@ impl Actions {
         let (events, task) = (self.events.clone(), id.clone());
         let work = async move {
             while let Some(health) = changes.next().await {
-                let told = Event::Did(task.clone(), Outcome::Health(health));
-                if events.send(told).await.is_err() {
+                let event = Event::Did(task.clone(), Outcome::Health(health));
+                if events.send(event).await.is_err() {
                     return;
                 }
             }
@@ -167,7 +166,7 @@ impl Actions {
         busy.health = Some(tokio::spawn(work));
     }
 
-    /// Gives up what is under way, and waits until nothing is. Containers are left as they are.
+    /// Aborts all work in progress and waits for it to stop. Containers are left as they are.
     pub(crate) async fn end(&mut self) {
         let all = std::mem::take(&mut self.tasks).into_values();
         let work: Vec<_> = all
@@ -176,12 +175,12 @@ impl Actions {
             .collect();
         work.iter().for_each(JoinHandle::abort);
         for work in work {
-            // It was cancelled, or it ended: both are well.
+            // Cancelled or finished: either is fine.
             let _ = work.await;
         }
     }
 
-    /// Nothing of the task is left.
+    /// Drops the state of a task that has been removed.
     pub(crate) fn forget(&mut self, id: &TaskId) {
         let busy = self.tasks.remove(id);
         if let Some(health) = busy.and_then(|busy| busy.health) {
@@ -190,15 +189,15 @@ impl Actions {
     }
 }
 
-/// Passes on what the executor says of a task.
-fn teller(
+/// Returns a callback that forwards the executor's progress messages for a task.
+fn progress_sender(
     id: &TaskId,
     events: &mpsc::Sender<Event>,
     outcome: fn(String) -> Outcome,
 ) -> impl Fn(String) + use<> {
     let (id, events) = (id.clone(), events.clone());
     move |what| {
-        // A full queue has more important news.
+        // If the queue is full, drop the message: the queued events matter more.
         let _ = events.try_send(Event::Did(id.clone(), outcome(what)));
     }
 }
@@ -207,11 +206,14 @@ async fn carry_out(
     executor: &dyn Executor,
     action: Action,
     waiter: Option<JoinHandle<()>>,
-    say: &Say,
+    progress: &Say,
 ) -> Outcome {
     match action {
         Action::Prepare(task, secrets_and_configs) => {
-            match executor.prepare(&task, &secrets_and_configs, say).await {
+            match executor
+                .prepare(&task, &secrets_and_configs, progress)
+                .await
+            {
                 Ok(()) => Outcome::Prepared,
                 Err(error) => {
                     tracing::warn!(task = %task.id, %error, "a task cannot be prepared");
@@ -230,7 +232,7 @@ async fn carry_out(
         Action::Stop(id) => match executor.stop(&id).await {
             Ok(()) => {
                 if let Some(waiter) = waiter {
-                    // Late is late: the worker does without the exit code.
+                    // On timeout the worker continues without the exit code.
                     let _ = tokio::time::timeout(EXIT_AFTER_STOP, waiter).await;
                 }
                 Outcome::Stopped

@@ -1,7 +1,7 @@
-//! The loop around the worker: feeds it, writes the journal, carries out what it asks.
+//! The event loop around the worker: feeds it inputs, writes the journal and runs its actions.
 
 mod blocked;
-mod plan;
+mod pending;
 
 use crate::actions::{Actions, STARTS_PER_CORE, now};
 use crate::executor::Executor;
@@ -13,7 +13,7 @@ use crate::worker::{Action, Existing, Input, Outcome, Output, Worker};
 use blocked::Blocked;
 use model::assignment::Assignments;
 use model::{NodeId, TaskId, TaskStatus};
-use plan::Plan;
+use pending::PendingWork;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,31 +24,31 @@ use tokio_util::sync::CancellationToken;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
-/// Events that may wait for the driver while it writes the journal; more make their senders wait.
+/// Events that can queue up while the driver writes the journal. Beyond that, senders block.
 const EVENT_QUEUE: usize = 4096;
 /// Events that share one journal write.
-const EVENTS_AT_ONCE: usize = 1024;
-/// How long a daemon that ends waits until that is written down: a commit takes milliseconds, and some hundred of them
-/// while disks are busy. After it the end of the session says the same.
+const EVENT_BATCH: usize = 1024;
+/// How long a stopping daemon waits for the leader to commit its departure. A commit takes milliseconds, or some
+/// hundred with busy disks. After the timeout, closing the session has the same effect.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Sequence number of reports whose acknowledgement nobody waits for: the worker's begin with 1.
+/// Sequence number for reports that need no acknowledgement. The worker's numbers start at 1.
 const UNANSWERED: u64 = 0;
 
-/// What an agent needs.
+/// The agent's configuration and dependencies.
 pub struct AgentConfig {
-    /// This node, for the logs; the leader says it again.
+    /// This node's ID, for logging. The leader sends it again.
     pub node: NodeId,
-    /// Addresses of managers, `host:port`, to begin with.
+    /// Initial manager addresses, as `host:port`.
     pub managers: Vec<String>,
-    /// How managers are reached.
+    /// Opens connections to managers.
     pub connector: Arc<dyn Connector>,
-    /// Who makes containers.
+    /// Creates and runs containers.
     pub executor: Arc<dyn Executor>,
-    /// What survives a restart.
+    /// Stores the state that survives a restart.
     pub journal: Arc<dyn Journal>,
 }
 
-/// What happens to the driver.
+/// An input to the driver.
 pub(crate) enum Event {
     Up {
         node: NodeId,
@@ -68,7 +68,7 @@ pub enum RunError {
     Journal(#[source] io::Error),
 }
 
-/// A running agent. Dropping it ends the agent; tasks keep running.
+/// A running agent. Dropping it stops the agent; tasks keep running.
 #[derive(Debug)]
 pub struct AgentHandle {
     status: watch::Sender<AgentStatus>,
@@ -78,18 +78,18 @@ pub struct AgentHandle {
 }
 
 impl AgentHandle {
-    /// How the session with the leader stands.
+    /// The status of the session with the leader.
     pub fn status(&self) -> watch::Receiver<AgentStatus> {
         self.status.subscribe()
     }
 
-    /// Other addresses to try, for when all that are known are gone.
+    /// Replaces the manager addresses, for when all known managers are gone.
     pub fn set_managers(&self, managers: Vec<String>) {
         self.status.send_modify(|status| status.managers = managers);
     }
 
-    /// Tells the leader what is about to end. When it is this process, returns once that is written down, or cannot be.
-    /// Said after [`Leave::Host`] it means that all tasks have ended.
+    /// Notifies the leader of a shutdown. For [`Leave::Daemon`], returns once the leader has committed it, or cannot.
+    /// When that follows [`Leave::Host`], it means that all tasks have stopped.
     pub async fn leave(&self, what: Leave) {
         let mut status = self.status.subscribe();
         self.leave.send_replace(what);
@@ -102,15 +102,15 @@ impl AgentHandle {
             .await
             .is_err()
         {
-            tracing::warn!("the leader does not answer that this daemon ends");
+            tracing::warn!("the leader did not acknowledge the daemon's shutdown");
         }
     }
 
-    /// Ends the agent and waits until it asks nothing of the executor any more. Tasks keep running.
+    /// Stops the agent and waits until it no longer calls the executor. Tasks keep running.
     pub async fn shutdown(mut self) {
         self.end.cancel();
         if let Some((link, driver)) = self.work.take() {
-            // One that panicked has ended, too.
+            // A task that panicked has stopped too.
             let _ = link.await;
             let _ = driver.await;
         }
@@ -123,7 +123,7 @@ impl Drop for AgentHandle {
     }
 }
 
-/// Starts an agent: takes up what the journal and the executor know, then keeps a session with the leader.
+/// Starts an agent: restores its state from the journal and the executor, then keeps a session with the leader.
 ///
 /// # Errors
 /// When the journal cannot be read.
@@ -167,12 +167,12 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
         leave: leave.subscribe(),
         events,
     };
-    tracing::debug!(node = %config.node, "agent starts");
+    tracing::debug!(node = %config.node, "starting the agent");
     let found = config.executor.existing().await;
     let driver = tokio::spawn(driver.run(found, inbox));
     let ended = end.clone();
     let link = tokio::spawn(async move {
-        // A session that is dropped is closed.
+        // Dropping a session closes it.
         ended.run_until_cancelled(link.run()).await;
     });
     Ok(AgentHandle {
@@ -189,7 +189,7 @@ struct Driver {
     journal: Arc<dyn Journal>,
     resume: watch::Sender<Resume>,
     outbound: Option<mpsc::Sender<pb::ToManager>>,
-    /// When the worker wants its next tick. Not by the wall's clock, which may be set back for hours.
+    /// When the worker's next tick is due. Monotonic, because the wall clock may be set back by hours.
     wake: Option<Instant>,
     blocked: Blocked,
     end: CancellationToken,
@@ -209,15 +209,15 @@ impl Driver {
                 self.actions.watch_health(id);
             }
         }
-        let mut plan = Plan::default();
-        self.step(Input::Found(found), &mut plan);
-        self.carry_out(&mut plan).await;
-        let mut events = Vec::with_capacity(EVENTS_AT_ONCE);
+        let mut pending = PendingWork::default();
+        self.step(Input::Found(found), &mut pending);
+        self.carry_out(&mut pending).await;
+        let mut events = Vec::with_capacity(EVENT_BATCH);
         loop {
             let due = [self.wake, self.blocked.until()];
             let sleep = due.into_iter().flatten().min();
             tokio::select! {
-                count = inbox.recv_many(&mut events, EVENTS_AT_ONCE) => {
+                count = inbox.recv_many(&mut events, EVENT_BATCH) => {
                     if count == 0 {
                         return;
                     }
@@ -225,40 +225,40 @@ impl Driver {
                 () = tokio::time::sleep_until(sleep.unwrap_or_else(Instant::now)), if sleep.is_some() => {}
             }
             for event in events.drain(..) {
-                self.take(event, &mut plan);
+                self.take(event, &mut pending);
             }
             if self.wake.is_some_and(|at| at <= Instant::now()) {
                 self.wake = None;
-                self.step(Input::Tick, &mut plan);
+                self.step(Input::Tick, &mut pending);
             }
-            self.carry_out(&mut plan).await;
+            self.carry_out(&mut pending).await;
         }
     }
 
-    fn take(&mut self, event: Event, plan: &mut Plan) {
+    fn take(&mut self, event: Event, pending: &mut PendingWork) {
         match event {
             Event::Up { node, outbound } => {
                 self.outbound = Some(outbound);
-                self.step(Input::SessionUp { node }, plan);
+                self.step(Input::SessionUp { node }, pending);
             }
             Event::Down => {
                 self.outbound = None;
-                plan.statuses.clear();
-                plan.need_complete = false;
-                self.blocked.forget_told();
-                self.step(Input::SessionDown, plan);
+                pending.statuses.clear();
+                pending.need_complete = false;
+                self.blocked.forget_reported();
+                self.step(Input::SessionDown, pending);
             }
             Event::Assignments(assignments) => match Assignments::try_from(assignments) {
                 Ok(assignments) => {
-                    self.step(Input::Assignments(assignments), plan);
+                    self.step(Input::Assignments(assignments), pending);
                     self.resume.send_replace(Resume::of(&self.worker));
                 }
                 Err(error) => {
-                    // A newer manager asks for what this version cannot do. The next message's digest will differ.
-                    tracing::error!(%error, "assignments that cannot be understood");
+                    // A newer manager sent something that this version does not support. The next digest will differ.
+                    tracing::error!(%error, "cannot decode assignments");
                 }
             },
-            Event::Reported(sequence) => self.step(Input::Reported { sequence }, plan),
+            Event::Reported(sequence) => self.step(Input::Reported { sequence }, pending),
             Event::Did(id, outcome) => {
                 match &outcome {
                     Outcome::Started(_) => self.actions.watch(&id),
@@ -269,60 +269,62 @@ impl Driver {
                     Outcome::Removed => self.actions.forget(&id),
                     _ => {}
                 }
-                self.step(Input::Did(id, outcome), plan);
+                self.step(Input::Did(id, outcome), pending);
             }
         }
     }
 
-    fn step(&mut self, input: Input, plan: &mut Plan) {
+    fn step(&mut self, input: Input, pending: &mut PendingWork) {
         let mut waits = false;
         let now = now();
         for output in self.worker.step(now, input) {
             match output {
                 Output::Journal(writes) => {
                     waits = true;
-                    writes.into_iter().for_each(|write| plan.writes.add(write));
+                    writes
+                        .into_iter()
+                        .for_each(|write| pending.writes.add(write));
                 }
-                // What needs no write of its own does not wait for those of other tasks.
+                // A start that needs no write of its own does not wait for other tasks' writes.
                 Output::Do(action @ Action::Start(_)) if !waits => self.actions.begin(action),
-                Output::Do(action) => plan.actions.push(action),
+                Output::Do(action) => pending.actions.push(action),
                 Output::Report { sequence, statuses } => {
-                    plan.sequence = sequence;
-                    plan.statuses.extend(statuses);
+                    pending.sequence = sequence;
+                    pending.statuses.extend(statuses);
                 }
-                Output::NeedComplete => plan.need_complete = true,
+                Output::NeedComplete => pending.need_complete = true,
                 Output::WakeAt(at) => self.wake = Some(Instant::now() + at.since(now)),
             }
         }
     }
 
-    /// Everything durable comes first, for all steps of the round in one write. When it fails the plan stays as it is,
-    /// and grows by what comes until a write succeeds.
-    async fn carry_out(&mut self, plan: &mut Plan) {
-        if !plan.writes.is_empty() && !self.write(plan).await {
-            let news = self.blocked.news(plan, &self.worker);
-            self.report(UNANSWERED, &news);
+    /// Persists all steps of the round in one write, then runs the rest of the batch. If the write fails, the batch is
+    /// kept and grows until a write succeeds.
+    async fn carry_out(&mut self, pending: &mut PendingWork) {
+        if !pending.writes.is_empty() && !self.write(pending).await {
+            let new_statuses = self.blocked.new_statuses(pending, &self.worker);
+            self.report(UNANSWERED, &new_statuses);
             return;
         }
-        self.blocked.written(plan, &self.worker);
-        let plan = std::mem::take(plan);
-        for action in plan.actions {
+        self.blocked.written(pending, &self.worker);
+        let pending = std::mem::take(pending);
+        for action in pending.actions {
             self.actions.begin(action);
         }
-        let statuses: Vec<_> = plan.statuses.into_iter().collect();
-        self.report(plan.sequence, &statuses);
+        let statuses: Vec<_> = pending.statuses.into_iter().collect();
+        self.report(pending.sequence, &statuses);
         self.blocked.sent(&statuses);
-        if plan.need_complete {
+        if pending.need_complete {
             self.send(ToManager::NeedComplete(pb::NeedComplete {}));
         }
     }
 
-    /// Whether all of the plan is in the journal now. After a failure nothing is tried before a pause has passed.
-    async fn write(&mut self, plan: &Plan) -> bool {
+    /// Writes the batch to the journal and returns whether that succeeded. After a failure, retries wait for a delay.
+    async fn write(&mut self, pending: &PendingWork) -> bool {
         if self.blocked.until().is_some_and(|at| at > Instant::now()) {
             return false;
         }
-        let (journal, writes) = (Arc::clone(&self.journal), plan.writes.list());
+        let (journal, writes) = (Arc::clone(&self.journal), pending.writes.list());
         let written = tokio::task::spawn_blocking(move || journal.write(&writes)).await;
         match written.map_err(io::Error::other).and_then(|result| result) {
             Ok(()) => true,
@@ -340,8 +342,8 @@ impl Driver {
         }
     }
 
-    /// A full queue means that the leader does not read; the link sees that, too, and ends the session. What is
-    /// lost here is sent again in the next one.
+    /// A full queue means that the leader is not reading. The link detects that too and closes the session. Messages
+    /// dropped here are sent again in the next session.
     fn send(&self, text: ToManager) {
         if let Some(outbound) = &self.outbound
             && let Err(error) = outbound.try_send(message(text))

@@ -1,4 +1,4 @@
-//! Tries the ways to other nodes when the leader asks for it, and tells it what came.
+//! Probes the paths to other nodes at the leader's request and reports the results.
 
 use crate::executor::Executor;
 use crate::session::message;
@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
-/// The examinations of one session. They end with it.
+/// The examinations of one session. They are cancelled when it closes.
 pub(crate) struct Examining {
     executor: Arc<dyn Executor>,
     outbound: mpsc::Sender<pb::ToManager>,
@@ -28,13 +28,13 @@ impl Examining {
         }
     }
 
-    /// Takes the place of one that still runs: its leader has given it up.
+    /// Starts an examination. It replaces any running one, which the leader has abandoned.
     pub(crate) fn start(&mut self, examine: pb::Examine) {
         self.running = JoinSet::new();
         let examination = match Examination::try_from(examine) {
             Ok(examination) => examination,
             Err(error) => {
-                tracing::warn!(%error, "an examination is left out");
+                tracing::warn!(%error, "skipping an invalid examination");
                 return;
             }
         };

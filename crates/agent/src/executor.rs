@@ -1,4 +1,4 @@
-//! What the agent needs from whoever makes containers.
+//! The agent's interface to the container runtime.
 
 use crate::worker::{Existing, Exit, Failure, Health, SecretsAndConfigs};
 use async_trait::async_trait;
@@ -12,71 +12,68 @@ use model::{NodeDescription, TaskId, Timestamp};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Makes, runs and removes the containers of tasks.
+/// Creates, runs and removes the containers of tasks.
 ///
-/// Calls for one task come one after another; only [`Executor::wait`], [`Executor::health`] and [`Executor::logs`] run
-/// beside them. The
-/// future of [`Executor::prepare`] may be dropped at any time: what it has begun is cleaned up by the `stop` and
-/// `remove` that follow.
+/// Calls for one task are sequential, except for [`Executor::wait`], [`Executor::health`] and [`Executor::logs`]. The
+/// future of [`Executor::prepare`] may be dropped at any time: the `stop` and `remove` that follow clean up after it.
 #[async_trait]
 pub trait Executor: Send + Sync + 'static {
-    /// What this node is and has to give. Asked whenever a session begins.
+    /// Describes this node and its resources. Called at the start of each session.
     fn describe(&self) -> NodeDescription;
-    /// How long tasks run on when this process is gone, before something else on this node stops them; none when nothing
-    /// ever does.
+    /// How long tasks keep running without this process before something else on the node stops them. `None` if
+    /// nothing ever does.
     fn absence_limit(&self) -> Option<Duration> {
         None
     }
-    /// Where somebody answers on this node as long as tasks may run here, also when this process is gone.
+    /// The port that accepts connections as long as tasks may be running here, even without this process.
     fn presence_port(&self) -> Option<u16> {
         None
     }
-    /// What this node has to know of networks, in the order in which it came, and before tasks that need it.
+    /// Delivers network facts, in the order received and before the tasks that need them.
     fn inform(&self, _facts: Facts) {}
-    /// All that [`Executor::inform`] has told so far, if it is kept: a new leader then sends only what differs.
+    /// All facts delivered by [`Executor::inform`] so far, if they are kept. A new leader then sends only changes.
     fn facts(&self) -> Option<Facts> {
         None
     }
-    /// Log index of the newest facts that this node's networks follow; told anew each time that they do. None when it has no
-    /// networks.
+    /// Log index of the newest facts applied to this node's networks, sent again each time that facts are applied.
+    /// `None` if the node has no networks.
     fn follows(&self) -> Option<watch::Receiver<u64>> {
         None
     }
-    /// Tries the ways from this node to others, and changes nothing. Takes some seconds. None when it cannot.
+    /// Probes the paths to other nodes without changing anything. Takes a few seconds. `None` if it cannot.
     async fn examine(&self, _examination: Examination) -> Option<Symptoms> {
         None
     }
-    /// Gets the image and makes the container with its secrets and configs, all of which are in `secrets_and_configs`. A
-    /// container that is there already is no error: it was made by an earlier process, and gets what that one had in
-    /// memory. Long waits are told to `say`.
+    /// Pulls the image and creates the container with its secrets and configs, all of which are in
+    /// `secrets_and_configs`. If an earlier process already created the container, its in-memory state is restored.
+    /// Long waits are reported to `progress`.
     async fn prepare(
         &self,
         task: &AssignedTask,
         secrets_and_configs: &SecretsAndConfigs,
-        say: &Say,
+        progress: &Say,
     ) -> Result<(), ExecError>;
-    /// Returns when this node's networks are ready for the start of a prepared task, however long that takes. A long wait is
-    /// told to `say`. May be dropped at any time.
-    async fn networks_ready(&self, _task: &TaskId, _say: &Say) {}
-    /// Starts the prepared container; returns when its program has been executed.
+    /// Waits, without a timeout, until this node's networks are ready for a prepared task to start. A long wait is
+    /// reported to `progress`. May be dropped at any time.
+    async fn networks_ready(&self, _task: &TaskId, _progress: &Say) {}
+    /// Starts the prepared container. Returns once its command has been executed.
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError>;
-    /// Returns when a container that was started and has no health check can be used by others, as far as that can be seen:
-    /// it counts as running from then on. False when it has ended before. May be dropped at any time.
+    /// Waits until a started container without a health check appears reachable; from then on it counts as running.
+    /// Returns false if it exits first. May be dropped at any time.
     async fn reachable(&self, _task: &TaskId) -> bool {
         true
     }
-    /// What the health check of a running container says: now, and whenever that changes, until the container ends.
-    /// None when it has no check.
+    /// Streams a running container's current health and every change until it exits. `None` without a health check.
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>>;
-    /// Returns when the started container has ended.
+    /// Waits for the started container to exit.
     async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError>;
-    /// Stop signal, grace period, SIGKILL. A container that does not run, or is not there, is no error.
+    /// Sends the stop signal, then SIGKILL after the grace period. Succeeds if the container is stopped or missing.
     async fn stop(&self, task: &TaskId) -> Result<(), ExecError>;
-    /// Removes the container with its root file system and logs. One that is not there is no error.
+    /// Removes the container with its root file system and logs. Succeeds if the container does not exist.
     async fn remove(&self, task: &TaskId) -> Result<(), ExecError>;
-    /// The containers of tasks that are there when the process starts.
+    /// The task containers that exist when the process starts.
     async fn existing(&self) -> Vec<(TaskId, Existing)>;
-    /// Output of the task's container; when it follows and there is no container yet, waits for it.
+    /// Streams the output of the task's container. When following, waits for the container to be created.
     async fn logs(
         &self,
         task: &TaskId,
@@ -84,37 +81,37 @@ pub trait Executor: Send + Sync + 'static {
     ) -> Result<BoxStream<'static, LogFrame>, ExecError>;
 }
 
-/// Told what is being waited for, in words for the user.
+/// A callback that receives a user-facing description of what a task is waiting for.
 pub type Say = dyn Fn(String) + Send + Sync;
 
-/// A container that runs.
+/// A running container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Started {
     /// The container.
     pub container: ContainerStatus,
-    /// It has a health check, and counts as running once that has succeeded.
+    /// Whether it has a health check, which must pass before it counts as running.
     pub checked: bool,
 }
 
-/// Why the executor could not do what it was asked.
+/// An error from the executor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ExecError {
-    /// For the user.
+    /// The user-facing message.
     pub message: String,
-    /// Trying again is of no use.
+    /// Whether retrying is pointless.
     pub permanent: bool,
 }
 
 impl ExecError {
-    /// An error that trying again cannot mend.
+    /// An error that a retry cannot fix.
     pub fn permanent(message: impl Into<String>) -> ExecError {
         let message = message.into();
         let permanent = true;
         ExecError { message, permanent }
     }
 
-    /// An error that may be gone at the next attempt.
+    /// A transient error: a retry may succeed.
     pub fn passing(message: impl Into<String>) -> ExecError {
         let message = message.into();
         let permanent = false;
@@ -134,9 +131,9 @@ impl From<ExecError> for Failure {
 /// One line of a container's output, or a part of a long one, with its newline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFrame {
-    /// Where it was written.
+    /// The stream that the line was written to.
     pub stream: LogStream,
-    /// When.
+    /// When the line was written.
     pub time: Timestamp,
     /// The bytes.
     pub data: Vec<u8>,

@@ -1,7 +1,7 @@
-//! What the agent keeps on disk, and how a record becomes a row of a key-value store.
+//! The agent's state on disk, and the encoding of its records as rows of a key-value store.
 //!
-//! When the journal is lost it is rebuilt from the manager's complete set: running containers are kept until it has
-//! come, see [`crate::worker`].
+//! A lost journal is rebuilt from the manager's complete assignments. Running containers are kept until those
+//! arrive; see [`crate::worker`].
 
 use crate::worker::{JournalRecord, JournalWrite, TaskRecord};
 use model::TaskId;
@@ -10,14 +10,14 @@ use prost::Message;
 use std::io;
 use wire::pb::{dispatcher, objects};
 
-/// Where the records of the worker are kept.
+/// Storage for the worker's records.
 pub trait Journal: Send + Sync + 'static {
-    /// All records. Called once at the start, may block.
+    /// Loads all records. Called once at startup. May block.
     ///
     /// # Errors
-    /// When the store cannot be read. A single damaged record is left out with a word to the operator instead.
+    /// When the store cannot be read. A single corrupt record is logged and skipped instead.
     fn load(&self) -> io::Result<Vec<JournalRecord>>;
-    /// Writes all of them; durable when it returns. May block.
+    /// Applies all writes, which are durable on return. May block.
     ///
     /// # Errors
     /// When the store cannot be written; the agent tries again.
@@ -28,27 +28,27 @@ pub trait Journal: Send + Sync + 'static {
 const FORMAT: u8 = 1;
 /// Key of the record of the newest index.
 const INDEX_KEY: &[u8] = b"index";
-/// What the keys of tasks begin with.
+/// The prefix of task keys.
 const TASK_PREFIX: &[u8] = b"task/";
 
 /// Key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Why a row is no record.
+/// Why a row is not a valid record.
 #[derive(Debug, thiserror::Error)]
 pub enum RowError {
-    /// The key is none of ours.
-    #[error("the key {0:?} is not one of the journal's")]
+    /// The key is not a journal key.
+    #[error("the key {0:?} is not a journal key")]
     Key(String),
-    /// The value was cut or written by a newer version.
-    #[error("the value of {0:?} has another format")]
+    /// The value is truncated or was written by a newer version.
+    #[error("the value of {0:?} has an unknown format")]
     Format(String),
-    /// The value means something that this version does not understand.
-    #[error("the value of {key:?} cannot be understood")]
+    /// This version cannot decode the value.
+    #[error("the value of {key:?} cannot be decoded")]
     Value {
-        /// Of which row.
+        /// The row's key.
         key: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: wire::DecodeError,
     },
@@ -59,7 +59,7 @@ pub fn task_key(id: &TaskId) -> Vec<u8> {
     [TASK_PREFIX, id.as_str().as_bytes()].concat()
 }
 
-/// The row of a record.
+/// Encodes a record as a row.
 pub fn encode_record(record: &JournalRecord) -> Row {
     match record {
         JournalRecord::Index(index) => (INDEX_KEY.to_vec(), index.to_be_bytes().to_vec()),
@@ -67,7 +67,7 @@ pub fn encode_record(record: &JournalRecord) -> Row {
     }
 }
 
-/// Format, whether it is listed, length of the assignment (u32, big endian), the assignment, the status.
+/// Layout: format, listed flag, length of the assignment (u32, big endian), assignment, status.
 fn encode_task(record: &TaskRecord) -> Vec<u8> {
     let assignment = dispatcher::Assignments::from(&Assignments {
         index: 0,
@@ -85,7 +85,7 @@ fn encode_task(record: &TaskRecord) -> Vec<u8> {
     value
 }
 
-/// The record of a row.
+/// Decodes a row.
 ///
 /// # Errors
 /// When the row is damaged or newer than this version.

@@ -5,8 +5,8 @@
 //!                        <--reports--                                       |
 //!                                                              worker (pure) + journal
 //! ```
-//! The [`worker`] decides; everything else carries out. The agent knows nothing of containers: that is the
-//! [`Executor`]'s business. When the session is lost, or the agent ends, tasks keep running.
+//! The [`worker`] makes the decisions and the other modules execute them. The agent leaves all container handling to
+//! the [`Executor`]. Tasks keep running when the session is lost or the agent stops.
 #![forbid(unsafe_code)]
 
 mod actions;

@@ -1,4 +1,4 @@
-//! Keeps one session with the leader, whoever that is.
+//! Maintains one session with the current leader.
 
 use crate::driver::Event;
 use crate::examining::Examining;
@@ -20,18 +20,18 @@ use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
-/// First pause after no manager could be had.
+/// Initial backoff after no session could be opened.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Longest pause: how late a node notices that a leader is back.
+/// Maximum backoff, which bounds how late a node notices that a leader is back.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Heartbeats when the leader does not say: a quarter of the 2 s after which a node counts as silent.
+/// Default heartbeat period: a quarter of the 2 s after which a node counts as silent.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
-/// Heartbeats are not sent more often than this, whatever the leader says.
+/// Minimum heartbeat period, whatever the leader requests.
 const HEARTBEAT_FLOOR: Duration = Duration::from_millis(20);
-/// Managers must refuse this node for so long before it counts as removed: a leader that has just been elected may not
-/// know yet of a node that has just joined, and being removed has no way back.
+/// How long managers must refuse this node before it counts as removed. A newly elected leader may not know of a node
+/// that has just joined, and removal is irreversible.
 const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
-/// Most managers that are tried at once; a cluster has seldom more than seven.
+/// Maximum managers to try concurrently. A cluster seldom has more than seven.
 const MAX_ATTEMPTS: usize = 16;
 
 pub(crate) struct Link {
@@ -39,25 +39,25 @@ pub(crate) struct Link {
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) resume: watch::Receiver<Resume>,
     pub(crate) status: watch::Sender<AgentStatus>,
-    /// What is about to end.
+    /// The shutdown to announce to the leader.
     pub(crate) leave: watch::Receiver<Leave>,
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-/// What the leader wants to know of this node, beside its tasks. It ends with the session.
-struct Asked {
+/// The state of the leader's requests other than assignments. It is dropped with the session.
+struct LeaderRequests {
     leader: String,
     logs: Subscriptions,
     examining: Examining,
-    /// What it was told that this node knows of networks, until it has answered.
+    /// The summary of network facts that was sent to the leader, kept until the leader responds.
     known: Option<Summary>,
 }
 
-/// A manager's word that it is not the leader, with the address of the one that is, maybe.
+/// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
 impl Link {
-    /// Runs until it is dropped, or until nobody listens any more.
+    /// Runs until it is dropped or the driver stops.
     pub(crate) async fn run(self) {
         let mut pause = BACKOFF_MIN;
         let mut hint: Hint = None;
@@ -65,7 +65,7 @@ impl Link {
         // Facts change only in a session, so one summary serves all attempts to open the next.
         let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
         let mut known = summary();
-        // Another session would say that this node is there again.
+        // After leaving, another session would mark this node as up again.
         while !self.events.is_closed() && !self.status.borrow().left {
             match self
                 .find_leader(hint.take(), known.as_ref(), &mut refused_since)
@@ -85,7 +85,7 @@ impl Link {
         }
     }
 
-    /// Asks all known managers at once: one of them leads, and hosts that are off cost no time.
+    /// Tries all known managers concurrently, so that hosts that are down cause no delay.
     async fn find_leader(
         &self,
         hint: Hint,
@@ -149,7 +149,7 @@ impl Link {
         attempts.push(Box::pin(attempt));
     }
 
-    /// Runs a session to its end.
+    /// Runs a session until it closes.
     async fn keep(&self, session: Session, known: Option<Summary>) -> Hint {
         let Session {
             addr,
@@ -171,15 +171,15 @@ impl Link {
             node: welcome.node.into(),
             outbound: outbound.clone(),
         };
-        let mut asked = Asked {
+        let mut asked = LeaderRequests {
             leader: addr,
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
             known,
         };
-        let goodbye = goodbye(self.leave.clone(), outbound.clone());
+        let announce_shutdown = announce_shutdown(self.leave.clone(), outbound.clone());
         let mut followed = self.executor.follows();
-        // What was followed before this session is no answer to what is sent in it.
+        // An index applied before this session does not acknowledge facts sent in it.
         followed
             .iter_mut()
             .for_each(watch::Receiver::mark_unchanged);
@@ -187,13 +187,13 @@ impl Link {
         let beats = heartbeats(outbound, period(welcome.heartbeat_period));
         let listen = async {
             if self.events.send(up).await.is_err() {
-                return (None, String::from("the agent ends"));
+                return (None, String::from("the agent is stopping"));
             }
             loop {
                 match inbound.message().await {
                     Ok(Some(message)) => {
                         if let Some(leader) = self.take(message, &mut asked).await {
-                            return (Some(leader), "the manager does not lead any more".into());
+                            return (Some(leader), "the manager is no longer the leader".into());
                         }
                     }
                     Ok(None) => return (None, "the leader closed the session".into()),
@@ -203,22 +203,22 @@ impl Link {
         };
         let (hint, why) = tokio::select! {
             end = listen => end,
-            () = beats => (None, "the leader does not read".into()),
-            () = goodbye => (None, "the agent ends".into()),
-            () = follows => (None, "the agent ends".into()),
+            () = beats => (None, "the leader stopped reading".into()),
+            () = announce_shutdown => (None, "the agent is stopping".into()),
+            () = follows => (None, "the agent is stopping".into()),
         };
-        tracing::info!(%why, "the session is over");
+        tracing::info!(%why, "the session was closed");
         self.status.send_modify(|status| {
             status.leader = None;
             status.error = why;
         });
-        // Nobody listens only when the agent ends.
+        // The receiver is only dropped at shutdown.
         let _ = self.events.send(Event::Down).await;
         hint.filter(|leader| !leader.is_empty())
     }
 
-    /// Takes a message; returns the new leader's address (or an empty one) when this manager does not lead any more.
-    async fn take(&self, message: pb::ToAgent, asked: &mut Asked) -> Option<String> {
+    /// Handles a message. Returns the new leader's address (possibly empty) if this manager is no longer the leader.
+    async fn take(&self, message: pb::ToAgent, asked: &mut LeaderRequests) -> Option<String> {
         let event = match message.message? {
             ToAgent::NotLeader(pb::NotLeader { leader }) => return Some(leader),
             ToAgent::Managers(pb::Managers { addrs }) => {
@@ -257,12 +257,12 @@ impl Link {
             }
             ToAgent::Welcome(_) => return None,
         };
-        // Nobody listens only when the agent ends.
+        // The receiver is only dropped at shutdown.
         let _ = self.events.send(event).await;
         None
     }
 
-    /// Not by the driver's queue: facts must not wait for the journal, nor be missing in the next summary.
+    /// Bypasses the driver's queue: facts must not wait for the journal, nor be missing from the next summary.
     fn inform(&self, facts: pb::Facts, known: Option<Summary>) {
         let facts = match known {
             Some(known) => known.read(facts),
@@ -270,11 +270,11 @@ impl Link {
         };
         match facts {
             Ok(facts) => self.executor.inform(facts),
-            Err(error) => tracing::error!(%error, "facts about networks that cannot be understood"),
+            Err(error) => tracing::error!(%error, "cannot decode network facts"),
         }
     }
 
-    /// A role that is not known is a newer manager's; this node stays what it is.
+    /// Records the node's role. An unknown role comes from a newer manager and is ignored.
     fn learn_role(&self, role: i32) {
         match wire::dispatcher::read_role(role) {
             Ok(role) => {
@@ -284,7 +284,7 @@ impl Link {
                     news
                 });
             }
-            Err(error) => tracing::debug!(%error, "the manager does not say this node's role"),
+            Err(error) => tracing::debug!(%error, "the manager sent no known role for this node"),
         }
     }
 
@@ -305,7 +305,7 @@ fn period(asked: Option<wire::pb::objects::Duration>) -> Duration {
     asked.unwrap_or(HEARTBEAT_PERIOD).max(HEARTBEAT_FLOOR)
 }
 
-/// Returns when the queue is full or closed: the leader does not read any more.
+/// Sends heartbeats. Returns when the queue is full or closed, which means that the leader has stopped reading.
 async fn heartbeats(outbound: mpsc::Sender<pb::ToManager>, period: Duration) {
     let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -318,7 +318,7 @@ async fn heartbeats(outbound: mpsc::Sender<pb::ToManager>, period: Duration) {
     }
 }
 
-/// Tells a leader what the host's networks follow. Returns only when nobody can say that any more.
+/// Reports to the leader which facts the host's networks have applied. Returns only when the sender is dropped.
 async fn follows(newest: Option<watch::Receiver<u64>>, outbound: mpsc::Sender<pb::ToManager>) {
     let Some(mut newest) = newest else {
         return std::future::pending().await;
@@ -330,12 +330,15 @@ async fn follows(newest: Option<watch::Receiver<u64>>, outbound: mpsc::Sender<pb
     }
 }
 
-/// Tells a leader what is about to end. Returns only when nobody can say that any more.
-async fn goodbye(mut leave: watch::Receiver<Leave>, outbound: mpsc::Sender<pb::ToManager>) {
-    let mut told = Leave::No;
-    while let Ok(news) = leave.wait_for(|leave| *leave != told).await {
-        told = *news;
-        let what = match told {
+/// Announces shutdowns to the leader. Returns only when the sender is dropped.
+async fn announce_shutdown(
+    mut leave: watch::Receiver<Leave>,
+    outbound: mpsc::Sender<pb::ToManager>,
+) {
+    let mut announced = Leave::No;
+    while let Ok(news) = leave.wait_for(|leave| *leave != announced).await {
+        announced = *news;
+        let what = match announced {
             Leave::No => pb::Leave::Unspecified,
             Leave::Daemon => pb::Leave::Daemon,
             Leave::Host => pb::Leave::Host,

@@ -1,4 +1,4 @@
-//! Sends the output of tasks to the leader when somebody there reads it.
+//! Sends task output to the leader for its log subscriptions.
 
 mod ordered;
 
@@ -19,12 +19,12 @@ use wire::pb::dispatcher::{self as pb, LogsStart};
 
 /// Lines in one message; at 16 KiB a line it is 1 MiB.
 const FRAMES_PER_MESSAGE: usize = 64;
-/// Messages of a subscription that wait for the network; a slow reader makes the reading of the files wait.
+/// Queued messages per subscription. Beyond that, a slow reader blocks the reading of the log files.
 const MESSAGE_QUEUE: usize = 4;
-/// Tasks that may be added to a subscription before it has taken them in.
+/// Capacity of the queue of tasks added to a subscription.
 const ADD_QUEUE: usize = 1024;
 
-/// The subscriptions of one session. They end with it.
+/// The subscriptions of one session. They are cancelled when it closes.
 pub(crate) struct Subscriptions {
     uplink: Uplink,
     executor: Arc<dyn Executor>,
@@ -51,14 +51,14 @@ impl Subscriptions {
         }
     }
 
-    /// Begins a subscription, or adds tasks to one that follows.
+    /// Starts a subscription, or adds tasks to one that is following.
     pub(crate) fn start(&mut self, start: LogsStart) {
         self.running.retain(|_, known| !known.work.is_finished());
         let tasks = start.tasks.into_iter().map(TaskId::from);
         if let Some(known) = self.running.get(&start.subscription) {
             for task in tasks {
                 if let Err(error) = known.add.try_send(task) {
-                    tracing::warn!(%error, "the logs of a task are left out");
+                    tracing::warn!(%error, "skipping the logs of a task");
                 }
             }
             return;
@@ -104,14 +104,14 @@ async fn publish(
             subscription,
             frames: vec![],
         };
-        // The call has ended when this fails: nobody reads any more.
+        // A failed send means that the call has ended.
         if messages.send(first).await.is_ok() {
             read(executor, subscription, tasks, options, added, messages).await;
         }
     };
     let mut client = client(channel);
     let call = client.publish_logs(ReceiverStream::new(outbound));
-    // When the manager ends the call, the queue is dropped with it, and the reading notices.
+    // When the manager ends the call, the queue is dropped, which stops the reader.
     let (result, ()) = tokio::join!(call, read);
     if let Err(status) = result {
         tracing::debug!(subscription, error = status.message(), "log stream ended");
@@ -153,7 +153,7 @@ async fn read(
             },
             () = messages.closed() => return,
         };
-        // All that were there have ended; more may come when it follows.
+        // All current streams have ended. When following, more tasks may be added.
         let Some(first) = first else { continue };
         let mut frames = vec![first];
         while frames.len() < FRAMES_PER_MESSAGE {
@@ -172,7 +172,7 @@ async fn read(
     }
 }
 
-/// The lines of a task, or why they cannot be had.
+/// Opens a task's log. A failure becomes an error frame.
 fn open(
     executor: Arc<dyn Executor>,
     task: TaskId,

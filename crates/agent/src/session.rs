@@ -1,4 +1,4 @@
-//! One session with one manager: the handshake.
+//! The handshake that opens a session with a manager.
 
 use crate::executor::Executor;
 use crate::worker::Worker;
@@ -14,17 +14,17 @@ use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 use wire::pb::dispatcher::{self as pb, Welcome};
 
-/// An attempt to open a session is given up after this time: a round trip or two and a TLS handshake take
-/// milliseconds; a host that is off does not answer at all.
+/// Timeout for opening a session. A round trip or two and a TLS handshake take milliseconds, while a host that is down
+/// never responds.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Messages of the agent that may wait for the network. Beyond that the leader is not reading and the session is
-/// given up; 256 is a minute of heartbeats.
+/// Capacity of the outbound queue. If it fills up, the leader is not reading and the session is closed. 256 is a
+/// minute of heartbeats.
 const OUTBOUND_QUEUE: usize = 256;
 /// Largest message from the leader in bytes: thousands of tasks with large specs.
 const MAX_MESSAGE: usize = 64 << 20;
-/// HTTP/2 pings find out that the leader's host is gone: TCP alone takes minutes.
+/// HTTP/2 pings detect that the leader's host is down. TCP alone takes minutes.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
-/// The leader calls a node silent after 2 s; the other way round it is the same.
+/// The leader considers a node silent after 2 s. The agent applies the same limit to the leader.
 const PING_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Why a manager cannot be reached.
@@ -36,16 +36,16 @@ pub trait Connector: Send + Sync + 'static {
     /// A channel to the manager at `addr` (`host:port`). Use [`endpoint`] so that a dead host is noticed.
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError>;
 
-    /// A channel of its own for what takes its time and must not hold up others, such as logs.
+    /// Opens a separate channel for bulk transfers such as logs, which must not delay other traffic.
     async fn connect_for_bulk(&self, addr: &str) -> Result<Channel, ConnectError> {
         self.connect(addr).await
     }
 
-    /// The leader at `addr` wants a tunnel to this node's API. Returns at once; the tunnel outlives the session.
+    /// Opens a tunnel to this node's API for the leader at `addr`. Returns immediately; it outlives the session.
     fn answer_tunnel(&self, addr: &str, ticket: u64);
 }
 
-/// Settings for a channel to a manager: the pings by which a dead host is noticed while nothing is sent.
+/// Settings for a channel to a manager, with keepalive pings that detect a dead host on an idle connection.
 ///
 /// # Errors
 /// When `addr` is not `host:port`.
@@ -59,7 +59,7 @@ pub fn endpoint(addr: &str) -> Result<Endpoint, tonic::transport::Error> {
         .keep_alive_while_idle(true))
 }
 
-/// What the worker has when a session begins. If that is out of date, the digest of the first assignments shows it.
+/// The worker's state at the start of a session. If it is stale, the digest of the first assignments reveals that.
 #[derive(Clone)]
 pub(crate) struct Resume {
     index: u64,
@@ -95,7 +95,7 @@ pub(crate) enum SessionError {
     NotLeader { addr: String, leader: String },
     #[error("{addr} refused this node: {message}")]
     Refused { addr: String, message: String },
-    #[error("{addr} broke off: {message}")]
+    #[error("{addr} aborted the session: {message}")]
     Broken { addr: String, message: String },
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn client(channel: Channel) -> DispatcherClient<Channel> {
     DispatcherClient::new(channel).max_decoding_message_size(MAX_MESSAGE)
 }
 
-/// Opens a session with the manager at `addr` if it leads.
+/// Opens a session with the manager at `addr` if it is the leader.
 pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
@@ -180,7 +180,7 @@ async fn handshake(
 fn kind(message: Option<&ToAgent>) -> &'static str {
     match message {
         None => "none",
-        Some(_) => "neither a welcome nor a word about the leader",
+        Some(_) => "neither a welcome nor a redirect to the leader",
     }
 }
 

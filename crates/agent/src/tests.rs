@@ -1,4 +1,4 @@
-//! The agent against a dispatcher of our own over loopback, with an executor and a journal in memory.
+//! Tests the agent against a fake dispatcher over loopback, with an in-memory executor and journal.
 
 mod dispatcher;
 mod examining;

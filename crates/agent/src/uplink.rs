@@ -1,4 +1,4 @@
-//! A connection for logs, apart from the session's: on a slow line, what waits there must not hold up signs of life.
+//! A separate connection for logs, so that queued logs do not delay heartbeats on a slow link.
 
 use crate::session::{ConnectError, Connector};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(crate) struct Uplink {
 }
 
 impl Uplink {
-    /// To the manager at `addr`.
+    /// Creates an uplink to the manager at `addr`.
     pub(crate) fn new(connector: Arc<dyn Connector>, addr: &str) -> Uplink {
         Uplink {
             connector,

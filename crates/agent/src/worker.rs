@@ -1,23 +1,23 @@
 //! The worker state machine: what a node does with its assignments. Pure; the same code runs in production and in
 //! the simulator.
 //!
-//! Each task climbs the ladder ASSIGNED, ACCEPTED, PREPARING, READY (waits until it should run), STARTING, RUNNING,
-//! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check has succeeded, if there
-//! is one; a container that gets unhealthy later is stopped, and its task has failed.
+//! Each task advances through ASSIGNED, ACCEPTED, PREPARING, READY (waits until it should run), STARTING and RUNNING,
+//! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check passes, if there is one.
+//! A container that becomes unhealthy later is stopped, and its task fails.
 //!
 //! Invariants
 //! - An older assignment is never applied after a newer one, also across restarts: the index is in the journal.
 //! - A task that was given up (desired SHUTDOWN or higher, or no longer listed) is never started again.
-//! - After a restart nothing is prepared or started before a manager has sent a complete set: what was wanted before
-//!   may have been replaced elsewhere. What runs keeps running.
-//! - What the manager was told of a start or an end is in the journal first.
-//! - Secrets, configs and credentials are in memory only. A task that uses some is prepared once they are there; its
-//!   container is prepared again after a restart, since the executor has them in memory only, too.
+//! - After a restart nothing is prepared or started until a manager has sent a complete set, because earlier tasks may
+//!   have been replaced elsewhere. Running containers keep running.
+//! - A start or an exit is journaled before it is reported to the manager.
+//! - Secrets, configs and credentials are in memory only. A task that uses any is prepared once they have arrived, and
+//!   again after a restart, since the executor also keeps them only in memory.
 
 mod assign;
 mod entry;
+mod orphans;
 mod outbox;
-mod strays;
 #[cfg(test)]
 pub(crate) mod tests;
 mod types;
@@ -27,23 +27,23 @@ pub use types::{
     SecretsAndConfigs, TaskRecord,
 };
 
-use entry::{Entry, Next, Told};
+use entry::{Entry, Next, ReportState};
 use model::assignment::HeldAssignments;
 use model::{TaskId, TaskStatus, Timestamp};
+use orphans::Orphans;
 use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use strays::Strays;
 
-/// The complete assignments are asked for again after this time when they did not come or could not be taken.
+/// Delay before the complete assignments are requested again, if they did not arrive or could not be applied.
 const COMPLETE_RETRY: Duration = Duration::from_secs(1);
 
 /// A node's tasks.
 #[derive(Debug)]
 pub struct Worker {
-    /// When the last step was, by this host's clock.
+    /// The time of the last step on this host's clock.
     last: Timestamp,
-    /// Log index of the newest assignments taken.
+    /// Log index of the newest applied assignments.
     index: u64,
     index_unwritten: bool,
     entries: BTreeMap<TaskId, Entry>,
@@ -51,28 +51,28 @@ pub struct Worker {
     secrets_and_configs: SecretsAndConfigs,
     /// Tasks that wait for a secret or a config.
     lacking: BTreeSet<TaskId>,
-    strays: Strays,
-    /// The containers that were there at start are known.
+    orphans: Orphans,
+    /// Whether the containers that existed at startup are known.
     found: bool,
-    /// A complete set was taken since this process started.
+    /// Whether a complete set has been applied since this process started.
     synced: bool,
     /// No assignments of the current session have been applied yet.
     awaits_first: bool,
     /// A session is up.
     session: bool,
     outbox: Outbox,
-    /// The manager's digest differs from ours, or its set was too old: when to ask (again).
+    /// When to request the complete set, after a digest mismatch or a stale set.
     ask_complete_at: Option<Timestamp>,
-    /// Tasks that something happened to in this step.
+    /// Tasks affected by this step.
     touched: BTreeSet<TaskId>,
     /// Tasks that wait for a retry.
     waiting: BTreeSet<TaskId>,
-    /// Tasks whose records have to go from the journal.
+    /// Tasks whose records must be deleted from the journal.
     deleted: Vec<TaskId>,
 }
 
 impl Worker {
-    /// A worker that knows what it had written down before. It waits for [`Input::Found`].
+    /// Restores a worker from its journal. It waits for [`Input::Found`].
     pub fn new(journal: Vec<JournalRecord>) -> Worker {
         let mut worker = Worker {
             last: Timestamp::default(),
@@ -81,7 +81,7 @@ impl Worker {
             entries: BTreeMap::new(),
             secrets_and_configs: SecretsAndConfigs::new(),
             lacking: BTreeSet::new(),
-            strays: Strays::default(),
+            orphans: Orphans::default(),
             found: false,
             synced: false,
             awaits_first: false,
@@ -105,12 +105,13 @@ impl Worker {
         worker
     }
 
-    /// Log index of the newest assignments taken: what a session begins with.
+    /// Log index of the newest applied assignments, sent at the start of a session.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// What a new session need not send again. The journal lacks credentials and secrets, so after a restart that is nothing.
+    /// The assignments that a new session need not resend. `None` after a restart, because the journal lacks
+    /// credentials and secrets.
     pub fn held(&self) -> Option<HeldAssignments> {
         let entries = self.entries.iter();
         let tasks = entries.filter_map(|(id, entry)| Some((id.clone(), entry.listed?)));
@@ -120,21 +121,21 @@ impl Worker {
         })
     }
 
-    /// Present status of every task that is known here.
+    /// The current status of every known task.
     pub fn statuses(&self) -> impl Iterator<Item = (&TaskId, &TaskStatus)> {
         self.entries.iter().map(|(id, entry)| (id, &entry.status))
     }
 
-    /// Present status of a task that is known here.
+    /// The current status of a task, if it is known.
     pub fn status(&self, task: &TaskId) -> Option<&TaskStatus> {
         self.entries.get(task).map(|entry| &entry.status)
     }
 
-    /// Takes one input and says what has to be done, in order. `now` is this host's clock, which may be set back.
+    /// Processes one input and returns the outputs in order. `now` is this host's clock, which may be set back.
     pub fn step(&mut self, now: Timestamp, input: Input) -> Vec<Output> {
         let back = self.last.since(now);
         if !back.is_zero() {
-            self.turn_back(back);
+            self.shift_deadlines(back);
         }
         self.last = now;
         match input {
@@ -144,25 +145,25 @@ impl Worker {
             Input::Assignments(assignments) => self.assign(now, assignments),
             Input::Reported { sequence } => {
                 let done = self.outbox.acknowledge(sequence);
-                self.mark_told(done, Told::Acknowledged);
+                self.mark_reported(done, ReportState::Acknowledged);
             }
             Input::Did(id, outcome) => self.did(now, id, outcome),
             Input::Tick => {}
         }
         let overdue = self.outbox.overdue(now);
-        self.mark_told(overdue, Told::Due);
+        self.mark_reported(overdue, ReportState::Due);
         self.outputs(now)
     }
 
-    /// The clock was set back: what waits for a time does not wait longer for that.
-    fn turn_back(&mut self, by: Duration) {
+    /// Shifts all deadlines after the clock was set back, so that no wait gets longer.
+    fn shift_deadlines(&mut self, by: Duration) {
         let retries = self.entries.values_mut().map(|entry| &mut entry.retry_at);
         let times = retries.chain([&mut self.ask_complete_at]);
         for at in times.flatten() {
             *at = *at - by;
         }
-        self.strays.turn_back(by);
-        self.outbox.turn_back(by);
+        self.orphans.shift_deadlines(by);
+        self.outbox.shift_deadlines(by);
     }
 
     fn found(&mut self, now: Timestamp, containers: Vec<(TaskId, Existing)>) {
@@ -174,7 +175,7 @@ impl Worker {
             entry.adopt(containers.remove(id), now);
         }
         for (id, container) in containers {
-            self.strays.keep(id, container);
+            self.orphans.keep(id, container);
         }
         self.touch_all();
     }
@@ -186,7 +187,7 @@ impl Worker {
         self.ask_complete_at = None;
         // The new leader may never have seen what the old one acknowledged.
         for entry in self.entries.values_mut() {
-            entry.told = Told::Due;
+            entry.report_state = ReportState::Due;
         }
         self.touch_all();
     }
@@ -198,7 +199,7 @@ impl Worker {
     }
 
     fn did(&mut self, now: Timestamp, id: TaskId, outcome: Outcome) {
-        if self.strays.did(&id, &outcome, now) {
+        if self.orphans.did(&id, &outcome, now) {
             return;
         }
         if let Some(entry) = self.entries.get_mut(&id) {
@@ -207,14 +208,14 @@ impl Worker {
         }
     }
 
-    fn mark_told(&mut self, tasks: Vec<(TaskId, u64)>, told: Told) {
+    fn mark_reported(&mut self, tasks: Vec<(TaskId, u64)>, report_state: ReportState) {
         for (id, sequence) in tasks {
             let Some(entry) = self.entries.get_mut(&id) else {
                 continue;
             };
-            // What changed since then is told by a later report.
-            if entry.told == Told::Sent(sequence) {
-                entry.told = told;
+            // A later report covers any change since then.
+            if entry.report_state == ReportState::Sent(sequence) {
+                entry.report_state = report_state;
                 self.touched.insert(id);
             }
         }
@@ -260,7 +261,7 @@ impl Worker {
         touched
     }
 
-    /// Stops come first: what they free may be what a start needs.
+    /// Stops come first, because they may free resources that a start needs.
     fn actions(&mut self, now: Timestamp, touched: &BTreeSet<TaskId>) -> Vec<Action> {
         let mut actions = Vec::new();
         for id in touched {
@@ -287,7 +288,7 @@ impl Worker {
             }
         }
         if self.synced {
-            actions.extend(self.strays.take_down(now));
+            actions.extend(self.orphans.take_down(now));
         }
         actions.sort_by_key(|action| !matches!(action, Action::Stop(_)));
         actions
@@ -315,7 +316,9 @@ impl Worker {
         }
         let due = |id: &&TaskId| {
             let entry = self.entries.get(*id);
-            entry.is_some_and(|entry| entry.told == Told::Due && entry.listed.is_some())
+            entry.is_some_and(|entry| {
+                entry.report_state == ReportState::Due && entry.listed.is_some()
+            })
         };
         let tasks: Vec<TaskId> = touched.iter().filter(due).cloned().collect();
         if tasks.is_empty() {
@@ -325,7 +328,7 @@ impl Worker {
         let mut statuses = Vec::with_capacity(tasks.len());
         for id in tasks {
             if let Some(entry) = self.entries.get_mut(&id) {
-                entry.told = Told::Sent(sequence);
+                entry.report_state = ReportState::Sent(sequence);
                 statuses.push((id, entry.status.clone()));
             }
         }
@@ -336,7 +339,7 @@ impl Worker {
         let retry = self.waiting.iter().filter_map(|id| self.entries.get(id));
         let retry = retry.filter_map(|entry| entry.retry_at).min();
         let ask = self.ask_complete_at.filter(|_| self.session);
-        [retry, self.strays.deadline(), self.outbox.deadline(), ask]
+        [retry, self.orphans.deadline(), self.outbox.deadline(), ask]
             .into_iter()
             .flatten()
             .min()

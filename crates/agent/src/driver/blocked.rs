@@ -1,7 +1,7 @@
-//! While the journal cannot be written, tasks wait. The manager is told why, once for each task and reason: each is a
-//! write of its own there.
+//! Tasks wait while the journal cannot be written. The reason is reported to the manager only once per task and
+//! reason, because each report costs the manager a write.
 
-use super::plan::Plan;
+use super::pending::PendingWork;
 use crate::worker::Worker;
 use model::{TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,17 +11,17 @@ use tokio::time::Instant;
 
 /// Pause before a journal write that failed is tried again.
 const JOURNAL_RETRY: Duration = Duration::from_secs(1);
-/// Bytes of the system's own words that are told: they fit into a line of `service ps --no-trunc`.
+/// Maximum bytes of the OS error to report, so that it fits on a line of `service ps --no-trunc`.
 const MAX_CAUSE: usize = 200;
 
-/// What the manager knows of this node's tasks, and why they wait, if they do.
+/// The task statuses that the manager has, and the reason why tasks are blocked, if any.
 #[derive(Default)]
 pub(super) struct Blocked {
     /// Why the last write failed, and when the next one is due.
     cause: Option<(String, Instant)>,
-    /// Tasks of which the manager was told so.
-    told: BTreeSet<TaskId>,
-    /// What the manager was told last otherwise.
+    /// Tasks that have been reported as blocked.
+    reported: BTreeSet<TaskId>,
+    /// The last regular status reported for each task.
     sent: BTreeMap<TaskId, TaskStatus>,
 }
 
@@ -31,65 +31,72 @@ impl Blocked {
         self.cause.as_ref().map(|(_, retry_at)| *retry_at)
     }
 
-    /// A write failed.
+    /// Records a failed write.
     pub(super) fn failed(&mut self, error: &io::Error, now: Instant) {
         let mut cause = error.to_string();
         let end = (0..=MAX_CAUSE.min(cause.len())).rfind(|at| cause.is_char_boundary(*at));
         cause.truncate(end.unwrap_or(0));
         let why = format!("this node cannot write its journal of tasks, and tries again: {cause}");
         if self.cause.as_ref().is_none_or(|(known, _)| *known != why) {
-            // Once: the log may be on the same disk.
+            // Log only once: the log may be on the same disk.
             tracing::error!(%error, "the agent's journal cannot be written; tasks wait");
-            self.told.clear();
+            self.reported.clear();
         }
         self.cause = Some((why, now + JOURNAL_RETRY));
     }
 
-    /// All of the plan is written. Tasks that were told to wait, and have nothing else to tell, say what they said
-    /// before.
-    pub(super) fn written(&mut self, plan: &mut Plan, worker: &Worker) {
+    /// Records a successful write. Tasks that were reported as blocked and have no new status report their previous
+    /// status again.
+    pub(super) fn written(&mut self, pending: &mut PendingWork, worker: &Worker) {
         if self.cause.take().is_some() {
             tracing::info!("the agent's journal can be written again");
         }
-        for task in std::mem::take(&mut self.told) {
+        for task in std::mem::take(&mut self.reported) {
             if let Some(status) = worker.status(&task) {
-                plan.statuses.entry(task).or_insert_with(|| status.clone());
+                pending
+                    .statuses
+                    .entry(task)
+                    .or_insert_with(|| status.clone());
             }
         }
-        for task in plan.writes.deleted() {
+        for task in pending.writes.deleted() {
             self.sent.remove(task);
         }
     }
 
-    /// The manager is told these.
+    /// Records the statuses that were sent to the manager.
     pub(super) fn sent(&mut self, statuses: &[(TaskId, TaskStatus)]) {
         self.sent.extend(statuses.iter().cloned());
     }
 
-    /// Another manager may have to be told.
-    pub(super) fn forget_told(&mut self) {
-        self.told.clear();
+    /// Forgets which tasks were reported as blocked: the next session may be with another manager.
+    pub(super) fn forget_reported(&mut self) {
+        self.reported.clear();
     }
 
-    /// What the manager is to be told of tasks that wait and that it was not told of: their state is the one that it
-    /// knows, since a higher one is not in the journal yet.
-    pub(super) fn news(&mut self, plan: &Plan, worker: &Worker) -> Vec<(TaskId, TaskStatus)> {
+    /// Returns statuses for blocked tasks that have not been reported yet. Each keeps the state that the manager
+    /// already has, since a later state is not in the journal yet.
+    pub(super) fn new_statuses(
+        &mut self,
+        pending: &PendingWork,
+        worker: &Worker,
+    ) -> Vec<(TaskId, TaskStatus)> {
         let Some((why, _)) = &self.cause else {
             return Vec::new();
         };
-        let mut news = Vec::new();
-        for task in plan.tasks() {
+        let mut new_statuses = Vec::new();
+        for task in pending.tasks() {
             let fresh = || worker.status(task).filter(|s| s.state < TaskState::Running);
             let known = self.sent.get(task).or_else(fresh);
             let Some(known) = known.filter(|known| !known.state.is_terminal()) else {
                 continue;
             };
-            if self.told.insert(task.clone()) {
+            if self.reported.insert(task.clone()) {
                 let mut status = known.clone();
                 status.error.clone_from(why);
-                news.push((task.clone(), status));
+                new_statuses.push((task.clone(), status));
             }
         }
-        news
+        new_statuses
     }
 }

@@ -1,5 +1,4 @@
-//! Lines of several tasks as one stream: what was there when the reading began in the order of its time, and what
-//! comes after that as it comes.
+//! Merges the logs of several tasks: first the backlog in timestamp order, then new lines as they arrive.
 
 use futures_util::stream::{BoxStream, FuturesUnordered, SelectAll, Stream, StreamFuture};
 use futures_util::{StreamExt, ready};
@@ -10,24 +9,24 @@ use wire::pb::dispatcher::LogFrame;
 
 pub(super) type Frames = BoxStream<'static, LogFrame>;
 
-/// The lines of a task with its number, which tells lines of the same time apart.
+/// A task's lines with the task's number, which breaks ties between equal timestamps.
 type Numbered = BoxStream<'static, (u64, LogFrame)>;
 
-/// Takes one line of each task at a time, so that it needs little room however long the logs are.
+/// Buffers one line per task, so that memory use does not depend on the length of the logs.
 pub(super) struct Ordered {
-    /// What was there is followed by a mark, of each task here and of all of them to the reader.
+    /// Whether a mark ends each task's backlog, and one is sent to the reader after the merged backlog.
     marks: bool,
     tasks: u64,
-    /// Tasks whose next line is awaited: until all of them are here, nobody knows which is the oldest.
+    /// Tasks whose next line is pending. The oldest line is unknown until all of them have arrived.
     awaited: FuturesUnordered<StreamFuture<Numbered>>,
     /// The next line of every other task, by time.
     next: BTreeMap<(i64, u64), (LogFrame, Numbered)>,
-    /// Tasks of which all that was there is through.
+    /// Tasks whose backlog has been sent.
     live: SelectAll<Numbered>,
 }
 
 impl Ordered {
-    /// `marks` says whether the logs are followed, and marks were asked for.
+    /// `marks` is true if the logs are followed and marks were requested.
     pub(super) fn new(marks: bool) -> Ordered {
         Ordered {
             marks,
@@ -38,13 +37,13 @@ impl Ordered {
         }
     }
 
-    /// A task that is there at the beginning.
+    /// Adds a task whose backlog is merged in order.
     pub(super) fn push(&mut self, frames: Frames) {
         let frames = self.number(frames);
         self.awaited.push(frames.into_future());
     }
 
-    /// A task whose lines nobody has to wait for.
+    /// Adds a task whose lines the merge does not wait for.
     pub(super) fn push_live(&mut self, frames: Frames) {
         let frames = self.number(frames);
         self.live.push(frames);
@@ -56,13 +55,13 @@ impl Ordered {
         frames.map(move |frame| (number, frame)).boxed()
     }
 
-    /// Nothing comes any more unless a task is added.
+    /// Whether the stream is exhausted until another task is added.
     pub(super) fn is_empty(&self) -> bool {
         !self.marks && self.awaited.is_empty() && self.next.is_empty() && self.live.is_empty()
     }
 }
 
-/// The end of what was there of a task.
+/// Whether the frame marks the end of a task's backlog.
 fn is_end(frame: &LogFrame) -> bool {
     frame.data.is_empty() && frame.error.is_empty()
 }
@@ -128,10 +127,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_there_comes_by_time_and_each_task_in_its_own_order() {
+    async fn the_backlog_is_merged_by_time_and_keeps_each_tasks_order() {
         let mut ordered = Ordered::new(false);
         ordered.push(log("a", &[1, 4, 9]));
-        // A clock that was set back: its lines stay in the order in which they were written.
+        // The clock was set back: the task's lines stay in the order in which they were written.
         ordered.push(log("b", &[2, 6, 3, 7]));
         ordered.push(log("c", &[]));
         let lines: Vec<String> = ordered.map(|frame| show(&frame)).collect().await;

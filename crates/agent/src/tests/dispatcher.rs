@@ -1,4 +1,4 @@
-//! A dispatcher that does what a test tells it.
+//! A fake dispatcher that tests control.
 
 use crate::session::{ConnectError, Connector, endpoint};
 use async_trait::async_trait;
@@ -18,7 +18,7 @@ use wire::pb::dispatcher::to_agent::Message as ToAgentKind;
 use wire::pb::dispatcher::to_manager::Message as ToManagerKind;
 use wire::pb::dispatcher::{LogFrames, LogsTaken, ToAgent, ToManager, Welcome};
 
-/// How a manager answers to a new session.
+/// How a manager responds to a new session.
 #[derive(Clone)]
 pub(super) enum Answer {
     Lead,
@@ -185,7 +185,7 @@ impl Session {
             .expect("a kind")
     }
 
-    /// The next message of the agent that is no heartbeat.
+    /// The agent's next message other than a heartbeat.
     pub(super) async fn said(&mut self) -> ToManagerKind {
         loop {
             match self.next().await {
@@ -199,7 +199,7 @@ impl Session {
         self.beat().await;
     }
 
-    /// The next sign of life.
+    /// The next heartbeat.
     pub(super) async fn beat(&mut self) -> wire::pb::dispatcher::Heartbeat {
         loop {
             if let ToManagerKind::Heartbeat(beat) = self.next().await {

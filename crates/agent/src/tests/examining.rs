@@ -1,4 +1,4 @@
-//! The leader asks for the ways to other nodes.
+//! The leader requests probes of the paths to other nodes.
 
 use super::dispatcher::{Answer, Manager};
 use super::fakes::Node;
@@ -14,7 +14,7 @@ async fn questions_are_answered_with_their_number() {
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let (mut session, _) = manager.session().await;
-    // One that cannot be understood is left out, and ends nothing.
+    // An invalid request is skipped and does not close the session.
     session.send(ToAgent::Examine(Examine::default())).await;
     let examination = Examination {
         number: 7,

@@ -40,13 +40,13 @@ pub(super) struct Host {
     pub(super) containers: Mutex<BTreeMap<TaskId, watch::Sender<Option<i64>>>>,
     /// What was called, in order.
     pub(super) calls: Mutex<Vec<String>>,
-    /// Preparations of these tasks do not end.
+    /// Preparations of these tasks never finish.
     pub(super) stuck: Mutex<BTreeSet<TaskId>>,
     /// The networks of these tasks are not ready.
     pub(super) without_networks: watch::Sender<BTreeSet<TaskId>>,
-    /// The image of these tasks is not to be had.
+    /// The images of these tasks cannot be pulled.
     pub(super) imageless: Mutex<BTreeSet<TaskId>>,
-    /// What the health checks of these tasks say.
+    /// The health check results of these tasks.
     pub(super) health: Mutex<BTreeMap<TaskId, watch::Sender<Health>>>,
     pub(super) starting: AtomicUsize,
     pub(super) most_starting: AtomicUsize,
@@ -114,14 +114,14 @@ impl Executor for Host {
         &self,
         task: &AssignedTask,
         secrets_and_configs: &SecretsAndConfigs,
-        say: &Say,
+        progress: &Say,
     ) -> Result<(), ExecError> {
         self.call("prepare", &task.id);
         for id in secrets_and_configs.keys() {
             self.call("give", &id.as_str().into());
         }
         if self.stuck.lock().unwrap().contains(&task.id) {
-            say("pulling image web:9".into());
+            progress("pulling image web:9".into());
             std::future::pending::<()>().await;
         }
         if self.imageless.lock().unwrap().contains(&task.id) {
@@ -130,10 +130,10 @@ impl Executor for Host {
         Ok(())
     }
 
-    async fn networks_ready(&self, task: &TaskId, say: &Say) {
+    async fn networks_ready(&self, task: &TaskId, progress: &Say) {
         let mut lacking = self.without_networks.subscribe();
         if lacking.borrow().contains(task) {
-            say("waiting for its networks".into());
+            progress("waiting for its networks".into());
             lacking.wait_for(|all| !all.contains(task)).await.unwrap();
         }
     }
@@ -226,13 +226,13 @@ impl Executor for Host {
 
 /// A journal that can be made to fail.
 #[derive(Default)]
-pub(super) struct Notebook {
+pub(super) struct FakeJournal {
     pub(super) rows: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
     pub(super) failures: AtomicUsize,
     pub(super) writes: AtomicUsize,
 }
 
-impl Journal for Notebook {
+impl Journal for FakeJournal {
     fn load(&self) -> io::Result<Vec<JournalRecord>> {
         let rows = self.rows.lock().unwrap();
         let records = rows
@@ -267,7 +267,7 @@ impl Journal for Notebook {
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) host: Arc<Host>,
-    pub(super) journal: Arc<Notebook>,
+    pub(super) journal: Arc<FakeJournal>,
 }
 
 impl Node {

@@ -22,7 +22,7 @@ fn record() -> JournalRecord {
 }
 
 #[test]
-fn rows_hold_what_records_say() {
+fn records_round_trip_through_rows() {
     for record in [record(), JournalRecord::Index(1 << 40)] {
         let (key, value) = encode_record(&record);
         assert_eq!(decode_row(&key, &value).unwrap(), record);

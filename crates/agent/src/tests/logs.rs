@@ -1,4 +1,4 @@
-//! Logs on their way to the leader.
+//! Sending logs to the leader.
 
 use super::dispatcher::{Answer, Manager, Session};
 use super::fakes::Node;

@@ -29,7 +29,7 @@ async fn a_session_begins_with_a_description_and_goes_on_with_heartbeats() {
 }
 
 #[tokio::test]
-async fn a_follower_sends_the_agent_on() {
+async fn a_follower_redirects_the_agent() {
     let leader = Manager::start(Answer::Lead).await;
     let follower = Manager::start(Answer::Refer(leader.addr.clone())).await;
     let node = Node::default();
@@ -45,7 +45,7 @@ async fn a_follower_sends_the_agent_on() {
 
 #[tokio::test]
 async fn a_manager_that_is_off_delays_nothing() {
-    // Accepts and says nothing, as a host does that was cut off.
+    // Accepts but never responds, like a partitioned host.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_addr = silent.local_addr().unwrap().to_string();
     let leader = Manager::start(Answer::Lead).await;
@@ -94,7 +94,7 @@ async fn the_agent_learns_of_managers() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_no_member_hears_it() {
+async fn a_removed_node_detects_its_removal() {
     let manager = Manager::start(Answer::Refuse).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
@@ -103,7 +103,7 @@ async fn a_node_that_is_no_member_hears_it() {
     let refused = in_time("refusal", status.wait_for(|status| status.refused)).await;
     let error = refused.unwrap().error.clone();
     assert!(error.contains("node1 is not a member"), "{error}");
-    // Once is not enough: being removed has no way back.
+    // One refusal is not enough: removal is irreversible.
     assert!(
         asked.elapsed() >= Duration::from_secs(1),
         "{:?}",
@@ -149,7 +149,7 @@ async fn the_role_that_the_managers_want_is_known() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_ends_waits_until_that_is_written_down() {
+async fn a_stopping_daemon_waits_until_its_shutdown_is_committed() {
     let manager = Manager::start(Answer::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
@@ -165,7 +165,7 @@ async fn a_daemon_that_ends_waits_until_that_is_written_down() {
         let answered = async {
             while session.beat().await.leave() != expected {}
             if said == Leave::Daemon {
-                // It is still there.
+                // The agent is still connected.
                 session.heartbeat().await;
                 session.send(ToAgent::Left(pb::Left {})).await;
             }
@@ -173,7 +173,7 @@ async fn a_daemon_that_ends_waits_until_that_is_written_down() {
         tokio::join!(leaving, answered);
     }
     assert!(agent.status().borrow().left);
-    // It does not come back to say that it is there.
+    // The agent does not reconnect, which would mark the node as up.
     let again = tokio::time::timeout(Duration::from_millis(300), manager.session()).await;
     assert!(again.is_err());
     agent.shutdown().await;

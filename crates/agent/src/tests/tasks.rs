@@ -4,7 +4,7 @@ use super::dispatcher::{Answer, Manager, Session};
 use super::fakes::{Node, task};
 use crate::actions::STARTS_PER_CORE;
 use crate::worker::Health;
-use crate::worker::tests::bench::{secret_or_config, task_with};
+use crate::worker::tests::fixture::{secret_or_config, task_with};
 use model::DesiredState::{Ready, Running, Shutdown};
 use model::secret_or_config::SecretOrConfigData;
 use model::service::RegistryAuth;
@@ -103,7 +103,7 @@ async fn many_tasks_start_beside_one_another_and_share_journal_writes() {
                 new
             })
             .await;
-        // One report carries many; the rest is found in the node's own words.
+        // One report carries many statuses; collect the others too.
         running.extend(fresh.into_inner());
         if running.len() > 1 {
             break;
@@ -157,7 +157,7 @@ async fn tasks_live_through_the_loss_of_the_session() {
     session.reaches("a", TaskState::Running).await;
     drop(session);
     let mut session = begin(&manager).await;
-    // Told again: the new leader may not know.
+    // Reported again: the new leader may not have the status.
     session.reaches("a", TaskState::Running).await;
     assert_eq!(node.host.running(), ["a"]);
 }
@@ -191,24 +191,27 @@ async fn tasks_say_that_the_journal_cannot_be_written() {
     let why = |status: &model::TaskStatus| status.error.ends_with(": disk full");
     let (old, a, b) = (task("old", Running), task("a", Running), task("b", Running));
     session.assign(2, true, &[old.clone(), a.clone()]).await;
-    let told = |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "a" && why(status);
-    let status = session.report(told).await;
+    let reported =
+        |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "a" && why(status);
+    let status = session.report(reported).await;
     assert_eq!(status.state, TaskState::Preparing);
-    // It takes in what else comes, and tells the truth: what the manager knows already.
+    // The agent accepts further assignments and reports only states that the manager already has.
     session.assign(3, true, &[old, a, b]).await;
-    let told = |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "b" && why(status);
-    session.report(told).await;
+    let reported =
+        |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "b" && why(status);
+    session.report(reported).await;
     node.host.ends("old", 1);
-    let told = |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "old" && why(status);
-    let status = session.report(told).await;
+    let reported =
+        |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "old" && why(status);
+    let status = session.report(reported).await;
     assert_eq!(status.state, TaskState::Running);
     assert!(!node.host.called("prepare a"));
     node.journal.failures.store(0, Ordering::SeqCst);
     let last = std::cell::RefCell::new(std::collections::BTreeMap::new());
     let ends = |id: &model::TaskId, status: &model::TaskStatus| {
-        let told = (status.state, status.error.clone());
+        let reported = (status.state, status.error.clone());
         let mut last = last.borrow_mut();
-        last.insert(id.to_string(), told);
+        last.insert(id.to_string(), reported);
         let ran = |id| last.get(id) == Some(&(TaskState::Running, String::new()));
         let failed = (TaskState::Failed, "task: non-zero exit (1)".to_owned());
         ran("a") && ran("b") && last.get("old") == Some(&failed)
@@ -234,7 +237,7 @@ async fn a_task_runs_when_its_health_check_says_so() {
     check.send_replace(Health::Healthy);
     let status = session.reaches("a", TaskState::Running).await;
     assert_eq!(status.error, "");
-    // A new agent goes on watching.
+    // A new agent resumes watching.
     agent.shutdown().await;
     drop(session);
     let _agent = node.start(&[&manager.addr]).await;

@@ -1,4 +1,4 @@
-//! Taking in what the manager wants.
+//! Applies the manager's assignments.
 
 use super::entry::Entry;
 use super::{COMPLETE_RETRY, Worker};
@@ -10,8 +10,8 @@ impl Worker {
     /// Applies a message of the assignment stream, unless a newer one was applied before.
     pub(super) fn assign(&mut self, now: Timestamp, assignments: Assignments) {
         if assignments.index < self.index {
-            // A leader that has yet to apply what we know. It sends what is missing when it has; if it has not
-            // noticed by then, it is asked.
+            // This leader lags behind our index. It sends the missing changes once it has caught up; if it has not
+            // done so by the deadline, request them.
             if assignments.complete || self.awaits_first {
                 self.ask_complete_at = Some(now + COMPLETE_RETRY);
             }
@@ -97,24 +97,24 @@ impl Worker {
         let id = task.id.clone();
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.want(task.desired);
-            // They may have changed, and are not in the journal.
+            // These fields may have changed, and are not in the journal.
             entry.task.registry_auth = task.registry_auth;
             entry.task.attachments = task.attachments;
             entry.task.ports = task.ports;
             return id;
         }
         let mut entry = Entry::new(task, now);
-        if let Some(container) = self.strays.claim(&id) {
+        if let Some(container) = self.orphans.claim(&id) {
             entry.adopt(Some(container), now);
-        } else if self.strays.holds(&id) {
-            // Its container is being taken down: given up is given up.
+        } else if self.orphans.holds(&id) {
+            // Its container is being removed, and a task that was given up never restarts.
             entry.task.desired = DesiredState::Remove;
         }
         self.entries.insert(id.clone(), entry);
         id
     }
 
-    /// A digest that differs means that a change was lost or misunderstood on the way.
+    /// Compares digests. A mismatch means that a change was lost or could not be decoded.
     fn compare(&mut self, now: Timestamp, expected: u64, complete: bool) {
         let listed = self.entries.iter();
         let listed = listed.filter_map(|(id, entry)| Some((id, entry.listed?)));

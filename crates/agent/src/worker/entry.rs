@@ -1,4 +1,4 @@
-//! One task on this node: where it stands on the ladder, what its container is, what is being done for it.
+//! One task on this node: its state, its container and the action in progress.
 
 use super::types::{
     Action, Existing, Exit, Failure, Health, Outcome, SecretsAndConfigs, TaskRecord,
@@ -9,44 +9,44 @@ use model::task::ContainerStatus;
 use model::{DesiredState, SecretOrConfigId, TaskState, TaskStatus, Timestamp};
 use std::time::Duration;
 
-/// Pause before an action that failed is tried again, as in swarmkit's agent.
+/// Delay before a failed action is retried, as in swarmkit's agent.
 pub(super) const ACTION_RETRY: Duration = Duration::from_secs(1);
 
-/// Tries to prepare or to start a container, a second apart. What has not passed by then (a full disk, say) is this node's
-/// trouble, and another one may have none.
+/// Attempts to prepare or start a container, a second apart. A failure that lasts longer (a full disk, for example) is
+/// specific to this node, and the task may succeed on another.
 const MAX_TRIES: u32 = 15;
 
-/// Error of a task whose container is not there any more although it had been started.
+/// Error of a task whose container was started but no longer exists.
 const CONTAINER_GONE: &str =
     "task: its container is gone: the host was restarted or its data was removed";
 /// Error of a task whose container was killed by the kernel for lack of memory.
 const OOM_CAUSE: &str = "killed by the kernel: out of memory";
 
-/// What a task says while its health check has not succeeded.
+/// A task's message until its health check passes.
 const CHECKING: &str = "starting: waiting for the health check to succeed";
-/// Reasons of one state that may pass by themselves (failing probes, an action that is tried again) and that the manager
-/// is told: each is a write in the Raft log, and each may have other words. What follows them is only the next state.
-/// Enough for the first failing probe in the start period and, counted by doubling, for more than a hundred after it.
-const MAX_PASSING_REASONS: u32 = 8;
-/// Cause of the end of a task whose container got unhealthy. Docker's text.
+/// Maximum transient errors (failing probes, retried actions) reported per state. Each may have a different text and
+/// costs a Raft log write. After that, only the next state is reported. This covers the first failing probe in the
+/// start period and, as reports come at doubling counts, more than a hundred after it.
+const MAX_TRANSIENT_ERRORS: u32 = 8;
+/// Docker's exit cause for a task whose container became unhealthy.
 const UNHEALTHY_CAUSE: &str = "dockerexec: unhealthy container";
-/// Exit code of a container that was stopped for it and whose end was not seen.
+/// Exit code of a container that was stopped as unhealthy and whose exit was not observed.
 const KILLED: i64 = 137;
 
-/// What may exist of a container.
+/// The known state of a task's container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Container {
-    /// Nothing: no action was ever asked for.
+    /// No action has been requested, so nothing exists.
     None,
-    /// Something may be there, no process of it runs.
+    /// The container may exist, but has no running process.
     Made,
-    /// A process of it runs.
+    /// The container is running.
     Running,
-    /// It ran and ended.
+    /// The container ran and exited.
     Ended,
 }
 
-/// The action that the executor is at.
+/// The action that the executor is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Busy {
     Prepare,
@@ -55,48 +55,48 @@ pub(super) enum Busy {
     Remove,
 }
 
-/// Whether the manager knows the status.
+/// Whether the manager has received the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
-    /// Not yet.
+pub(super) enum ReportState {
+    /// Not sent yet.
     Due,
     /// Sent under this sequence number, not yet acknowledged.
     Sent(u64),
-    /// It does.
+    /// Acknowledged by the manager.
     Acknowledged,
 }
 
 /// What has to be done next for a task.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Next {
-    /// Nothing, or an answer is awaited.
+    /// Nothing to do, or an outcome is pending.
     Wait,
-    /// Ask the executor.
+    /// Run an action on the executor.
     Do(Action),
-    /// Nothing is left of it and the manager has forgotten it.
+    /// Drop the task: its container is gone and the manager no longer lists it.
     Forget,
 }
 
 /// A task on this node.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    /// What to run; `desired` only climbs.
+    /// The task to run. `desired` only advances.
     pub(super) task: AssignedTask,
-    /// What the manager says it wants, while it lists the task.
+    /// The manager's desired state, while it lists the task.
     pub(super) listed: Option<DesiredState>,
     pub(super) status: TaskStatus,
     pub(super) container: Container,
-    /// Its health check has failed too often: it is stopped, whatever the check says from now on.
+    /// Whether the health check has failed too often. The container is then stopped regardless of later results.
     unhealthy: bool,
-    /// How many reasons of the present state were told that may pass.
-    passing_reasons: u32,
-    /// How often in the present state it was tried in vain to go on.
+    /// The number of transient errors reported in the current state.
+    transient_errors: u32,
+    /// The number of failed attempts in the current state.
     tries: u32,
-    /// It waits for a secret or a config.
+    /// Whether the task is waiting for a secret or a config.
     pub(super) lacks_secret_or_config: bool,
     pub(super) busy: Option<Busy>,
     pub(super) retry_at: Option<Timestamp>,
-    pub(super) told: Told,
+    pub(super) report_state: ReportState,
     /// The journal holds an older state.
     pub(super) unwritten: bool,
 }
@@ -110,12 +110,12 @@ impl Entry {
             status: TaskStatus::new(TaskState::Accepted, now, "accepted"),
             container: Container::None,
             unhealthy: false,
-            passing_reasons: 0,
+            transient_errors: 0,
             tries: 0,
             lacks_secret_or_config: false,
             busy: None,
             retry_at: None,
-            told: Told::Due,
+            report_state: ReportState::Due,
             unwritten: true,
         }
     }
@@ -128,17 +128,17 @@ impl Entry {
             status: record.status,
             container: Container::None,
             unhealthy: false,
-            passing_reasons: 0,
+            transient_errors: 0,
             tries: 0,
             lacks_secret_or_config: false,
             busy: None,
             retry_at: None,
-            told: Told::Due,
+            report_state: ReportState::Due,
             unwritten: false,
         }
     }
 
-    /// What the journal has to hold: no credentials, they come again with the complete set.
+    /// The journal record. It omits credentials, which arrive again with the complete set.
     pub(super) fn record(&self) -> TaskRecord {
         TaskRecord {
             task: AssignedTask {
@@ -152,12 +152,12 @@ impl Entry {
         }
     }
 
-    /// It must not run any more, ever.
+    /// Whether the task must never run again.
     pub(super) fn given_up(&self) -> bool {
         self.listed.is_none() || self.task.desired >= DesiredState::Shutdown
     }
 
-    /// The manager wants this of it. What it wanted before only counts when it was more.
+    /// Sets the desired state. The effective desired state never goes backwards.
     pub(super) fn want(&mut self, desired: DesiredState) {
         self.listed = Some(desired);
         if desired > self.task.desired {
@@ -167,7 +167,7 @@ impl Entry {
         }
     }
 
-    /// The manager does not list it any more.
+    /// Marks the task as no longer listed by the manager.
     pub(super) fn unlist(&mut self) {
         if self.listed.take().is_some() {
             self.task.desired = DesiredState::Remove;
@@ -180,10 +180,10 @@ impl Entry {
         let container = self.status.container.take();
         self.status = TaskStatus::new(state, at, message);
         self.status.container = container;
-        self.passing_reasons = 0;
+        self.transient_errors = 0;
         self.tries = 0;
-        self.told = Told::Due;
-        // Starts and ends are durable before they are told; the rest can be found out again after a crash.
+        self.report_state = ReportState::Due;
+        // Starts and exits are persisted before they are reported. Other states can be recovered after a crash.
         self.unwritten |= state >= TaskState::Running;
     }
 
@@ -193,7 +193,7 @@ impl Entry {
         self.status.error = error;
     }
 
-    /// Takes in what was found of its container at start.
+    /// Adopts the container that was found at startup, if any.
     pub(super) fn adopt(&mut self, found: Option<Existing>, now: Timestamp) {
         let over = self.status.state.is_terminal();
         let ran = self.status.state >= TaskState::Running;
@@ -205,7 +205,7 @@ impl Entry {
                 self.container = Container::Made;
                 if ran && !over {
                     self.fail(TaskState::Failed, now, CONTAINER_GONE.into());
-                } else if !over && self.needs_memory() {
+                } else if !over && self.needs_volatile_state() {
                     self.back_to(TaskState::Accepted, now, "accepted");
                 } else if !over {
                     self.back_to(TaskState::Ready, now, "prepared");
@@ -235,15 +235,15 @@ impl Entry {
         }
     }
 
-    /// To start it, the executor has to know what no disk has: its secrets and configs, and its places on networks.
-    fn needs_memory(&self) -> bool {
+    /// Whether a start needs state that is not on disk: secrets, configs or network attachments.
+    fn needs_volatile_state(&self) -> bool {
         let spec = &self.task.spec.container;
         let uses_secrets_and_configs =
             !(spec.secrets.is_empty() && spec.configs.is_empty() && spec.secret_env.is_empty());
         uses_secrets_and_configs || !self.task.spec.uses_host_network()
     }
 
-    /// After a restart a task stands where its container is: that may be lower than what the last process told.
+    /// Resets the state to match the container after a restart. It may be lower than the last reported state.
     fn back_to(&mut self, state: TaskState, now: Timestamp, message: &str) {
         self.status = TaskStatus::new(state, now, message);
     }
@@ -272,7 +272,7 @@ impl Entry {
         if self.given_up() {
             self.settle(TaskState::Shutdown, exit.at, "shutdown");
         } else if exit.stopped {
-            // Not its own doing: it is replaced, whatever its restart policy says of ends.
+            // The process did not exit by itself, so the task is replaced regardless of its restart policy.
             self.settle(TaskState::Shutdown, exit.at, "shutdown");
             self.status.error = exit.error;
         } else if exit.code == 0 && exit.error.is_empty() {
@@ -282,7 +282,7 @@ impl Entry {
         }
     }
 
-    /// Takes in an answer of the executor.
+    /// Applies an outcome from the executor.
     pub(super) fn did(&mut self, outcome: Outcome, now: Timestamp) {
         match outcome {
             Outcome::Prepared if self.finish(Busy::Prepare) => {
@@ -291,8 +291,8 @@ impl Entry {
             Outcome::PrepareFailed(failure) if self.finish(Busy::Prepare) => {
                 self.action_failed(TaskState::Rejected, failure, now);
             }
-            Outcome::Says(what) if self.busy == Some(Busy::Prepare) => self.say(what),
-            Outcome::Waits(why) if self.busy == Some(Busy::Start) => self.passing_reason(why),
+            Outcome::Progress(what) if self.busy == Some(Busy::Prepare) => self.set_message(what),
+            Outcome::Waits(why) if self.busy == Some(Busy::Start) => self.transient_error(why),
             Outcome::Started(container) => self.started(container, now),
             Outcome::Checked(container) => self.checked(container),
             Outcome::Health(health) => self.health(health, now),
@@ -304,12 +304,12 @@ impl Entry {
             Outcome::StopFailed(error) if self.finish(Busy::Stop) => self.try_again(error, now),
             Outcome::Removed if self.finish(Busy::Remove) => self.container = Container::None,
             Outcome::RemoveFailed(error) if self.finish(Busy::Remove) => self.try_again(error, now),
-            // The answer to an action that a stop has overtaken.
+            // The outcome of an action that a stop has superseded.
             _ => {}
         }
     }
 
-    /// Whether this action was awaited; it is not any more.
+    /// Clears the pending action if it is `action`, and returns whether it was.
     fn finish(&mut self, action: Busy) -> bool {
         let awaited = self.busy == Some(action);
         if awaited {
@@ -331,7 +331,7 @@ impl Entry {
         }
     }
 
-    /// It runs, but only its health check can say that it does what it should.
+    /// Records a started container that must still pass its health check.
     fn checked(&mut self, container: ContainerStatus) {
         let awaited = self.finish(Busy::Start);
         if self.container == Container::Ended {
@@ -340,7 +340,7 @@ impl Entry {
         self.container = Container::Running;
         self.status.container = Some(container);
         if awaited && !self.status.state.is_terminal() {
-            self.say(CHECKING.into());
+            self.set_message(CHECKING.into());
         }
     }
 
@@ -351,7 +351,7 @@ impl Entry {
         }
         let starting = self.status.state == TaskState::Starting;
         match health {
-            Health::Starting(why) if starting && !why.is_empty() => self.passing_reason(why),
+            Health::Starting(why) if starting && !why.is_empty() => self.transient_error(why),
             Health::Healthy if starting => {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.running(container, now);
@@ -362,35 +362,35 @@ impl Entry {
                     "" => "unhealthy".into(),
                     _ => why,
                 };
-                self.reason(why.clone());
-                self.say(why);
+                self.set_error(why.clone());
+                self.set_message(why);
             }
             Health::Starting(_) | Health::Healthy => {}
         }
     }
 
-    /// The user sees what is going on; the state stays.
-    fn say(&mut self, message: String) {
+    /// Sets the status message without changing the state.
+    fn set_message(&mut self, message: String) {
         if self.status.message != message {
             self.status.message = message;
-            self.told = Told::Due;
+            self.report_state = ReportState::Due;
             self.unwritten |= self.status.state >= TaskState::Running;
         }
     }
 
-    /// Why it does not go on, or is about to end; gone with the next state.
-    fn reason(&mut self, error: String) {
+    /// Sets the reason why the task is stalled or about to stop. The next state clears it.
+    fn set_error(&mut self, error: String) {
         if self.status.error != error {
             self.status.error = error;
-            self.told = Told::Due;
+            self.report_state = ReportState::Due;
         }
     }
 
-    /// Why it does not go on for now. It may be another reason at each try: only some are told.
-    fn passing_reason(&mut self, error: String) {
-        if self.passing_reasons < MAX_PASSING_REASONS && self.status.error != error {
-            self.passing_reasons += 1;
-            self.reason(error);
+    /// Sets a transient error. It may differ on each attempt, so only a limited number are reported.
+    fn transient_error(&mut self, error: String) {
+        if self.transient_errors < MAX_TRANSIENT_ERRORS && self.status.error != error {
+            self.transient_errors += 1;
+            self.set_error(error);
         }
     }
 
@@ -428,16 +428,15 @@ impl Entry {
         }
     }
 
-    /// The user sees why it does not go on; an end keeps its own reason.
+    /// Schedules a retry and reports the error, unless the task is in a terminal state.
     fn try_again(&mut self, error: String, now: Timestamp) {
         self.retry_at = Some(now + ACTION_RETRY);
         if !self.status.state.is_terminal() {
-            self.passing_reason(error);
+            self.transient_error(error);
         }
     }
 
-    /// What has to be done now, and the step on the ladder that goes with it. `may_begin`: something new may be
-    /// prepared or started.
+    /// Returns the next action and advances the state to match. `may_begin` allows preparing and starting.
     pub(super) fn next(
         &mut self,
         now: Timestamp,
@@ -459,7 +458,7 @@ impl Entry {
             return self.clean_up();
         }
         if self.container == Container::Running {
-            // It runs, or its health check has yet to succeed.
+            // The task is running, or its health check has yet to pass.
             return match self.unhealthy {
                 true => self.ask(Busy::Stop, Action::Stop(self.task.id.clone())),
                 false => Next::Wait,
@@ -471,7 +470,7 @@ impl Entry {
         match self.status.state {
             TaskState::Accepted | TaskState::Preparing => self.prepare(now, secrets_and_configs),
             TaskState::Ready if self.task.desired >= DesiredState::Running => self.start(now),
-            // Only a start that failed for a time comes here without being busy.
+            // Only reached after a transient start failure.
             TaskState::Starting => self.start(now),
             _ => Next::Wait,
         }
@@ -505,19 +504,19 @@ impl Entry {
             let Some(secret_or_config) = secrets_and_configs.get(&id) else {
                 self.lacks_secret_or_config = true;
                 let why = format!("waiting for {}", self.describe(&id));
-                self.reason(why.clone());
-                self.say(why);
+                self.set_error(why.clone());
+                self.set_message(why);
                 return Next::Wait;
             };
             own.insert(id, secret_or_config.clone());
         }
         self.container = Container::Made;
-        self.climb(TaskState::Preparing, now, "preparing");
+        self.advance(TaskState::Preparing, now, "preparing");
         let task = Box::new(self.task.clone());
         self.ask(Busy::Prepare, Action::Prepare(task, own))
     }
 
-    /// `secret NAME`, as the task's specification has it.
+    /// Returns `secret NAME` or `config NAME`, with the name from the task's spec.
     fn describe(&self, id: &SecretOrConfigId) -> String {
         let spec = &self.task.spec.container;
         let files = spec.secrets.iter().map(|secret| (&secret.id, &secret.name));
@@ -537,11 +536,11 @@ impl Entry {
     }
 
     fn start(&mut self, now: Timestamp) -> Next {
-        self.climb(TaskState::Starting, now, "starting");
+        self.advance(TaskState::Starting, now, "starting");
         self.ask(Busy::Start, Action::Start(self.task.id.clone()))
     }
 
-    fn climb(&mut self, state: TaskState, now: Timestamp, message: &str) {
+    fn advance(&mut self, state: TaskState, now: Timestamp, message: &str) {
         if self.status.state < state {
             self.settle(state, now, message);
         }
@@ -553,7 +552,7 @@ impl Entry {
     }
 }
 
-/// Docker's text for a process that ended badly.
+/// Docker's error text for a process that failed.
 fn exit_error(exit: &Exit) -> String {
     let cause = match (exit.error.as_str(), exit.oom_killed) {
         ("", true) => OOM_CAUSE,
@@ -561,7 +560,7 @@ fn exit_error(exit: &Exit) -> String {
     };
     match cause {
         "" => format!("task: non-zero exit ({})", exit.code),
-        // It ended well when it was told to, but not of its own accord.
+        // The process exited cleanly, but only because it was stopped.
         cause if exit.code == 0 => format!("task: {cause}"),
         cause => format!("task: non-zero exit ({}): {cause}", exit.code),
     }

@@ -1,4 +1,4 @@
-//! Reports on their way to the manager.
+//! Reports in flight to the manager.
 
 use model::{TaskId, Timestamp};
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ struct Sent {
 }
 
 impl Outbox {
-    /// Takes the next sequence number for a report about `tasks`.
+    /// Allocates the sequence number for a report about `tasks`.
     pub(super) fn send(&mut self, now: Timestamp, tasks: Vec<TaskId>) -> u64 {
         self.last_sequence += 1;
         self.sent.push_back(Sent {
@@ -44,12 +44,12 @@ impl Outbox {
         self.take_while(|sent| sent.at + REPORT_RETRY <= now)
     }
 
-    /// The clock was set back.
-    pub(super) fn turn_back(&mut self, by: Duration) {
+    /// Shifts the send times after the clock was set back.
+    pub(super) fn shift_deadlines(&mut self, by: Duration) {
         self.sent.iter_mut().for_each(|sent| sent.at = sent.at - by);
     }
 
-    /// Forgets what is under way: the session is gone.
+    /// Drops all reports in flight when the session is lost.
     pub(super) fn clear(&mut self) {
         self.sent.clear();
     }

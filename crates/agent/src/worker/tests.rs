@@ -1,7 +1,7 @@
-pub(crate) mod bench;
+pub(crate) mod fixture;
 mod health;
-mod ladder;
 mod random;
 mod restart;
 mod secrets_and_configs;
+mod states;
 mod stream;

@@ -1,4 +1,4 @@
-//! What goes into the worker state machine and what comes out of it.
+//! Inputs and outputs of the worker state machine.
 
 use model::assignment::{AssignedTask, Assignments};
 use model::task::ContainerStatus;
@@ -6,23 +6,23 @@ use model::{NodeId, SecretOrConfig, SecretOrConfigId, TaskId, TaskStatus, Timest
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the worker keeps on disk: what it was told, and how far each task got.
+/// The worker's state on disk: its assignments and each task's progress.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JournalRecord {
     /// A task of this node; one record per task id.
     Task(Box<TaskRecord>),
-    /// Log index of the newest assignments that were taken; one record.
+    /// Log index of the newest applied assignments; one record.
     Index(u64),
 }
 
 /// A task in the journal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskRecord {
-    /// What to run; `desired` is the highest state that was ever asked for.
+    /// The task to run. `desired` is the highest state ever requested.
     pub task: AssignedTask,
-    /// The manager still lists it. A task that is not listed any more is stopped, removed and forgotten.
+    /// Whether the manager still lists the task. An unlisted task is stopped, removed and forgotten.
     pub listed: bool,
-    /// How far it got. Only RUNNING and what follows is written at once: see [`Output::Report`].
+    /// The task's status. Only RUNNING and later states are written immediately: see [`Output::Report`].
     pub status: TaskStatus,
 }
 
@@ -35,20 +35,19 @@ pub enum JournalWrite {
     Delete(TaskId),
 }
 
-/// What happens to a worker.
+/// An input to the worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// The containers that were there when the process started. Must come once and before everything is expected
-    /// to move: nothing is done or reported until it is known what runs already.
+    /// The containers that existed at startup. Must be sent once: the worker neither acts nor reports before it.
     Found(Vec<(TaskId, Existing)>),
-    /// A session with the leader began; it sends the complete assignments next.
+    /// A session with the leader started. The leader sends the complete assignments next.
     SessionUp {
         /// This node.
         node: NodeId,
     },
     /// The session is gone. Tasks keep running.
     SessionDown,
-    /// What the manager wants.
+    /// Assignments from the manager.
     Assignments(Assignments),
     /// The manager has committed all reports up to this sequence number.
     Reported {
@@ -61,7 +60,7 @@ pub enum Input {
     Tick,
 }
 
-/// What the worker asks for, in the order in which it has to happen.
+/// An output of the worker. Outputs must be executed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Must be durable before anything that follows it in the list is done.
@@ -69,26 +68,26 @@ pub enum Output {
     /// Work for the executor; it answers with [`Input::Did`]. Actions of one task are done one after another, with
     /// one exception: a [`Action::Stop`] cancels a [`Action::Prepare`] in progress (no answer to the latter is needed).
     Do(Action),
-    /// Statuses for the manager, only while a session is up. RUNNING and terminal statuses are journaled before
-    /// they are reported; lower ones are not: after a crash they may be reported again, and the manager ignores
-    /// what does not climb.
+    /// Statuses for the manager, only while a session is up. RUNNING and terminal statuses are journaled before they
+    /// are reported. Lower ones are not, so they may be repeated after a crash; the manager ignores a status that does
+    /// not advance.
     Report {
-        /// Names this report in [`Input::Reported`]; it grows.
+        /// Identifies this report in [`Input::Reported`]. Increases with each report.
         sequence: u64,
-        /// The present statuses.
+        /// The current statuses.
         statuses: Vec<(TaskId, TaskStatus)>,
     },
-    /// Ask the manager for the complete assignments.
+    /// Request the complete assignments from the manager.
     NeedComplete,
-    /// Call again with [`Input::Tick`] at this time; replaces earlier wishes.
+    /// Call again with [`Input::Tick`] at this time. Replaces earlier requests.
     WakeAt(Timestamp),
 }
 
 /// Work for the executor.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Get the image, make the container, with the secrets and configs of the task. Answered by `Prepared` or
-    /// `PrepareFailed`, before that maybe by `Says`.
+    /// Pull the image and create the container with the task's secrets and configs. Answered by `Prepared` or
+    /// `PrepareFailed`, possibly after `Progress`.
     Prepare(Box<AssignedTask>, SecretsAndConfigs),
     /// Start the prepared container. Answered by `Started`, `Checked` or `StartFailed`; later by `Exited`.
     Start(TaskId),
@@ -101,81 +100,81 @@ pub enum Action {
 /// Secrets and configs by their ids.
 pub type SecretsAndConfigs = BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>;
 
-/// What came of an action, or of a container.
+/// The result of an action, or a container event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The preparation waits for this, in words for the user.
-    Says(String),
-    /// The start waits for this. That is no failure, however long it takes.
+    /// A user-facing description of what the preparation is waiting for.
+    Progress(String),
+    /// What the start is waiting for. This is not a failure, however long it takes.
     Waits(String),
-    /// The container is made.
+    /// The container was created.
     Prepared,
-    /// It is not.
+    /// The container could not be created.
     PrepareFailed(Failure),
-    /// It runs.
+    /// The container is running.
     Started(ContainerStatus),
-    /// It runs, and its health check has to succeed before it counts as running.
+    /// The container started, but counts as running only after its health check passes.
     Checked(ContainerStatus),
-    /// It does not.
+    /// The container could not be started.
     StartFailed(Failure),
-    /// What its health check says now.
+    /// The current result of the health check.
     Health(Health),
-    /// Its process ended, by itself or because it was stopped.
+    /// The process exited, by itself or because it was stopped.
     Exited(Exit),
-    /// No process of it is left.
+    /// The container has no processes left.
     Stopped,
-    /// It may still run; asked again after a pause.
+    /// The container may still be running. The stop is retried after a delay.
     StopFailed(String),
-    /// Nothing is left of it.
+    /// The container was removed.
     Removed,
-    /// Something is left; asked again after a pause.
+    /// The removal is incomplete and is retried after a delay.
     RemoveFailed(String),
 }
 
-/// What the health check of a container that runs says. Words are for the user, and may be empty.
+/// The health of a running container. The strings are user-facing and may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It has not succeeded yet.
+    /// The check has not passed yet.
     Starting(String),
-    /// It succeeds.
+    /// The check passes.
     Healthy,
-    /// It failed too often.
+    /// The check failed too often.
     Unhealthy(String),
 }
 
 /// Why an action failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// For the user.
+    /// The user-facing message.
     pub message: String,
-    /// Trying again is of no use: the task is REJECTED, or FAILED when it was being started.
+    /// Whether retrying is pointless. The task is then REJECTED, or FAILED if it was being started.
     pub permanent: bool,
 }
 
-/// The end of a container's process.
+/// The exit of a container's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exit {
-    /// As Docker counts: 128 + N for signal N.
+    /// The exit code. As in Docker, signal N gives 128 + N.
     pub code: i64,
     /// The kernel killed it for lack of memory.
     pub oom_killed: bool,
-    /// When.
+    /// The time of the exit.
     pub at: Timestamp,
-    /// A cause other than the process itself; empty usually.
+    /// A cause other than the process itself. Usually empty.
     pub error: String,
-    /// Its node stopped it, though nobody had asked for that.
+    /// Whether the node stopped the container without being requested to.
     pub stopped: bool,
 }
 
-/// A container found at start.
+/// A container found at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Existing {
-    /// Made, never started.
+    /// Created but never started.
     Created,
-    /// Runs, and is healthy or has no health check.
+    /// Running, and healthy or without a health check.
     Running(ContainerStatus),
-    /// Runs, and its health check says this; never [`Health::Healthy`].
+    /// Running with this health, which is never [`Health::Healthy`].
     Checked(ContainerStatus, Health),
-    /// Ended.
+    /// Exited.
     Exited(ContainerStatus, Exit),
 }

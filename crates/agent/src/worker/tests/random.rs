@@ -1,7 +1,7 @@
-//! Random lives of a worker against a manager, an executor and a disk of this file; what must hold at each step
-//! and what must come about when the faults end.
+//! Runs a worker through random events against a fake manager, executor and disk. Checks invariants at each step, and
+//! convergence once the faults stop.
 
-use super::bench::{key, running, secret_or_config, task, task_with};
+use super::fixture::{key, running, secret_or_config, task, task_with};
 use crate::worker::*;
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, digest};
 use model::{DesiredState, SecretOrConfigId, TaskId, TaskState, Timestamp};
@@ -11,19 +11,19 @@ use std::time::Duration;
 
 #[derive(Clone, Debug)]
 enum Event {
-    /// The manager changes its mind about one task: the number picks task and wish.
-    Wish(u8),
+    /// The manager changes a task's desired state. The number selects the task and the state.
+    SetDesired(u8),
     /// The complete set comes (again).
     Complete,
     /// An old message comes late.
     Stale,
-    /// A change is lost on the way.
+    /// A change is lost in transit.
     Lose(u8),
-    /// The executor answers something; the number picks which and how.
+    /// The executor finishes an action. The number selects the action and its outcome.
     Answer(u8),
-    /// A container ends by itself.
+    /// A container exits by itself.
     Exit(u8),
-    /// A health check says something.
+    /// A health check reports a result.
     Health(u8),
     Acknowledge,
     Cut,
@@ -37,7 +37,7 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        8 => any::<u8>().prop_map(Event::Wish),
+        8 => any::<u8>().prop_map(Event::SetDesired),
         1 => Just(Event::Complete),
         1 => Just(Event::Stale),
         1 => any::<u8>().prop_map(Event::Lose),
@@ -79,10 +79,10 @@ fn secret_of(id: &TaskId) -> Option<&'static str> {
     }
 }
 
-fn assigned(id: &TaskId, wish: DesiredState) -> AssignedTask {
+fn assigned(id: &TaskId, desired: DesiredState) -> AssignedTask {
     match secret_of(id) {
-        Some(secret) => task_with(id.as_str(), wish, &[secret]),
-        None => task(id.as_str(), wish),
+        Some(secret) => task_with(id.as_str(), desired, &[secret]),
+        None => task(id.as_str(), desired),
     }
 }
 
@@ -92,13 +92,13 @@ struct World {
     index: u64,
     wanted: BTreeMap<TaskId, DesiredState>,
     next_task: u32,
-    /// Every task of which the worker took the word that it must not run.
+    /// Every task for which the worker applied an assignment that it must not run.
     given_up: BTreeSet<TaskId>,
     host: BTreeMap<TaskId, Host>,
     pending: Vec<(TaskId, Action)>,
     journal: BTreeMap<String, JournalRecord>,
-    /// The highest state told in the life of this process.
-    told: BTreeMap<TaskId, TaskState>,
+    /// The highest state reported since this process started.
+    reported: BTreeMap<TaskId, TaskState>,
     committed: BTreeMap<TaskId, TaskState>,
     unacknowledged: Vec<(u64, Vec<(TaskId, TaskState)>)>,
     session: bool,
@@ -120,7 +120,7 @@ impl World {
             host: BTreeMap::new(),
             pending: vec![],
             journal: BTreeMap::new(),
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             committed: BTreeMap::new(),
             unacknowledged: vec![],
             session: false,
@@ -143,7 +143,7 @@ impl World {
                     self.needs_complete = true;
                 }
                 Output::WakeAt(at) => {
-                    assert!(at > self.now, "a wish to be woken in the past");
+                    assert!(at > self.now, "a wakeup requested in the past");
                     self.wake = Some(at);
                 }
             }
@@ -199,12 +199,15 @@ impl World {
         assert!(self.session, "a report without a session");
         let mut states = vec![];
         for (id, status) in statuses {
-            let before = self.told.insert(id.clone(), status.state);
-            assert!(before <= Some(status.state), "{id} went down the ladder");
+            let before = self.reported.insert(id.clone(), status.state);
+            assert!(
+                before <= Some(status.state),
+                "{id} went back to an earlier state"
+            );
             if status.state >= TaskState::Running {
                 let written = match self.journal.get(id.as_str()) {
                     Some(JournalRecord::Task(record)) => record.status.state,
-                    other => panic!("{id} was told before it was written: {other:?}"),
+                    other => panic!("{id} was reported before it was written: {other:?}"),
                 };
                 assert_eq!(written, status.state, "{id}: journal before report");
             }
@@ -225,14 +228,15 @@ impl World {
             complete,
             changes,
             digest: digest(
-                self.wanted.iter().map(|(id, wish)| (id, *wish)),
+                self.wanted.iter().map(|(id, desired)| (id, *desired)),
                 self.secrets_and_configs().iter(),
             ),
         }
     }
 
     fn complete(&mut self) {
-        let put = |(id, wish): (&TaskId, &DesiredState)| AssignmentChange::Put(assigned(id, *wish));
+        let put =
+            |(id, desired): (&TaskId, &DesiredState)| AssignmentChange::Put(assigned(id, *desired));
         let secrets_and_configs = self.secrets_and_configs().into_iter();
         let secrets_and_configs = secrets_and_configs
             .map(|id| AssignmentChange::PutSecretOrConfig(secret_or_config(id.as_str())));
@@ -241,11 +245,11 @@ impl World {
             .collect();
         let message = self.assignments(true, changes);
         self.needs_complete = false;
-        for id in self.host.keys().chain(self.told.keys()) {
+        for id in self.host.keys().chain(self.reported.keys()) {
             if self
                 .wanted
                 .get(id)
-                .is_none_or(|wish| *wish >= DesiredState::Shutdown)
+                .is_none_or(|desired| *desired >= DesiredState::Shutdown)
             {
                 self.given_up.insert(id.clone());
             }
@@ -253,20 +257,20 @@ impl World {
         self.input(Input::Assignments(message));
     }
 
-    fn wish(&mut self, pick: u8, lost: bool) {
+    fn set_desired(&mut self, pick: u8, lost: bool) {
         self.index += 1;
         let before = self.secrets_and_configs();
         let ids: Vec<TaskId> = self.wanted.keys().cloned().collect();
         let change = if ids.len() < 3 || pick < 60 {
             self.next_task += 1;
             let id = TaskId::from(format!("t{:04}", self.next_task));
-            let wish = if pick.is_multiple_of(2) {
+            let desired = if pick.is_multiple_of(2) {
                 DesiredState::Running
             } else {
                 DesiredState::Ready
             };
-            self.wanted.insert(id.clone(), wish);
-            AssignmentChange::Put(assigned(&id, wish))
+            self.wanted.insert(id.clone(), desired);
+            AssignmentChange::Put(assigned(&id, desired))
         } else {
             let id = ids[usize::from(pick) % ids.len()].clone();
             let climbs = match self.wanted[&id] {
@@ -277,9 +281,9 @@ impl World {
                 DesiredState::Remove => None,
             };
             match climbs {
-                Some(wish) => {
-                    self.wanted.insert(id.clone(), wish);
-                    AssignmentChange::SetDesired(id, wish)
+                Some(desired) => {
+                    self.wanted.insert(id.clone(), desired);
+                    AssignmentChange::SetDesired(id, desired)
                 }
                 None => {
                     self.wanted.remove(&id);
@@ -292,10 +296,12 @@ impl World {
         }
         let (id, gone) = match &change {
             AssignmentChange::Put(task) => (task.id.clone(), false),
-            AssignmentChange::SetDesired(id, wish) => (id.clone(), *wish >= DesiredState::Shutdown),
+            AssignmentChange::SetDesired(id, desired) => {
+                (id.clone(), *desired >= DesiredState::Shutdown)
+            }
             AssignmentChange::Remove(id) => (id.clone(), true),
             AssignmentChange::PutSecretOrConfig(_) | AssignmentChange::RemoveSecretOrConfig(_) => {
-                unreachable!("wishes are about tasks")
+                unreachable!("desired states apply to tasks")
             }
         };
         if gone {
@@ -401,7 +407,7 @@ impl World {
             1 => Health::Starting("not yet".into()),
             _ => Health::Healthy,
         };
-        // Once it is known to be healthy or not, it does not start any more.
+        // Once healthy or unhealthy, it never returns to starting.
         let host = self.host.get_mut(&id).expect("it runs");
         let starts = matches!(host.health, Some(Health::Starting(_)));
         if starts || !matches!(health, Health::Starting(_)) {
@@ -457,7 +463,7 @@ impl World {
         self.session = false;
         self.unacknowledged.clear();
         self.pending.clear();
-        self.told.clear();
+        self.reported.clear();
         self.needs_complete = false;
         self.worker = Worker::new(self.journal.values().cloned().collect());
         let found = self.host.iter().filter(|(_, host)| host.made);
@@ -493,8 +499,8 @@ impl World {
 
     fn apply(&mut self, event: Event) {
         match event {
-            Event::Wish(pick) => self.wish(pick, false),
-            Event::Lose(pick) => self.wish(pick, true),
+            Event::SetDesired(pick) => self.set_desired(pick, false),
+            Event::Lose(pick) => self.set_desired(pick, true),
             Event::Complete if self.session => self.complete(),
             Event::Stale if self.session && self.worker.index() > 0 => {
                 let mut old = self.assignments(true, vec![]);
@@ -517,7 +523,7 @@ impl World {
         }
     }
 
-    /// Faults end: within a bounded time the node does what the manager wants.
+    /// Stops the faults. The node must reach the desired state within a bounded time.
     fn settle(&mut self) {
         self.join();
         self.index += 1;
@@ -538,22 +544,22 @@ impl World {
 
     fn check_settled(&self) {
         for (id, host) in self.host.iter().filter(|(_, host)| host.made) {
-            let wish = self.wanted.get(id);
-            assert!(wish.is_some(), "{id} is left over");
+            let desired = self.wanted.get(id);
+            assert!(desired.is_some(), "{id} is left over");
             let running = [DesiredState::Running, DesiredState::Complete];
-            let wanted = wish.is_some_and(|w| running.contains(w));
-            assert!(!host.runs || wanted, "{id} runs and is wanted {wish:?}");
+            let wanted = desired.is_some_and(|w| running.contains(w));
+            assert!(!host.runs || wanted, "{id} runs and is wanted {desired:?}");
         }
-        for (id, wish) in &self.wanted {
+        for (id, desired) in &self.wanted {
             let state = self.committed.get(id).copied();
-            match wish {
+            match desired {
                 DesiredState::Ready => {
                     assert!(state >= Some(TaskState::Ready), "{id} is {state:?}");
                 }
                 DesiredState::Running | DesiredState::Complete => {
                     assert!(state >= Some(TaskState::Running), "{id} is {state:?}");
                     let runs = self.host.get(id).is_some_and(|host| host.runs);
-                    // Without its journal a worker runs again what had ended unless the manager has noticed.
+                    // Without its journal, a worker reruns a finished task unless the manager has recorded its exit.
                     let again = self.amnesia && state.is_some_and(TaskState::is_terminal);
                     assert!(
                         again || runs == (state == Some(TaskState::Running)),

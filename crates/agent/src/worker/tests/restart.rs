@@ -1,11 +1,11 @@
-//! What a new process makes of the journal and of the containers that it finds.
+//! How a new process recovers from the journal and the existing containers.
 
-use super::bench::{Bench, fails, running};
+use super::fixture::{Fixture, fails, running};
 use crate::worker::{Existing, Exit, Outcome};
 use std::time::Duration;
 
-fn started() -> Bench {
-    let mut b = Bench::new();
+fn started() -> Fixture {
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     b
@@ -21,7 +21,7 @@ fn exited(code: i64) -> Existing {
 
 #[test]
 fn nothing_moves_before_the_containers_are_known() {
-    let mut b = Bench::restarted(Default::default());
+    let mut b = Fixture::restarted(Default::default());
     assert_eq!(b.up(), "");
     assert_eq!(b.complete(5, "+a"), "");
     assert_eq!(
@@ -69,12 +69,12 @@ fn what_its_node_stopped_has_not_ended_by_itself() {
 
 #[test]
 fn a_clock_that_is_set_back_delays_nothing() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     let said = b.did("a", Outcome::PrepareFailed(fails("busy", false)));
     assert!(said.contains("wake +1000ms"), "{said}");
     b.now = b.now - Duration::from_secs(7200);
-    // What waits for an answer is sent again, too.
+    // Unacknowledged reports are sent again too.
     let said: String = (0..3).map(|_| b.wait(Duration::from_secs(1))).collect();
     assert!(
         said.contains("prepare a") && said.contains("report a"),
@@ -95,7 +95,7 @@ fn a_container_that_is_gone_has_failed() {
 
 #[test]
 fn nothing_begins_after_a_restart_until_the_manager_has_said_what_it_wants() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a +b");
     let mut b = b.crash();
     assert_eq!(b.found(vec![("a", Existing::Created)]), "");
@@ -151,7 +151,7 @@ fn a_container_that_runs_although_its_task_is_over_is_stopped() {
 
 #[test]
 fn without_a_journal_running_containers_are_kept_until_the_manager_claims_them() {
-    let mut b = Bench::restarted(Default::default());
+    let mut b = Fixture::restarted(Default::default());
     let found = vec![
         ("a", Existing::Running(running("a"))),
         ("b", Existing::Running(running("b"))),
@@ -173,8 +173,8 @@ fn without_a_journal_running_containers_are_kept_until_the_manager_claims_them()
 }
 
 #[test]
-fn a_stray_that_is_being_taken_down_is_not_started_by_a_late_assignment() {
-    let mut b = Bench::restarted(Default::default());
+fn an_orphan_being_removed_is_not_started_by_a_late_assignment() {
+    let mut b = Fixture::restarted(Default::default());
     b.found(vec![("s", Existing::Running(running("s")))]);
     b.up();
     assert_eq!(b.complete(5, ""), "journal #5; stop s");
@@ -184,8 +184,8 @@ fn a_stray_that_is_being_taken_down_is_not_started_by_a_late_assignment() {
 }
 
 #[test]
-fn a_stray_that_ends_before_it_is_claimed_has_ended() {
-    let mut b = Bench::restarted(Default::default());
+fn an_orphan_that_exits_before_it_is_claimed_stays_exited() {
+    let mut b = Fixture::restarted(Default::default());
     b.found(vec![("a", Existing::Running(running("a")))]);
     b.up();
     assert_eq!(b.exits("a", 4), "");

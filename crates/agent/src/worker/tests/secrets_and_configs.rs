@@ -1,6 +1,6 @@
 //! Tasks that use secrets and configs.
 
-use super::bench::{Bench, secret_or_config, task_with};
+use super::fixture::{Fixture, secret_or_config, task_with};
 use crate::worker::{Existing, Outcome};
 use model::assignment::AssignmentChange;
 use model::service::RegistryAuth;
@@ -8,9 +8,9 @@ use model::{DesiredState, TaskState};
 
 #[test]
 fn a_task_is_prepared_when_its_secret_is_there() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     assert!(b.complete(5, "$s +a~s").contains("prepare a $s;"));
-    // It comes late.
+    // The secret arrives late.
     let waits = b.more(6, "+b~t");
     assert!(!waits.contains("prepare"), "{waits}");
     let (state, message, _) = b.status("b");
@@ -22,13 +22,13 @@ fn a_task_is_prepared_when_its_secret_is_there() {
 
 #[test]
 fn what_is_not_used_any_more_is_forgotten() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "$s +a~s");
     b.did("a", Outcome::Prepared);
     b.more(6, "a=remove");
     b.more(7, "-a -$s");
     assert!(!b.more(8, "+b~s").contains("prepare"));
-    // A complete set that does not name it takes it away, too.
+    // A complete set that omits the secret also removes it.
     b.complete(9, "$s");
     b.complete(10, "");
     assert!(!b.more(11, "+c~s").contains("prepare"));
@@ -36,7 +36,7 @@ fn what_is_not_used_any_more_is_forgotten() {
 
 #[test]
 fn a_lost_secret_shows_in_the_digest() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.acknowledge_all();
     let changes = vec![AssignmentChange::PutSecretOrConfig(secret_or_config("s"))];
@@ -49,14 +49,14 @@ fn a_lost_secret_shows_in_the_digest() {
 
 #[test]
 fn a_container_is_prepared_again_after_a_restart() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "$s +a~s=ready +b=ready");
     b.did("a", Outcome::Prepared);
     b.did("b", Outcome::Prepared);
     let mut b = b.crash();
     b.found(vec![("a", Existing::Created), ("b", Existing::Created)]);
     b.up();
-    // What the executor had in memory is gone: secrets, and places on networks.
+    // The executor's in-memory state is lost: secrets and network attachments.
     let done = b.complete(6, "$s +a~s +b");
     assert!(done.contains("prepare a $s; prepare b"), "{done}");
     assert!(b.did("a", Outcome::Prepared).contains("start a"));
@@ -64,7 +64,7 @@ fn a_container_is_prepared_again_after_a_restart() {
 
 #[test]
 fn credentials_and_secrets_are_not_written_down() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     let mut task = task_with("a", DesiredState::Running, &["s"]);
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
     let changes = vec![
@@ -79,7 +79,7 @@ fn credentials_and_secrets_are_not_written_down() {
 
 #[test]
 fn a_waiting_task_can_be_given_up() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a~s");
     b.more(6, "a=shutdown");
     assert_eq!(b.status("a").0, TaskState::Shutdown);

@@ -1,6 +1,6 @@
 //! The assignment stream and the reports.
 
-use super::bench::{Bench, running, task};
+use super::fixture::{Fixture, running, task};
 use crate::worker::{Input, Outcome};
 use model::DesiredState;
 use model::assignment::AssignmentChange;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[test]
 fn an_older_assignment_changes_nothing() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(9, "+a");
     b.acknowledge_all();
     assert_eq!(b.more(8, "a=shutdown"), "");
@@ -17,7 +17,7 @@ fn an_older_assignment_changes_nothing() {
 
 #[test]
 fn an_older_complete_set_is_refused_and_asked_for_again() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(9, "a");
     assert_eq!(b.complete(8, ""), "wake +1000ms");
@@ -30,7 +30,7 @@ fn an_older_complete_set_is_refused_and_asked_for_again() {
 
 #[test]
 fn another_digest_asks_once_for_the_complete_set() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "");
     assert_eq!(
         b.raw(6, false, vec![], 12345),
@@ -42,7 +42,7 @@ fn another_digest_asks_once_for_the_complete_set() {
 
 #[test]
 fn a_complete_set_with_a_wrong_digest_is_applied_and_asked_for_again_later() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     let put = AssignmentChange::Put(task("a", DesiredState::Running));
     let said = b.raw(6, true, vec![put], 12345);
     assert!(said.contains("prepare a"), "{said}");
@@ -51,15 +51,15 @@ fn a_complete_set_with_a_wrong_digest_is_applied_and_asked_for_again_later() {
 }
 
 #[test]
-fn a_wish_for_an_unknown_task_shows_in_the_digest() {
-    let mut b = Bench::new();
+fn a_desired_state_for_an_unknown_task_shows_in_the_digest() {
+    let mut b = Fixture::new();
     b.complete(5, "");
     assert!(b.more(6, "ghost=shutdown").contains("need-complete"));
 }
 
 #[test]
 fn a_complete_set_stops_and_removes_what_it_does_not_name() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     b.run(6, "b");
@@ -73,12 +73,12 @@ fn a_complete_set_stops_and_removes_what_it_does_not_name() {
 
 #[test]
 fn a_task_once_given_up_is_never_started_again() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a=ready");
     b.did("a", Outcome::Prepared);
     b.acknowledge_all();
     assert!(b.complete(6, "").contains("stop a"));
-    // Neither a wish nor the whole task brings it back.
+    // Neither a desired state nor the whole task brings it back.
     assert!(!b.complete(7, "+a").contains("start"));
     let said = b.did("a", Outcome::Stopped);
     assert!(said.contains("report a:shutdown"), "{said}");
@@ -86,8 +86,8 @@ fn a_task_once_given_up_is_never_started_again() {
 }
 
 #[test]
-fn a_lower_wish_does_not_lower_anything() {
-    let mut b = Bench::new();
+fn a_lower_desired_state_is_ignored() {
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     b.more(6, "a=shutdown");
@@ -97,7 +97,7 @@ fn a_lower_wish_does_not_lower_anything() {
 
 #[test]
 fn a_lost_session_stops_nothing_and_reports_wait_for_the_next() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     b.run(6, "b");
@@ -111,7 +111,7 @@ fn a_lost_session_stops_nothing_and_reports_wait_for_the_next() {
 
 #[test]
 fn reports_are_sent_again_until_the_manager_has_them() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     let again = b.wait(Duration::from_secs(2));
     assert_eq!(again, "report a:preparing; wake +2000ms");
@@ -121,7 +121,7 @@ fn reports_are_sent_again_until_the_manager_has_them() {
 
 #[test]
 fn an_acknowledgement_of_an_older_status_does_not_hide_a_newer_one() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.did("a", Outcome::Prepared);
     b.did("a", Outcome::Started(running("a")));
@@ -134,7 +134,7 @@ fn an_acknowledgement_of_an_older_status_does_not_hide_a_newer_one() {
 
 #[test]
 fn one_message_makes_one_journal_write_and_one_report() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     let said = b.complete(5, "+a +b +c");
     assert_eq!(said.matches("journal").count(), 1, "{said}");
     assert_eq!(said.matches("report").count(), 1, "{said}");
@@ -143,7 +143,7 @@ fn one_message_makes_one_journal_write_and_one_report() {
 
 #[test]
 fn stops_come_before_new_work() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "z");
     let said = b.more(6, "+a z=shutdown");
@@ -155,7 +155,7 @@ fn stops_come_before_new_work() {
 
 #[test]
 fn an_older_first_message_of_a_session_is_asked_for_again() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(9, "");
     b.input(Input::SessionDown);
     b.up();
@@ -165,7 +165,7 @@ fn an_older_first_message_of_a_session_is_asked_for_again() {
 
 #[test]
 fn nothing_is_held_after_a_restart() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(9, "+a");
     let held = b.worker.held().expect("a complete set was taken");
     assert_eq!(held.tasks, [("a".into(), DesiredState::Running)].into());

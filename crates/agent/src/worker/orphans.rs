@@ -1,5 +1,5 @@
-//! Containers of tasks that the journal does not know: it was lost, or the crash came before it was written.
-//! They are kept until a manager has said what is wanted here, then stopped and removed.
+//! Orphans: task containers that are not in the journal, because it was lost or a crash preceded the write. They are
+//! kept until a manager sends this node's assignments. Those not assigned are then stopped and removed.
 
 use super::entry::ACTION_RETRY;
 use super::types::{Action, Existing, Health, Outcome};
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 /// Containers without a task.
 #[derive(Debug, Default)]
-pub(super) struct Strays(BTreeMap<TaskId, Stray>);
+pub(super) struct Orphans(BTreeMap<TaskId, Orphan>);
 
 #[derive(Debug)]
-struct Stray {
+struct Orphan {
     found: Existing,
     step: Step,
     retry_at: Option<Timestamp>,
@@ -26,67 +26,68 @@ enum Step {
     Removing,
 }
 
-impl Strays {
-    /// Keeps a container that nobody asked for.
+impl Orphans {
+    /// Records a container that has no known task.
     pub(super) fn keep(&mut self, id: TaskId, found: Existing) {
-        let stray = Stray {
+        let orphan = Orphan {
             found,
             step: Step::Untouched,
             retry_at: None,
         };
-        self.0.insert(id, stray);
+        self.0.insert(id, orphan);
     }
 
-    /// The task turned out to be wanted: hands its container over, unless it is being taken down already.
+    /// Hands over the container of a task that turned out to be assigned, unless its removal has started.
     pub(super) fn claim(&mut self, id: &TaskId) -> Option<Existing> {
         self.0
             .get(id)
-            .filter(|stray| stray.step == Step::Untouched)?;
-        self.0.remove(id).map(|stray| stray.found)
+            .filter(|orphan| orphan.step == Step::Untouched)?;
+        self.0.remove(id).map(|orphan| orphan.found)
     }
 
-    /// It is being taken down.
+    /// Whether the task's container is still held as an orphan.
     pub(super) fn holds(&self, id: &TaskId) -> bool {
         self.0.contains_key(id)
     }
 
-    /// Takes in an answer of the executor; false when it is about another task.
+    /// Applies an outcome from the executor. Returns false if the task is not an orphan.
     pub(super) fn did(&mut self, id: &TaskId, outcome: &Outcome, now: Timestamp) -> bool {
-        let Some(stray) = self.0.get_mut(id) else {
+        let Some(orphan) = self.0.get_mut(id) else {
             return false;
         };
         match outcome {
-            Outcome::Stopped if stray.step == Step::Stopping => stray.step = Step::Stopped,
-            Outcome::StopFailed(_) => stray.again(Step::Untouched, now),
-            Outcome::RemoveFailed(_) => stray.again(Step::Stopped, now),
+            Outcome::Stopped if orphan.step == Step::Stopping => orphan.step = Step::Stopped,
+            Outcome::StopFailed(_) => orphan.again(Step::Untouched, now),
+            Outcome::RemoveFailed(_) => orphan.again(Step::Stopped, now),
             Outcome::Removed => {
                 self.0.remove(id);
             }
             Outcome::Exited(exit) => {
-                if let Existing::Running(container) | Existing::Checked(container, _) = &stray.found
+                if let Existing::Running(container) | Existing::Checked(container, _) =
+                    &orphan.found
                 {
-                    stray.found = Existing::Exited(container.clone(), exit.clone());
+                    orphan.found = Existing::Exited(container.clone(), exit.clone());
                 }
             }
-            Outcome::Health(health) => stray.health(health),
+            Outcome::Health(health) => orphan.health(health),
             _ => {}
         }
         true
     }
 
-    /// What has to be done to take all of them down.
+    /// Returns the next actions for stopping and removing all orphans.
     pub(super) fn take_down(&mut self, now: Timestamp) -> Vec<Action> {
-        let due = |stray: &Stray| stray.retry_at.is_none_or(|at| at <= now);
+        let due = |orphan: &Orphan| orphan.retry_at.is_none_or(|at| at <= now);
         let mut actions = Vec::new();
-        for (id, stray) in self.0.iter_mut().filter(|(_, stray)| due(stray)) {
-            stray.retry_at = None;
-            match stray.step {
+        for (id, orphan) in self.0.iter_mut().filter(|(_, orphan)| due(orphan)) {
+            orphan.retry_at = None;
+            match orphan.step {
                 Step::Untouched => {
-                    stray.step = Step::Stopping;
+                    orphan.step = Step::Stopping;
                     actions.push(Action::Stop(id.clone()));
                 }
                 Step::Stopped => {
-                    stray.step = Step::Removing;
+                    orphan.step = Step::Removing;
                     actions.push(Action::Remove(id.clone()));
                 }
                 Step::Stopping | Step::Removing => {}
@@ -95,19 +96,19 @@ impl Strays {
         actions
     }
 
-    /// The clock was set back.
-    pub(super) fn turn_back(&mut self, by: Duration) {
+    /// Shifts the retry times after the clock was set back.
+    pub(super) fn shift_deadlines(&mut self, by: Duration) {
         let retries = self.0.values_mut().filter_map(|s| s.retry_at.as_mut());
         retries.for_each(|at| *at = *at - by);
     }
 
-    /// When something has to be tried again.
+    /// The time of the next retry.
     pub(super) fn deadline(&self) -> Option<Timestamp> {
-        self.0.values().filter_map(|stray| stray.retry_at).min()
+        self.0.values().filter_map(|orphan| orphan.retry_at).min()
     }
 }
 
-impl Stray {
+impl Orphan {
     fn health(&mut self, health: &Health) {
         if let Existing::Running(container) | Existing::Checked(container, _) = &self.found {
             let container = container.clone();

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) worker: Worker,
     pub(super) now: Timestamp,
     pub(super) journal: BTreeMap<String, JournalRecord>,
@@ -87,8 +87,8 @@ fn desired(word: &str) -> DesiredState {
     .expect("a desired state")
 }
 
-/// `+a` a new task, `+a=ready` one that waits, `+a~s` one that uses a secret, `a=shutdown` another wish, `-a` forgotten,
-/// `$s` a secret, `-$s` forgotten.
+/// `+a` adds a task, `+a=ready` one that waits, `+a~s` one that uses a secret. `a=shutdown` sets the desired state and
+/// `-a` removes the task. `$s` adds a secret and `-$s` removes it.
 fn change(word: &str) -> AssignmentChange {
     if let Some(id) = word.strip_prefix("-$") {
         return AssignmentChange::RemoveSecretOrConfig(id.into());
@@ -99,13 +99,13 @@ fn change(word: &str) -> AssignmentChange {
     if let Some(id) = word.strip_prefix('-') {
         return AssignmentChange::Remove(id.into());
     }
-    let (id, wish) = word.split_once('=').unwrap_or((word, "running"));
+    let (id, state_name) = word.split_once('=').unwrap_or((word, "running"));
     match id.strip_prefix('+') {
         Some(id) => AssignmentChange::Put(match id.split_once('~') {
-            None => task(id, desired(wish)),
-            Some((id, secret)) => task_with(id, desired(wish), &[secret]),
+            None => task(id, desired(state_name)),
+            Some((id, secret)) => task_with(id, desired(state_name), &[secret]),
         }),
-        None => AssignmentChange::SetDesired(id.into(), desired(wish)),
+        None => AssignmentChange::SetDesired(id.into(), desired(state_name)),
     }
 }
 
@@ -159,17 +159,17 @@ fn text(output: &Output, now: Timestamp) -> String {
     }
 }
 
-impl Bench {
+impl Fixture {
     /// A worker with an empty journal, no containers, and a session.
-    pub(super) fn new() -> Bench {
-        let mut bench = Bench::restarted(BTreeMap::new());
-        bench.found(vec![]);
-        bench.up();
-        bench
+    pub(super) fn new() -> Fixture {
+        let mut fixture = Fixture::restarted(BTreeMap::new());
+        fixture.found(vec![]);
+        fixture.up();
+        fixture
     }
 
-    pub(super) fn restarted(journal: BTreeMap<String, JournalRecord>) -> Bench {
-        Bench {
+    pub(super) fn restarted(journal: BTreeMap<String, JournalRecord>) -> Fixture {
+        Fixture {
             worker: Worker::new(journal.values().cloned().collect()),
             now: Timestamp(1_000_000_000),
             journal,
@@ -178,13 +178,13 @@ impl Bench {
         }
     }
 
-    /// The process dies: what it had in memory is gone, the journal and the containers are not.
-    pub(super) fn crash(self) -> Bench {
-        let mut bench = Bench::restarted(self.journal);
-        bench.now = self.now;
-        bench.listed = self.listed;
-        bench.secrets_and_configs = self.secrets_and_configs;
-        bench
+    /// Simulates a crash: memory is lost, while the journal and the containers survive.
+    pub(super) fn crash(self) -> Fixture {
+        let mut fixture = Fixture::restarted(self.journal);
+        fixture.now = self.now;
+        fixture.listed = self.listed;
+        fixture.secrets_and_configs = self.secrets_and_configs;
+        fixture
     }
 
     pub(super) fn input(&mut self, input: Input) -> String {

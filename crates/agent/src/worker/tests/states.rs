@@ -1,14 +1,14 @@
-//! The way of one task up the ladder.
+//! How one task advances through its states.
 
-use super::bench::{Bench, fails, running};
+use super::fixture::{Fixture, fails, running};
 use crate::worker::{Exit, Outcome};
 use std::time::Duration;
 
 const WAKE: &str = "; wake +2000ms";
 
 #[test]
-fn a_task_climbs_to_running_and_complete() {
-    let mut b = Bench::new();
+fn a_task_advances_to_running_and_complete() {
+    let mut b = Fixture::new();
     assert_eq!(
         b.complete(5, "+a"),
         format!("journal a:preparing #5; prepare a; report a:preparing{WAKE}")
@@ -34,7 +34,7 @@ fn a_task_climbs_to_running_and_complete() {
 
 #[test]
 fn a_replacement_waits_in_ready_until_it_is_its_turn() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a=ready");
     assert_eq!(
         b.did("a", Outcome::Prepared),
@@ -49,7 +49,7 @@ fn a_replacement_waits_in_ready_until_it_is_its_turn() {
 
 #[test]
 fn promotion_during_preparation_leads_to_the_start() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a=ready");
     b.acknowledge_all();
     assert_eq!(b.more(6, "a=running"), "journal a:preparing #6");
@@ -58,7 +58,7 @@ fn promotion_during_preparation_leads_to_the_start() {
 
 #[test]
 fn what_cannot_be_prepared_is_rejected_with_the_reason() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     let said = b.did(
         "a",
@@ -66,14 +66,14 @@ fn what_cannot_be_prepared_is_rejected_with_the_reason() {
     );
     let text = "a:rejected(No such image: web:9)";
     assert_eq!(said, format!("journal {text}; report {text}{WAKE}"));
-    // The container may be half made; it goes when the manager forgets the task.
+    // The container may be partly created. It is removed when the manager drops the task.
     b.acknowledge_all();
     assert!(b.more(6, "-a").ends_with("remove a"));
 }
 
 #[test]
 fn what_cannot_be_started_has_failed() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.did("a", Outcome::Prepared);
     let said = b.did("a", Outcome::StartFailed(fails("exec: not found", true)));
@@ -81,8 +81,8 @@ fn what_cannot_be_started_has_failed() {
 }
 
 #[test]
-fn a_passing_failure_is_tried_again_and_shown() {
-    let mut b = Bench::new();
+fn a_transient_failure_is_retried_and_reported() {
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.acknowledge_all();
     let busy = || Outcome::PrepareFailed(fails("disk busy", false));
@@ -93,7 +93,7 @@ fn a_passing_failure_is_tried_again_and_shown() {
     b.acknowledge_all();
     assert_eq!(b.wait(Duration::from_millis(999)), "wake +1ms");
     assert_eq!(b.wait(Duration::from_millis(1)), "prepare a");
-    // The same reason again is no news.
+    // The same error is not reported twice.
     assert_eq!(b.did("a", busy()), "wake +1000ms");
     b.wait(Duration::from_secs(1));
     assert!(b.did("a", Outcome::Prepared).contains("report a:starting"));
@@ -105,27 +105,27 @@ fn a_passing_failure_is_tried_again_and_shown() {
 
 #[test]
 fn reasons_that_change_at_every_try_are_bounded() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.acknowledge_all();
-    let mut told = 0;
+    let mut reported = 0;
     for number in 0..14 {
         let why = format!("disk busy: file {number}");
         let said = b.did("a", Outcome::PrepareFailed(fails(&why, false)));
-        told += usize::from(said.contains("report"));
+        reported += usize::from(said.contains("report"));
         b.acknowledge_all();
         b.wait(Duration::from_secs(1));
     }
-    assert_eq!(told, 8);
-    // Another state, other reasons.
+    assert_eq!(reported, 8);
+    // The limit resets with each state.
     b.did("a", Outcome::Prepared);
     let said = b.did("a", Outcome::StartFailed(fails("busy", false)));
     assert!(said.contains("a:starting(busy)"), "{said}");
 }
 
 #[test]
-fn what_does_not_pass_is_left_to_another_node() {
-    let mut b = Bench::new();
+fn a_persistent_failure_is_left_to_another_node() {
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     let full = || Outcome::PrepareFailed(fails("disk full", false));
     for _ in 0..14 {
@@ -137,7 +137,7 @@ fn what_does_not_pass_is_left_to_another_node() {
 }
 
 #[test]
-fn a_bad_end_is_a_failure_with_dockers_words() {
+fn a_nonzero_exit_fails_with_dockers_message() {
     let cases = [
         (3, false, "", "task: non-zero exit (3)"),
         (
@@ -154,7 +154,7 @@ fn a_bad_end_is_a_failure_with_dockers_words() {
         ),
     ];
     for (code, oom_killed, error, expected) in cases {
-        let mut b = Bench::new();
+        let mut b = Fixture::new();
         b.complete(4, "");
         b.run(5, "a");
         let exit = Exit {
@@ -174,7 +174,7 @@ fn a_bad_end_is_a_failure_with_dockers_words() {
 
 #[test]
 fn an_exit_that_overtakes_the_start_counts() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.did("a", Outcome::Prepared);
     assert!(b.exits("a", 1).contains("report a:failed"));
@@ -189,7 +189,7 @@ fn an_exit_that_overtakes_the_start_counts() {
 #[test]
 fn a_stopped_task_ends_in_shutdown_whatever_its_exit_code() {
     for exit_first in [true, false] {
-        let mut b = Bench::new();
+        let mut b = Fixture::new();
         b.complete(4, "");
         b.run(5, "a");
         assert_eq!(b.more(6, "a=shutdown"), "journal a:running #6; stop a");
@@ -209,7 +209,7 @@ fn a_stopped_task_ends_in_shutdown_whatever_its_exit_code() {
 
 #[test]
 fn a_task_that_never_began_needs_no_executor_to_end() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     let said = b.complete(5, "+a=shutdown");
     assert_eq!(
         said,
@@ -221,7 +221,7 @@ fn a_task_that_never_began_needs_no_executor_to_end() {
 
 #[test]
 fn a_stop_overtakes_a_preparation_and_its_late_answer_is_ignored() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.acknowledge_all();
     assert_eq!(b.more(6, "a=shutdown"), "journal a:preparing #6; stop a");
@@ -231,7 +231,7 @@ fn a_stop_overtakes_a_preparation_and_its_late_answer_is_ignored() {
 
 #[test]
 fn a_stop_during_the_start_lets_nothing_run() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.did("a", Outcome::Prepared);
     b.acknowledge_all();
@@ -242,7 +242,7 @@ fn a_stop_during_the_start_lets_nothing_run() {
 
 #[test]
 fn a_stop_that_fails_is_tried_again() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     b.more(6, "a=shutdown");
@@ -254,7 +254,7 @@ fn a_stop_that_fails_is_tried_again() {
 
 #[test]
 fn a_removal_that_fails_is_tried_again() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(4, "");
     b.run(5, "a");
     assert_eq!(b.more(6, "-a"), "journal !a:running #6; stop a");
@@ -272,7 +272,7 @@ fn a_removal_that_fails_is_tried_again() {
 
 #[test]
 fn giving_up_ends_a_pause_before_a_retry() {
-    let mut b = Bench::new();
+    let mut b = Fixture::new();
     b.complete(5, "+a");
     b.did("a", Outcome::PrepareFailed(fails("no space", false)));
     assert!(b.more(6, "a=shutdown").contains("stop a"));

@@ -1,12 +1,12 @@
-//! What the outputs of several steps of the worker ask for, together.
+//! The combined outputs of several worker steps.
 
 use crate::worker::{Action, JournalRecord, JournalWrite};
 use model::{TaskId, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Gathered until the journal has taken the writes.
+/// Outputs that accumulate until the journal write succeeds.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct PendingWork {
     pub(super) writes: Writes,
     pub(super) actions: Vec<Action>,
     pub(super) sequence: u64,
@@ -14,11 +14,11 @@ pub(super) struct Plan {
     pub(super) need_complete: bool,
 }
 
-/// The last write of each record: what was to be written before is of no use any more.
+/// The latest write of each record, which supersedes earlier ones.
 #[derive(Default)]
 pub(super) struct Writes {
     tasks: BTreeMap<TaskId, JournalWrite>,
-    /// Written after the tasks that it speaks of.
+    /// Written after the tasks that it covers.
     index: Option<JournalWrite>,
 }
 
@@ -43,7 +43,7 @@ impl Writes {
         self.tasks.values().chain(&self.index).cloned().collect()
     }
 
-    /// Tasks that are forgotten.
+    /// Tasks whose records are deleted.
     pub(super) fn deleted(&self) -> impl Iterator<Item = &TaskId> {
         let deleted = |write: &JournalWrite| matches!(write, JournalWrite::Delete(_));
         let writes = self.tasks.iter();
@@ -51,8 +51,8 @@ impl Writes {
     }
 }
 
-impl Plan {
-    /// Tasks for which something is to be done or told.
+impl PendingWork {
+    /// Tasks with a pending write, action or report.
     pub(super) fn tasks(&self) -> BTreeSet<&TaskId> {
         let acted = self.actions.iter().map(|action| match action {
             Action::Prepare(task, _) => &task.id,
