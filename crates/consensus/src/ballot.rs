@@ -1,9 +1,9 @@
-//! Votes are gathered before the engine stands for election.
+//! Collects votes before openraft starts an election.
 //!
-//! A vote is on the voter's disk before it is given. The engine waits for votes no longer than a fixed time below the lease,
-//! and asks for a new term each time: on slow disks nobody would ever be elected. So the voters are asked here first, for the
-//! very vote that the engine will ask for, with time for their disks. When a majority has it on disk, the engine's own
-//! question is answered at once. That question alone decides: these answers only tell that it is worth asking.
+//! A voter syncs its vote to disk before granting it. openraft waits for votes for a fixed time shorter than the lease,
+//! and uses a new term for each attempt, so with slow disks no leader would ever be elected. This module first requests
+//! the same vote that openraft will request, and allows time for the disks. Once a majority has it on disk, openraft's
+//! request is answered immediately. Only that request decides the election; this round shows whether it is worthwhile.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,21 +17,21 @@ use crate::inner::Inner;
 use crate::quorum;
 use crate::types::{Metrics, Vote};
 
-/// How long voters' disks may take. A voter that needs more is of no use to a leader either.
+/// How long voters' disks may take. A slower voter is of no use to a leader either.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the voters say.
+/// The result of a round of vote requests.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ballot {
-    /// A majority is for this member.
+    /// A majority voted for this member.
     Won,
-    /// Somebody has seen a later term, which the engine has to learn by asking itself.
+    /// A voter has seen a later term, which openraft must learn through its own request.
     Outbid,
-    /// Neither.
+    /// No majority, and no later term.
     Lost,
 }
 
-/// Asks all other voters for the vote of the next term.
+/// Requests the votes of all other voters for the next term.
 pub(crate) async fn hold(inner: &Arc<Inner>, metrics: &Metrics) -> Ballot {
     let vote = Vote::new(metrics.current_term + 1, inner.me());
     let last_log = inner.wal.ends().1.as_ref().map(codec::log_id);

@@ -1,4 +1,4 @@
-//! Linearizable reads: all that wait share one round of confirmations.
+//! Linearizable reads. All waiting readers share one round of confirmations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,14 +11,14 @@ use crate::ProposeError;
 use crate::inner::Inner;
 use crate::leader;
 
-/// Who waits for a barrier.
+/// A reader waiting for a barrier.
 pub(crate) type Waiter = oneshot::Sender<Result<u64, ProposeError>>;
 
 /// Pause before a round that found no quorum is repeated.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// Serves the waiting readers, round by round. Who comes during a round waits for the next: a confirmation that
-/// began before a read proves nothing for it. Ends with the node.
+/// Serves the waiting readers in rounds until the node stops. A reader that arrives during a round waits for the next,
+/// because a confirmation that started before the read proves nothing for it.
 pub(crate) async fn serve(inner: Arc<Inner>, mut waiting: mpsc::UnboundedReceiver<Waiter>) {
     while let Some(first) = waiting.recv().await {
         let mut readers = vec![first];
@@ -41,7 +41,7 @@ async fn confirm(inner: &Arc<Inner>) -> Result<u64, ProposeError> {
         if !leadership.i_lead {
             return Err(not_serving(inner));
         }
-        // What was acknowledged until now is applied here.
+        // Everything acknowledged so far has been applied locally.
         let applied = inner.applied_index.load(Ordering::Acquire);
         match inner.raft.get_read_log_id().await {
             Ok((read, _)) => break read.map_or(0, |id| id.index),
@@ -54,7 +54,7 @@ async fn confirm(inner: &Arc<Inner>) -> Result<u64, ProposeError> {
                 return Err(ProposeError::NotLeader { leader: None });
             }
             Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
-                // The engine asks for a heartbeat's time only; members that wait for their disks need more.
+                // openraft waits only one heartbeat interval. Members with slow disks need longer.
                 if leader::is_followed(inner, deadline).await {
                     break applied;
                 }

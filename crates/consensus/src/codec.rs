@@ -1,4 +1,4 @@
-//! Conversions between openraft's types and the protobuf messages that travel and lie on disk.
+//! Conversions between openraft's types and the protobuf messages used on the wire and on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::types::{
     Entry, LogId, MemberNode, Membership, Proposal, SnapshotMeta, StoredMembership, Vote, Written,
 };
 
-/// A message lacks a part that every version of this program writes.
+/// A message lacks a field that every version writes.
 #[derive(Debug, thiserror::Error)]
 #[error("the message has no {0}")]
 pub(crate) struct Missing(pub(crate) &'static str);

@@ -1,7 +1,7 @@
-//! When the log is cut: a snapshot after so many entries, and what stays in the log behind it.
+//! Log compaction: when to take a snapshot, and how many entries to keep after it.
 //!
-//! openraft's own policy is fixed when a member starts. The cluster's settings change while it runs, so its policy is
-//! off and this task asks for snapshots and purges instead, woken by the engine's metrics.
+//! openraft's policy is fixed at startup, but the cluster's settings can change at runtime. So that policy is disabled,
+//! and this task triggers snapshots and purges whenever openraft's metrics change.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::types::Metrics;
 pub struct Compaction {
     /// Entries between two snapshots; 0 counts as 1.
     pub snapshot_every: u64,
-    /// Entries kept in the log after a snapshot, so that a member that was away for a moment catches up by log.
+    /// Entries kept after a snapshot, so that a member that was briefly offline can catch up from the log.
     pub keep_entries: u64,
 }
 
-/// What to ask of the engine.
+/// The operations to trigger in openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Wanted {
     snapshot: bool,
@@ -25,24 +25,24 @@ struct Wanted {
     purge: Option<u64>,
 }
 
-/// What was asked of the engine last. Each is asked once: the engine does it as soon as it can, and its answer to
-/// every question is another round of metrics.
+/// The last operations triggered. Each is triggered only once: openraft runs it as soon as it can, and every trigger
+/// causes another metrics update.
 #[derive(Clone, Copy, Debug, Default)]
-struct Asked {
-    /// The applied index at which a snapshot was asked for.
+struct Triggered {
+    /// The applied index at which a snapshot was requested.
     snapshot: u64,
     purge: Option<u64>,
 }
 
-/// Indexes of the log, as the metrics tell them.
+/// Log indexes from the metrics.
 #[derive(Clone, Copy, Debug, Default)]
-struct Standing {
+struct LogIndexes {
     applied: u64,
     snapshot: Option<u64>,
     purged: Option<u64>,
 }
 
-impl Standing {
+impl LogIndexes {
     fn of(metrics: &Metrics) -> Self {
         Self {
             applied: metrics.last_applied.map_or(0, |id| id.index),
@@ -51,7 +51,7 @@ impl Standing {
         }
     }
 
-    fn wanted(self, compaction: Compaction, asked: Asked) -> Wanted {
+    fn wanted(self, compaction: Compaction, asked: Triggered) -> Wanted {
         let since = self.snapshot.unwrap_or(0).max(asked.snapshot);
         let purge = self
             .snapshot
@@ -63,18 +63,18 @@ impl Standing {
     }
 }
 
-/// Runs until the engine ends.
+/// Runs until openraft stops.
 pub(crate) async fn serve(inner: Arc<Inner>) {
     let mut metrics = inner.raft.metrics();
     let mut settings = inner.compaction.subscribe();
-    let mut asked = Asked::default();
+    let mut asked = Triggered::default();
     loop {
-        let standing = Standing::of(&metrics.borrow_and_update());
+        let indexes = LogIndexes::of(&metrics.borrow_and_update());
         let compaction = *settings.borrow_and_update();
-        let wanted = standing.wanted(compaction, asked);
+        let wanted = indexes.wanted(compaction, asked);
         let trigger = inner.raft.trigger();
         if wanted.snapshot {
-            asked.snapshot = standing.applied;
+            asked.snapshot = indexes.applied;
             if trigger.snapshot().await.is_err() {
                 return;
             }
@@ -105,24 +105,24 @@ mod tests {
         keep_entries: 3,
     };
 
-    fn at(applied: u64, snapshot: Option<u64>, purged: Option<u64>) -> Standing {
-        Standing {
+    fn at(applied: u64, snapshot: Option<u64>, purged: Option<u64>) -> LogIndexes {
+        LogIndexes {
             applied,
             snapshot,
             purged,
         }
     }
 
-    fn asks_for_snapshot(standing: Standing, asked: u64) -> bool {
-        let asked = Asked {
+    fn asks_for_snapshot(indexes: LogIndexes, asked: u64) -> bool {
+        let asked = Triggered {
             snapshot: asked,
             purge: None,
         };
-        standing.wanted(TEN_AND_THREE, asked).snapshot
+        indexes.wanted(TEN_AND_THREE, asked).snapshot
     }
 
     fn purge(snapshot: Option<u64>, purged: Option<u64>, asked: Option<u64>) -> Option<u64> {
-        let asked = Asked {
+        let asked = Triggered {
             snapshot: 0,
             purge: asked,
         };
@@ -133,11 +133,11 @@ mod tests {
     fn a_snapshot_is_asked_for_once_after_so_many_entries() {
         assert!(!asks_for_snapshot(at(9, None, None), 0));
         assert!(asks_for_snapshot(at(10, None, None), 0));
-        // It is being written.
+        // The snapshot is being written.
         assert!(!asks_for_snapshot(at(15, None, None), 10));
         assert!(!asks_for_snapshot(at(19, Some(10), None), 10));
         assert!(asks_for_snapshot(at(20, Some(10), None), 10));
-        // One that came from the leader counts, too.
+        // A snapshot from the leader counts too.
         assert!(!asks_for_snapshot(at(41, Some(40), None), 10));
     }
 
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(purge(Some(8), None, None), Some(5));
         assert_eq!(purge(Some(8), Some(4), None), Some(5));
         assert_eq!(purge(Some(8), Some(5), None), None);
-        // The engine waits until no follower reads these entries.
+        // openraft waits until no follower reads these entries.
         assert_eq!(purge(Some(8), Some(4), Some(5)), None);
         assert_eq!(purge(Some(9), Some(4), Some(5)), Some(6));
     }
@@ -159,7 +159,7 @@ mod tests {
             snapshot_every: 0,
             keep_entries: 0,
         };
-        let wanted = |applied| at(applied, None, None).wanted(zero, Asked::default());
+        let wanted = |applied| at(applied, None, None).wanted(zero, Triggered::default());
         assert!(!wanted(0).snapshot);
         assert!(wanted(1).snapshot);
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-/// The newest sign of life of the leader, and what speaks against it.
+/// Tracks the leader's last message and any evidence that the leader is gone.
 pub(crate) struct Contact {
     state: Mutex<State>,
     changed: Notify,
@@ -17,16 +17,16 @@ struct State {
     heard: Instant,
     /// Its term; 0 before the first.
     term: u64,
-    /// The last event after which a new election would be premature: somebody asked for a vote, got it, or stands himself.
+    /// The last event that makes a new election premature: a vote request, a granted vote or this member's candidacy.
     election: Instant,
-    /// Whose election that is.
+    /// The candidate in that election.
     candidate: u64,
     /// The term whose leader was found to be gone, and when.
     gone: Option<(u64, Instant)>,
 }
 
-/// A message of a leader that comes this long after it was found to be gone proves that it is back; before, it may
-/// have been on its way.
+/// A message that arrives this long after the leader was found to be gone proves that it is back. An earlier one may
+/// have been in flight.
 const BACK_AFTER: Duration = Duration::from_millis(100);
 
 impl Contact {
@@ -44,8 +44,8 @@ impl Contact {
         }
     }
 
-    /// A leader's message arrived. It is noted on arrival, so that a slow disk here is not taken for a dead leader. Returns
-    /// the time since the last one, if that was of the same term.
+    /// Records a leader's message on arrival, so that a slow local disk is not mistaken for a dead leader. Returns the
+    /// time since the previous message, if that had the same term.
     pub(crate) fn note_leader(&self, term: u64) -> Option<Duration> {
         let mut gap = None;
         self.with(|state| {
@@ -57,7 +57,7 @@ impl Contact {
         gap
     }
 
-    /// This member is asked for its vote by `candidate`, has voted for it, or is it.
+    /// Records that `candidate` requested or received this member's vote, or is this member.
     pub(crate) fn note_election(&self, candidate: u64) {
         self.with(|state| {
             state.election = Instant::now();
@@ -71,7 +71,7 @@ impl Contact {
         state.candidate != 0 && state.candidate != but && state.election.elapsed() < time
     }
 
-    /// The leader of `term` has ended, or hands over.
+    /// Records that the leader of `term` has stopped or is handing over.
     pub(crate) fn note_gone(&self, term: u64) {
         self.with(|state| state.gone = Some((term, Instant::now())));
         self.changed.notify_one();
@@ -82,8 +82,8 @@ impl Contact {
         self.state().gone.is_some_and(|(gone, _)| gone == term)
     }
 
-    /// When the leader of `term` was last heard, if it is gone and its succession has not begun: a vote given or an own
-    /// candidacy begins it.
+    /// The time of the last message from the leader of `term`, if that leader is gone and this member has neither
+    /// voted nor become a candidate since.
     pub(crate) fn vacant_since(&self, term: u64) -> Option<Instant> {
         let state = self.state();
         let (gone, found) = state.gone?;

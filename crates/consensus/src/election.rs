@@ -1,9 +1,9 @@
 //! When to stand for election. openraft's own timer is off: it runs in the loop that waits for the disk, so a slow
 //! sync would look like a dead leader, and it has no pre-vote.
 //!
-//! A voter that has not heard of a leader for a random time between the election time-outs asks the others whether
-//! they miss it too, and, when a majority does, for their votes ([`ballot`]). When the leader's process is known to be gone, the
-//! wait is cut to the lease, which no voter breaks, plus a step by rank, so that candidates do not collide.
+//! A voter that receives nothing from a leader for a randomized election timeout runs a pre-vote. If a majority has
+//! lost the leader too, it requests their votes ([`ballot`]). When the leader's process is known to be gone, the wait
+//! is only the lease, which every voter honors, plus a delay by rank so that candidates do not collide.
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
@@ -25,18 +25,18 @@ use crate::types::{Membership, Metrics, members_of};
 
 /// Added to the lease before a candidacy after a crash: clocks and scheduling differ a little between voters.
 const LEASE_MARGIN: Duration = Duration::from_millis(20);
-/// Candidates after a crash follow one another by this, which is longer than an election among healthy members.
+/// The delay between successive candidates after a crash. It is longer than an election among healthy members.
 const RANK_STEP: Duration = Duration::from_millis(60);
-/// Pause between two rounds of questions that found no majority.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// How long a member that cannot stand for election sleeps before it looks again.
+/// Delay after a pre-vote round that found no majority.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Poll interval of a member that cannot stand for election.
 const IDLE: Duration = Duration::from_millis(50);
-/// How long a leader's port may take to answer when the connection to it broke. Only a refusal proves anything.
+/// Timeout for probing the leader's port after the connection broke. Only a refusal proves anything.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pause between attempts to watch a leader that is there.
-const WATCH_AGAIN: Duration = Duration::from_millis(100);
+/// Delay between attempts to watch a leader that is not known to be gone.
+const WATCH_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Stands for election whenever the leader is missed. Ends with the node.
+/// Stands for election whenever the leader is lost. Runs until the node stops.
 pub(crate) async fn campaign(inner: Arc<Inner>) {
     let mut timeout = inner.draw_election_timeout();
     let mut last: Option<Instant> = None;
@@ -52,7 +52,7 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
         } else {
             deadline(&inner, &metrics, inner.stretched(timeout))
         };
-        // Each candidacy gets its time, however slow the disk: no storms.
+        // Give each candidacy enough time, even on a slow disk, to avoid election storms.
         let deadline = last.map_or(due, |last| due.max(last + timeout + inner.disk_time()));
         if Instant::now() < deadline {
             tokio::select! {
@@ -62,10 +62,10 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
             continue;
         }
         if !alone && !is_missed_by_quorum(&inner, &metrics).await {
-            tokio::time::sleep(ASK_AGAIN + jitter(ASK_AGAIN)).await;
+            tokio::time::sleep(RETRY_DELAY + jitter(RETRY_DELAY)).await;
             continue;
         }
-        // Time has passed: a leader may have come up, or another candidate have asked for our vote.
+        // During the pre-vote, a leader may have been elected or another candidate may have requested our vote.
         if inner.metrics().current_term != metrics.current_term {
             continue;
         }
@@ -76,7 +76,7 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
         if !alone && ballot::hold(&inner, &metrics).await == Ballot::Lost {
             continue;
         }
-        // From here on the engine's own disk counts.
+        // Restart the timers for openraft's own disk writes.
         inner.contact.note_election(inner.me());
         last = Some(Instant::now());
         if inner.raft.trigger().elect().await.is_err() {
@@ -93,7 +93,7 @@ fn may_stand(inner: &Inner, metrics: &Metrics) -> bool {
     voter && metrics.state != openraft::ServerState::Leader && inner.halted().is_none()
 }
 
-/// When this member stands for election, if it hears nothing until then.
+/// When this member stands for election if it receives no message before then.
 fn deadline(inner: &Inner, metrics: &Metrics, timeout: Duration) -> Instant {
     let usual = inner.contact.quiet_since(inner.disk_time()) + timeout;
     let Some(heard) = inner.contact.vacant_since(metrics.current_term) else {
@@ -109,7 +109,7 @@ fn deadline(inner: &Inner, metrics: &Metrics, timeout: Duration) -> Instant {
     usual.min(heard + inner.lease() + LEASE_MARGIN + step)
 }
 
-/// Asks the other voters whether they miss the leader as well.
+/// Runs a pre-vote: returns whether a quorum has lost the leader too.
 async fn is_missed_by_quorum(inner: &Arc<Inner>, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let last_log = inner.wal.ends().1.as_ref().map(codec::log_id);
@@ -140,7 +140,7 @@ async fn is_missed_by_quorum(inner: &Arc<Inner>, metrics: &Metrics) -> bool {
         .unwrap_or(false)
 }
 
-/// Puts a question to all other voters at once; gives the answers as they come, with who gave them.
+/// Sends a request to all other voters concurrently and streams the replies with the voters' IDs.
 pub(crate) fn ask<T, F>(
     inner: &Inner,
     membership: &Membership,
@@ -170,7 +170,7 @@ where
     questions.filter_map(std::future::ready)
 }
 
-/// Watches the process of whoever leads, and notes when it is gone. Ends with the node.
+/// Watches the leader's process and records when it is gone. Runs until the node stops.
 pub(crate) async fn watch_leader(inner: Arc<Inner>) {
     loop {
         let metrics = inner.metrics();
@@ -198,7 +198,7 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
             );
             inner.contact.note_gone(metrics.current_term);
         } else {
-            tokio::time::sleep(WATCH_AGAIN).await;
+            tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }
     }
 }
@@ -206,7 +206,7 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
 /// How watching a leader ended.
 #[derive(PartialEq)]
 enum End {
-    /// It said that it goes away.
+    /// The leader announced its shutdown.
     Announced,
     /// The connection broke, or there was none.
     Broken,
@@ -234,13 +234,13 @@ async fn watch(inner: &Inner, member: &crate::Member) -> End {
 
 async fn until_other_term(inner: &Inner, term: u64) {
     let mut metrics = inner.raft.metrics();
-    // An error means that the node ends.
+    // An error means that the node is stopping.
     let _ = metrics
         .wait_for(|metrics| metrics.current_term != term || metrics.running_state.is_err())
         .await;
 }
 
-/// Whether the host of `addr` is up and nobody listens there: the process is gone, not the network.
+/// Whether `addr` refuses connections, which means that the host is reachable but the process is gone.
 async fn is_refused(addr: &str) -> bool {
     let connect = tokio::net::TcpStream::connect(addr);
     match tokio::time::timeout(PROBE_TIMEOUT, connect).await {
@@ -251,7 +251,7 @@ async fn is_refused(addr: &str) -> bool {
 
 /// A random time below `limit`.
 pub(crate) fn jitter(limit: Duration) -> Duration {
-    // Each RandomState has keys of its own, from the kernel at first.
+    // Each RandomState has its own keys, initially seeded by the kernel.
     let random = std::hash::RandomState::new().build_hasher().finish();
     limit.mul_f64((random >> 11) as f64 / (1_u64 << 53) as f64)
 }

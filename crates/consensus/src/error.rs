@@ -23,25 +23,25 @@ pub enum StartError {
     WrongMember {
         /// The directory.
         dir: PathBuf,
-        /// The id that is written there.
+        /// The ID stored in the directory.
         found: u64,
-        /// The id of the configuration.
+        /// The configured ID.
         expected: u64,
     },
     /// A file is damaged in a way that a crash cannot explain.
     #[error(
-        "{path} is damaged at byte {offset}: {what}; this manager cannot vouch for what it acknowledged: on another manager, \
-         demote this node and promote it again, and it gets the state anew while its containers run on"
+        "{path} is damaged at byte {offset}: {what}; this manager may have lost acknowledged writes: on another manager, \
+         demote this node and promote it again, and it receives the state again while its containers keep running"
     )]
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset of the damage.
         offset: u64,
         /// What is wrong there.
         what: String,
     },
-    /// A later version of this program wrote it.
+    /// A file was written by a newer version.
     #[error(
         "{path} has {what}, which this version does not know: a newer version of starling wrote it. Nothing was changed: start \
          that version or a later one"
@@ -58,31 +58,30 @@ pub enum StartError {
     /// The key of the log cannot be read.
     #[error(
         "{path} is not the key file of a Raft log; put the right one back, or, on another manager, demote this node and \
-         promote it again: it gets the state anew while its containers run on"
+         promote it again: it receives the state again while its containers keep running"
     )]
     Key {
         /// The file.
         path: PathBuf,
     },
-    /// The disk refused.
+    /// A disk operation failed.
     #[error("cannot {action} {path}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
         /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The engine below did not start.
+    /// openraft did not start.
     #[error("Raft did not start: {0}")]
     Engine(String),
 }
 
 impl StartError {
-    /// Whether the same start may succeed later by itself: the disk was full or refused for another reason, or the
-    /// directory was in use.
+    /// Whether a retry may succeed: the error was a disk error, such as a full disk, or the directory was in use.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Io { .. } | Self::InUse(_))
@@ -100,10 +99,10 @@ pub enum InitializeError {
     Stopped(String),
 }
 
-/// Why an entry has no reply, or a read no barrier.
+/// Why a proposal or a read barrier failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing was written here; ask the leader.
+    /// Nothing was written. Send the request to the leader.
     #[error("this manager is not the leader{}", leader.as_ref().map(|l| format!(" (which is {} at {})", l.node_id, l.addr)).unwrap_or_default())]
     NotLeader {
         /// The leader, when one is known.
@@ -117,7 +116,7 @@ pub enum ProposeError {
     /// This member has stopped.
     #[error("Raft has stopped on this node: {reason}")]
     Stopped {
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// The entry is larger than the limit; nothing was written.
@@ -130,7 +129,7 @@ pub enum ProposeError {
     },
 }
 
-/// Why the members did not change.
+/// Why a membership change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     /// Only the leader changes members.
@@ -139,7 +138,7 @@ pub enum MembershipError {
         /// The leader, when one is known.
         leader: Option<Member>,
     },
-    /// The members that can be reached now would be no majority afterwards.
+    /// The reachable members would not be a majority after the change.
     #[error(
         "removing this manager would leave {reachable} reachable of {voters} managers, fewer than a quorum of {quorum}"
     )]
@@ -154,7 +153,7 @@ pub enum MembershipError {
     /// It is the only voter: a group without members has no state.
     #[error("this is the last manager: it cannot be removed from the group")]
     LastMember,
-    /// Another change did not end in time.
+    /// Another change did not finish in time.
     #[error("another change of the managers is in progress; try again")]
     InProgress,
     /// No such member.
@@ -175,10 +174,10 @@ pub enum MembershipError {
     IdTaken {
         /// The id.
         raft_id: u64,
-        /// Who has it.
+        /// The node that has the ID.
         node_id: String,
     },
-    /// The new member did not receive the log in time; it was taken out again.
+    /// The new member did not receive the log in time and was removed again.
     #[error(
         "the new manager at {addr} did not catch up within {waited:?}; check that it is reachable at this address"
     )]

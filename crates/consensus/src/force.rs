@@ -1,4 +1,4 @@
-//! The way back from a lost majority: one member goes on alone, with all that it has.
+//! Recovery from a lost quorum: one member continues alone with its entire log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,23 +13,23 @@ use crate::types::{Entry, LogId, MemberNode, Membership, Vote, members_of};
 use crate::wal::{io_error, segment};
 use crate::{Member, StartError};
 
-/// Entries that are read at a time in search of the last members.
+/// Entries read at a time when searching for the last membership.
 const STEP: u64 = 16;
 
-/// Makes of the member `old`, whose log and snapshot lie in `dir`, a group whose only member is `me`. Returns the other
-/// members that the group had.
+/// Turns the member `old`, whose log and snapshot are in `dir`, into a group whose only member is `me`. Returns the
+/// group's other former members.
 ///
-/// **Everything in the log is kept**, also entries whose commit this member has not heard of: they may have been acknowledged.
-/// `me` has a new Raft id, because the others may come back and form their old majority: what their leader sends is meant for
-/// `old`, and would else take the place of this member's state.
+/// **Everything in the log is kept**, including entries not known to be committed: they may have been acknowledged.
+/// `me` has a new Raft ID because the others may come back and form their old majority. Their leader's messages are
+/// addressed to `old`, and would otherwise overwrite this member's state.
 ///
-/// It is one synced write: whenever it is interrupted, the directory is as before or done. Calling it again is harmless.
+/// The change is one synced write, so it is atomic. It is also idempotent.
 ///
 /// # Errors
-/// When the directory is in use, has no log, belongs to neither `old` nor `me`, or is damaged, or when the disk refuses.
+/// When the directory is in use, has no log, belongs to neither `old` nor `me`, or is damaged, or on a disk error.
 pub async fn force_new_group(dir: &Path, old: u64, me: Member) -> Result<Vec<Member>, StartError> {
-    let place = dir.to_owned();
-    let opened = tokio::task::spawn_blocking(move || open_existing(&place, old)).await;
+    let directory = dir.to_owned();
+    let opened = tokio::task::spawn_blocking(move || open_existing(&directory, old)).await;
     let opened = opened.map_err(|error| StartError::Engine(error.to_string()))??;
     let result = hand_over(dir, &opened, old, &me).await;
     let Opened {
@@ -92,7 +92,7 @@ async fn hand_over(
     Ok(others.filter(|member| member.raft_id != old).collect())
 }
 
-/// The newest configuration that is not that of `me` alone.
+/// The newest membership with a member other than `me`.
 async fn members_before(opened: &Opened, me: u64) -> std::io::Result<Membership> {
     let (purged, last) = opened.wal.ends();
     let first = purged.map_or(0, |id| id.index + 1);
@@ -144,5 +144,5 @@ async fn write(opened: &Opened, last: LogId, me: &Member) -> std::io::Result<()>
     );
     written
         .await
-        .unwrap_or_else(|_| Err(std::io::Error::other("the writer of the log has ended")))
+        .unwrap_or_else(|_| Err(std::io::Error::other("the log writer has stopped")))
 }

@@ -1,4 +1,4 @@
-//! What the parts of a running member share.
+//! State shared by the tasks of a running member.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -27,11 +27,11 @@ use crate::{Compaction, Config, Halt, Leadership, Member, StateMachine};
 /// Marks the directory of a member that was removed: it must not stand for election after a restart either.
 pub(crate) const REMOVED_MARK: &str = "removed";
 
-/// A member whose own loop stands still for this many of the longest election time-outs no longer claims to be well: a
-/// leader falls silent, so that others take over, and a follower does not answer for its disk.
+/// A member counts as stalled when openraft's loop is blocked for this many maximum election timeouts. A stalled leader
+/// stops sending heartbeats so that another takes over, and a stalled follower stops answering them directly.
 const STALL_LIMIT: u32 = 2;
 
-/// Syncs that follow one another until a new leader has committed its first entry.
+/// Sequential syncs needed until a new leader has committed its first entry.
 const SYNCS_OF_AN_ELECTION: u32 = 4;
 
 /// One running member.
@@ -41,7 +41,7 @@ pub(crate) struct Inner {
     pub(crate) wal: Wal,
     pub(crate) machine: Arc<dyn StateMachine>,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    /// One snapshot of a leader at a time.
+    /// Serializes the installation of snapshots from the leader.
     pub(crate) receiving: tokio::sync::Mutex<()>,
     pub(crate) peers: Arc<Peers>,
     /// How much of the log is kept; it may change at any time.
@@ -50,15 +50,15 @@ pub(crate) struct Inner {
     pub(crate) stretch: Stretch,
     pub(crate) applied_index: Arc<AtomicU64>,
     pub(crate) leadership: watch::Sender<Leadership>,
-    /// The newest format that all members read, as this leader knows.
+    /// The newest format that all members can read, as far as this leader knows.
     pub(crate) readable: watch::Sender<u32>,
-    /// When openraft's loop last showed that it runs; it waits for the disk.
+    /// When openraft's loop, which blocks on the disk, last made progress.
     pub(crate) alive: Mutex<Instant>,
-    /// Set when the member goes away in good order.
+    /// Set when the member shuts down gracefully.
     pub(crate) closing: watch::Sender<bool>,
     /// Set while leadership is handed over.
     pub(crate) stepping_down: AtomicBool,
-    /// One change of the members at a time.
+    /// Serializes membership changes.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) reads: mpsc::UnboundedSender<Waiter>,
     pub(crate) tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -80,12 +80,12 @@ impl Inner {
         self.config.election_min
     }
 
-    /// A time-out as it is under the present load.
+    /// A timeout scaled for the current load.
     pub(crate) fn stretched(&self, timeout: Duration) -> Duration {
         timeout * self.stretch.factor(Instant::now())
     }
 
-    /// The longest election time-out under the present load.
+    /// The maximum election timeout under the current load.
     pub(crate) fn election_max(&self) -> Duration {
         self.stretched(self.config.election_max)
     }
@@ -94,14 +94,14 @@ impl Inner {
         self.config.election_min + jitter(self.config.election_max - self.config.election_min)
     }
 
-    /// What disks add to the time of an election: the votes, the candidate's own, and the new leader's first entry on both
-    /// sides. Of the other disks nothing is known, so they are taken to be like this one.
+    /// The time that syncs add to an election: the voters' votes, the candidate's own, and the new leader's first entry
+    /// on both sides. The other members' disks are assumed to be as fast as the local one.
     pub(crate) fn disk_time(&self) -> Duration {
         self.wal.pace.sync() * SYNCS_OF_AN_ELECTION
     }
 
-    /// Whether openraft's loop has stood still for so long that its disk must be taken for dead. One that was slow before
-    /// gets more time.
+    /// Whether openraft's loop has been blocked for so long that the disk is presumed dead. A disk that was already
+    /// slow gets more time.
     pub(crate) fn is_stalled(&self) -> bool {
         let alive = *self.alive.lock().expect("no panic while it is locked");
         let alive = alive.max(self.wal.pace.last_sync());
@@ -117,7 +117,7 @@ impl Inner {
         self.leadership.borrow().halted.clone()
     }
 
-    /// The newest format that each member reads; 0 for one that has not said it to this one.
+    /// The newest format that each member can read, or 0 if the member has not reported it.
     pub(crate) fn formats(&self) -> Vec<(Member, u32)> {
         let reads = |member: &Member| {
             if member.raft_id == self.me() {
@@ -132,7 +132,7 @@ impl Inner {
             .collect()
     }
 
-    /// Ends this member's part in the group; the first reason stays.
+    /// Stops this member's participation in the group. Only the first reason is kept.
     pub(crate) fn halt(&self, why: Halt) {
         if why == Halt::Removed {
             self.mark_removed();
@@ -140,7 +140,7 @@ impl Inner {
         self.leadership.send_if_modified(|leadership| {
             let first = leadership.halted.is_none();
             if first {
-                tracing::info!(reason = %why, "this member stops");
+                tracing::info!(reason = %why, "stopping this Raft member");
                 leadership.halted = Some(why);
                 leadership.i_lead = false;
                 leadership.leader = None;
@@ -149,16 +149,16 @@ impl Inner {
         });
     }
 
-    /// Why a call cannot be served, in words.
+    /// A message that explains why calls cannot be served.
     pub(crate) fn stop_reason(&self) -> String {
         let failure = self.wal.failure();
         self.halted()
             .map(|halt| halt.to_string())
             .or(failure)
-            .unwrap_or_else(|| "its engine has ended".to_owned())
+            .unwrap_or_else(|| "the Raft core has stopped".to_owned())
     }
 
-    /// Another member says that this one was removed. Believed when its configuration is newer than ours.
+    /// Handles a peer's report that this member was removed. It is trusted if the peer's membership is newer than ours.
     pub(crate) fn note_removed(&self, membership: pb::StoredMembership) {
         let theirs = codec::to_stored_membership(membership);
         let newer = theirs.log_id() > self.raft.metrics().borrow().membership_config.log_id();
@@ -180,7 +180,7 @@ impl Inner {
             .mode(FILE_MODE)
             .open(&path);
         if let Err(error) = mark {
-            // Without the mark the others tell this member again after its next start.
+            // Without the mark, the other members report the removal again after the next start.
             tracing::warn!(%error, path = %path.display(), "cannot mark this member as removed");
         }
     }

@@ -1,8 +1,8 @@
-//! A snapshot of the leader takes the place of this member's state.
+//! Replaces this member's state with a snapshot from the leader.
 //!
-//! It is decoded and on disk before the engine hears of it, because the engine purges the log as soon as it has a snapshot:
-//! whenever this member stops, it finds the old state or the new one, whole. The engine's loop and the state machine wait
-//! neither for the disk nor for the decoder.
+//! The snapshot is decoded and stored before openraft sees it, because openraft purges the log as soon as it has a
+//! snapshot. After a crash the member therefore finds either the complete old state or the complete new one. Neither
+//! openraft's loop nor the state machine waits for the disk or the decoder.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -17,18 +17,18 @@ use crate::snapshot::{Prepared, SnapshotData};
 use crate::state_machine;
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 
-/// How long the leader waits for an answer when the disk does not take the snapshot: it sends the whole again then.
+/// Delay before the reply when the snapshot cannot be stored, because the leader then resends all of it.
 const DISK_PAUSE: Duration = Duration::from_secs(2);
 
-/// Why a snapshot was not taken.
+/// Why a snapshot was rejected.
 enum Refused {
-    /// It cannot be decoded: no other try helps.
+    /// It cannot be decoded, so a retry does not help.
     Unreadable(io::Error),
-    /// The disk did not take it.
+    /// It could not be written to disk.
     Disk(io::Error),
 }
 
-/// Takes a snapshot of the leader with this vote in. Returns the vote of this member.
+/// Installs a snapshot from the leader with the given vote. Returns this member's vote.
 pub(crate) async fn install(
     inner: &Arc<Inner>,
     vote: Vote,
@@ -37,7 +37,7 @@ pub(crate) async fn install(
 ) -> Result<Vote, Status> {
     let _turn = inner.receiving.lock().await;
     let now = inner.metrics();
-    // A former leader, or one that has not heard how far this member is: the engine refuses it by itself.
+    // openraft itself rejects a snapshot from a former leader, or one that this member is already past.
     let is_needed = vote >= now.vote && meta.last_log_id > now.last_applied;
     let prepared = if is_needed {
         Some(prepare(inner, meta.clone(), data.clone()).await?)
@@ -57,7 +57,7 @@ pub(crate) async fn install(
         && prepared.take().is_some()
     {
         let snapshots = Arc::clone(&inner.snapshots);
-        // It fails only when the runtime ends.
+        // This fails only when the runtime shuts down.
         let _ = tokio::task::spawn_blocking(move || snapshots.discard(&prepared.snapshot)).await;
     }
     Ok(reply.vote)
@@ -86,7 +86,7 @@ async fn prepare(
             Err(Status::unavailable(error.to_string()))
         }
         Err(Refused::Disk(error)) => {
-            tracing::warn!(%error, "cannot take the leader's state in; trying again");
+            tracing::warn!(%error, "cannot store the leader's snapshot; trying again");
             tokio::time::sleep(DISK_PAUSE).await;
             Err(Status::unavailable(error.to_string()))
         }

@@ -19,11 +19,11 @@ use crate::transport::peer::{Beat, Lane};
 use crate::types::{LogId, Metrics, Vote, members_of};
 use crate::{Halt, Leadership};
 
-/// Beats of an idle leader between two of openraft's: a member that missed the last commit index hears of it within a
-/// second.
+/// An idle leader triggers openraft's heartbeat once per this many of its own, so that a member that missed the last
+/// commit index receives it within a second.
 const IDLE_BEATS: u32 = 10;
 
-/// Publishes who leads. Ends with the node.
+/// Publishes the leadership state. Runs until the node stops.
 pub(crate) async fn observe(inner: Arc<Inner>) {
     let mut metrics = inner.raft.metrics();
     let mut member_at: Option<LogId> = None;
@@ -85,13 +85,13 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
     }
 }
 
-/// Says in the log what an operator wants to know.
+/// Logs leadership changes for the operator.
 fn announce(old: &Leadership, new: &Leadership) {
     if old.i_lead != new.i_lead {
         let text = if new.i_lead {
-            "this manager leads"
+            "this manager is the leader"
         } else {
-            "this manager leads no longer"
+            "this manager is no longer the leader"
         };
         tracing::info!(term = new.term, "{text}");
     } else if old.leader != new.leader && !new.i_lead {
@@ -99,7 +99,7 @@ fn announce(old: &Leadership, new: &Leadership) {
             Some(leader) => tracing::info!(
                 term = new.term,
                 leader = leader.node_id,
-                "this manager follows"
+                "this manager is a follower"
             ),
             None => tracing::info!(term = new.term, "no leader is known"),
         }
@@ -171,11 +171,11 @@ fn has_applied_all(metrics: &Metrics) -> bool {
     })
 }
 
-/// Sends heartbeats while this member leads. Ends with the node.
+/// Sends heartbeats while this member is the leader. Runs until the node stops.
 ///
-/// openraft's own heartbeats carry the commit index and start replication again that failed. While a member lags they
-/// go out with ours; with nothing to say, only now and then: both messages at each beat would be twice the work of an
-/// idle cluster.
+/// openraft's own heartbeats carry the commit index and restart failed replication. They are sent with each of ours
+/// while a member lags, and otherwise only occasionally: sending both every time would double the work of an idle
+/// cluster.
 pub(crate) async fn beat(inner: Arc<Inner>) {
     let mut ticks = tokio::time::interval(inner.config.heartbeat);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -235,8 +235,8 @@ async fn beat_one(beat: Beat, vote: Vote, timeout: Duration) {
     }
 }
 
-/// Whether a majority says, in an answer to a question of now, that it follows this leader. Their engines answer, however
-/// long their disks take.
+/// Whether a majority confirms, in reply to a new request, that it follows this leader. The replies come from each
+/// member's openraft loop, however slow its disk is.
 pub(crate) async fn is_followed(inner: &Arc<Inner>, deadline: Instant) -> bool {
     let now = inner.metrics();
     if !is_leader(inner, &now) {
@@ -252,7 +252,7 @@ pub(crate) async fn is_followed(inner: &Arc<Inner>, deadline: Instant) -> bool {
                 vote: now.vote,
                 prev_log_id: None,
                 entries: Vec::new(),
-                // With this the question is none that a member answers without its engine.
+                // With this set, the member cannot reply without going through openraft.
                 leader_commit: now.last_applied,
             };
             async move {
@@ -277,26 +277,26 @@ pub(crate) async fn is_followed(inner: &Arc<Inner>, deadline: Instant) -> bool {
         .unwrap_or(false)
 }
 
-/// Hands leadership over: this member falls silent and asks the voter with the longest log to stand for election.
+/// Transfers leadership: stops sending heartbeats and requests that the voter with the longest log stand for election.
 pub(crate) async fn step_down(inner: &Arc<Inner>) {
     let metrics = inner.metrics();
-    let Some(heir) = heir(inner, &metrics).filter(|_| is_leader(inner, &metrics)) else {
+    let Some(successor) = successor(inner, &metrics).filter(|_| is_leader(inner, &metrics)) else {
         return;
     };
     inner.stepping_down.store(true, Ordering::Release);
     let term = metrics.current_term;
-    // What is in flight is unknown to its callers by now; nothing more is added.
+    // Proposals in flight now fail with an unknown outcome, and no new ones are accepted.
     inner
         .leadership
         .send_if_modified(|now| std::mem::replace(&mut now.i_lead, false));
     let request = pb::CampaignRequest {
-        to: heir.raft_id,
+        to: successor.raft_id,
         term,
     };
     let call = async {
         inner
             .peers
-            .get(&heir)
+            .get(&successor)
             .client(Lane::Control)
             .await
             .ok()?
@@ -308,14 +308,14 @@ pub(crate) async fn step_down(inner: &Arc<Inner>) {
     if let Ok(Some(_)) = asked {
         let mut metrics = inner.raft.metrics();
         let gone = metrics.wait_for(|now| now.current_term > term || now.running_state.is_err());
-        // When nobody takes over, this member goes on.
+        // If no member takes over, this one remains the leader.
         let _ = tokio::time::timeout(inner.election_max() * 2, gone).await;
     }
     inner.stepping_down.store(false, Ordering::Release);
 }
 
-/// The reachable voter that has most of the log.
-fn heir(inner: &Inner, metrics: &Metrics) -> Option<crate::Member> {
+/// The reachable voter with the longest log.
+fn successor(inner: &Inner, metrics: &Metrics) -> Option<crate::Member> {
     let matched = |id: u64| {
         metrics
             .replication

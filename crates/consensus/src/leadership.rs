@@ -1,4 +1,4 @@
-//! Who leads, as this node knows it.
+//! This node's view of the leadership.
 
 use crate::Member;
 
@@ -9,21 +9,21 @@ pub struct Leadership {
     pub term: u64,
     /// The leader, when one is known.
     pub leader: Option<Member>,
-    /// This node leads, has applied every entry of earlier terms, and a quorum acknowledged it within the longest
-    /// election time-out.
+    /// Whether this node is the leader, has applied every entry of earlier terms, and was acknowledged by a quorum
+    /// within the maximum election timeout.
     pub i_lead: bool,
-    /// Set once, when this member takes part no longer.
+    /// Set once, when this member stops participating.
     pub halted: Option<Halt>,
 }
 
-/// Why a member takes part no longer.
+/// Why a member stopped participating.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
     /// It was removed from the group.
     Removed,
     /// [`crate::Raft::shutdown`] was called.
     ShutDown,
-    /// The disk or the state machine failed; the text tells how.
+    /// The disk or the state machine failed with this message.
     Failed(String),
 }
 

@@ -1,4 +1,4 @@
-//! One process, and one open log at a time, in a directory.
+//! Restricts a directory to one process and one open log at a time.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -13,7 +13,7 @@ use crate::wal::{io_error, segment};
 
 const LOCK: &str = "lock";
 
-/// Held by whoever may write into a member's directory; it is free when the last clone is gone.
+/// Permits writing to a member's directory. The lock is released when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct DirLock {
     _held: Arc<Flock<File>>,

@@ -81,7 +81,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        // The engine saves one at a time, so the last one is on disk.
+        // openraft saves one vote at a time, so the previous one is on disk.
         let given = self.wal.vote().map(|given| given.leader_id);
         if vote.committed && given == Some(vote.leader_id) {
             self.wal.vote_has_won(*vote);
@@ -160,7 +160,7 @@ impl Pending {
     async fn wait(self) -> io::Result<()> {
         self.0
             .await
-            .unwrap_or_else(|_| Err(io::Error::other("the writer of the Raft log has ended")))
+            .unwrap_or_else(|_| Err(io::Error::other("the Raft log writer has stopped")))
     }
 }
 

@@ -15,7 +15,7 @@ pub struct Member {
     pub voter: bool,
 }
 
-/// Opens channels to other members. The implementer brings TLS and checks the peer's identity.
+/// Opens channels to other members. The implementation provides TLS and verifies the peer's identity.
 #[async_trait]
 pub trait Connector: Send + Sync + 'static {
     /// A channel to `member`, connected or connecting lazily.
@@ -27,8 +27,8 @@ pub trait Connector: Send + Sync + 'static {
     /// Any I/O error; the caller retries later.
     async fn channel(&self, member: &Member) -> std::io::Result<tonic::transport::Channel>;
 
-    /// The same for entries and snapshots. On a slow line they fill it for long: a ping that waits behind them is no sign of a
-    /// dead member, which is found by heartbeats on a channel of their own.
+    /// A channel for entries and snapshots. These can saturate a slow link for a long time, so a delayed ping does not
+    /// indicate a dead member. Heartbeats on their own channel detect that.
     ///
     /// # Errors
     /// As [`channel`](Self::channel).

@@ -1,4 +1,4 @@
-//! Changes of the members, one at a time.
+//! Membership changes, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::{Member, MembershipError, ProposeError};
 
 /// How long a change waits for the one before it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause before openraft is asked again, while it still commits the change before, and before it is looked again who answers.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
-/// A learner this many entries behind becomes a voter: it gets them within a message.
+/// Delay before retrying while openraft still commits the previous change, and before checking reachability again.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// A learner at most this many entries behind becomes a voter: the rest fits in one message.
 const CAUGHT_UP: u64 = 100;
-/// How often a removed member is told, if it does not answer.
-const FAREWELLS: u32 = 5;
-/// Pause between them.
-const FAREWELL_PAUSE: Duration = Duration::from_millis(500);
-/// Longest pause between attempts to tell one that may be away for weeks.
+/// Attempts to notify a removed member.
+const REMOVAL_NOTICES: u32 = 5;
+/// Delay between those attempts.
+const REMOVAL_NOTICE_DELAY: Duration = Duration::from_millis(500);
+/// Maximum delay between attempts to notify a member that may be offline for weeks.
 const DISMISS_PAUSE: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<u64, MemberNode>;
@@ -74,7 +74,7 @@ pub(crate) async fn add(inner: Arc<Inner>, member: Member) -> Result<(), Members
     change(&inner, Change::AddVoterIds(BTreeSet::from([id]))).await
 }
 
-/// Removes a member, if those who remain and are reachable are a quorum.
+/// Removes a member if the remaining reachable members are a quorum.
 pub(crate) async fn remove(inner: Arc<Inner>, id: u64) -> Result<(), MembershipError> {
     let _turn = take_turn(&inner).await?;
     finish(&inner).await?;
@@ -100,12 +100,12 @@ pub(crate) async fn remove(inner: Arc<Inner>, id: u64) -> Result<(), MembershipE
         other => other?,
     }
     if id != inner.me() {
-        tokio::spawn(say_farewell(Arc::clone(&inner), leaving.clone()));
+        tokio::spawn(notify_removed(Arc::clone(&inner), leaving.clone()));
     }
     Ok(())
 }
 
-/// Whether a removal would be refused for want of a quorum.
+/// Checks that a removal would not lose the quorum.
 pub(crate) async fn may_remove(inner: &Inner, id: u64) -> Result<(), MembershipError> {
     check_serving(inner)?;
     let members = inner.members();
@@ -136,14 +136,14 @@ pub(crate) async fn update_address(
     change(&inner, set_node(&Member { addr, ..member })).await
 }
 
-/// Completes a change that an earlier leader left in its middle.
+/// Completes a change that an earlier leader left unfinished.
 pub(crate) async fn finish_left_over(inner: Arc<Inner>) {
     let turn = take_turn(&inner).await;
     if let Err(error) = match turn {
         Ok(_) => finish(&inner).await,
         Err(error) => Err(error),
     } {
-        tracing::warn!(%error, "a change of the managers that an earlier leader began is not finished yet");
+        tracing::warn!(%error, "a membership change started by an earlier leader is not finished yet");
     }
 }
 
@@ -194,8 +194,8 @@ fn check_serving(inner: &Inner) -> Result<(), MembershipError> {
     })
 }
 
-/// A leader that was just elected has not heard of everybody yet: for as long as it takes to hear of who is there, a
-/// missing quorum is no reason to refuse.
+/// A newly elected leader has not had replies from all members yet, so this waits up to the maximum election timeout
+/// before it reports a missing quorum.
 async fn wait_for_quorum_without(
     inner: &Inner,
     members: &[Member],
@@ -205,7 +205,7 @@ async fn wait_for_quorum_without(
     loop {
         match check_quorum_without(inner, members, id) {
             Err(MembershipError::WouldLoseQuorum { .. }) if Instant::now() < deadline => {
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             other => return other,
         }
@@ -237,7 +237,7 @@ fn check_quorum_without(inner: &Inner, members: &[Member], id: u64) -> Result<()
     Ok(())
 }
 
-/// Who answered this leader within the longest election time-out.
+/// For each member, whether it replied to this leader within the maximum election timeout.
 pub(crate) fn reachability(inner: &Inner) -> Vec<(u64, bool)> {
     let leadership = inner.leadership.borrow().clone();
     if !leadership.i_lead {
@@ -260,7 +260,7 @@ async fn change(inner: &Inner, what: Change) -> Result<(), MembershipError> {
     loop {
         let result = tokio::select! {
             biased;
-            // `false`: who is no voter any more does not stay as a learner either.
+            // `false`: a removed voter does not remain as a learner.
             result = inner.raft.change_membership(what.clone(), false) => result,
             () = until_lost(inner) => return Err(MembershipError::Unknown),
         };
@@ -283,7 +283,7 @@ async fn change(inner: &Inner, what: Change) -> Result<(), MembershipError> {
                 if Instant::now() >= deadline {
                     return Err(MembershipError::InProgress);
                 }
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -321,9 +321,9 @@ async fn catch_up(inner: &Inner, member: &Member) -> Result<(), MembershipError>
                 return Ok(());
             }
         }
-        // The engine counts no progress while it sends a snapshot.
+        // openraft reports no progress while it sends a snapshot.
         if peer
-            .takes_until()
+            .snapshot_deadline()
             .is_some_and(|until| until > Instant::now())
         {
             progress = Instant::now();
@@ -334,30 +334,30 @@ async fn catch_up(inner: &Inner, member: &Member) -> Result<(), MembershipError>
                 waited: limit,
             });
         }
-        let _ = tokio::time::timeout(ASK_AGAIN, metrics.changed()).await;
+        let _ = tokio::time::timeout(RETRY_DELAY, metrics.changed()).await;
     }
 }
 
-/// Tells a member that it was removed: it gets no more of the log, so it would not know.
-async fn say_farewell(inner: Arc<Inner>, member: Member) {
-    for _ in 0..FAREWELLS {
-        if tell_removed(&inner, &member).await {
+/// Notifies a member that it was removed. It receives no more of the log, so it would not find out otherwise.
+async fn notify_removed(inner: Arc<Inner>, member: Member) {
+    for _ in 0..REMOVAL_NOTICES {
+        if send_removed(&inner, &member).await {
             return;
         }
-        tokio::time::sleep(FAREWELL_PAUSE).await;
+        tokio::time::sleep(REMOVAL_NOTICE_DELAY).await;
     }
 }
 
-/// The same to one that may come back at any time. Whether it knows now, or is a member again.
+/// Keeps notifying a removed member that may come back at any time. Returns whether it was notified or has rejoined.
 pub(crate) async fn dismiss(inner: &Inner, member: &Member) -> bool {
-    let mut pause = FAREWELL_PAUSE;
+    let mut pause = REMOVAL_NOTICE_DELAY;
     loop {
         if inner.halted().is_some() {
             return false;
         }
         let members = inner.members();
         if members.iter().any(|known| known.raft_id == member.raft_id)
-            || tell_removed(inner, member).await
+            || send_removed(inner, member).await
         {
             return true;
         }
@@ -366,7 +366,7 @@ pub(crate) async fn dismiss(inner: &Inner, member: &Member) -> bool {
     }
 }
 
-async fn tell_removed(inner: &Inner, member: &Member) -> bool {
+async fn send_removed(inner: &Inner, member: &Member) -> bool {
     let peer = inner.peers.get(member);
     let membership = codec::stored_membership(&inner.metrics().membership_config);
     let request = pb::RemovedRequest {
@@ -374,7 +374,7 @@ async fn tell_removed(inner: &Inner, member: &Member) -> bool {
         membership: Some(membership),
     };
     if let Ok(mut client) = peer.client(Lane::Control).await
-        && let Ok(Ok(_)) = tokio::time::timeout(FAREWELL_PAUSE, client.removed(request)).await
+        && let Ok(Ok(_)) = tokio::time::timeout(REMOVAL_NOTICE_DELAY, client.removed(request)).await
     {
         return true;
     }

@@ -1,4 +1,4 @@
-//! Opening the directory of a member: the lock, the key, the snapshot and the log, which have to fit together.
+//! Opens a member's directory: the lock, the key, the snapshot and the log, which must be consistent.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -11,14 +11,14 @@ use crate::snapshot::SnapshotStore;
 use crate::wal::{self, Options, Wal, io_error, segment};
 use crate::{Config, StartError};
 
-/// The directory of a member, open.
+/// A member's open directory.
 pub(crate) struct Opened {
     pub(crate) lock: DirLock,
     pub(crate) wal: Wal,
     pub(crate) snapshots: Arc<SnapshotStore>,
 }
 
-/// Opens what `config` names; it is made when there is nothing. Blocking.
+/// Opens the directory in `config`, creating it if necessary. Blocking.
 pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, StartError> {
     let dir = &config.dir;
     DirBuilder::new()
@@ -43,7 +43,7 @@ pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, Start
     Ok(opened)
 }
 
-/// Opens a directory that exists, whoever's it is; what is new in it is made for `fresh`. Blocking.
+/// Opens an existing directory of any member. A new log is created for the Raft ID `fresh`. Blocking.
 pub(crate) fn open(
     dir: &Path,
     fresh: u64,
@@ -51,8 +51,8 @@ pub(crate) fn open(
     sync: wal::Syncer,
 ) -> Result<Opened, StartError> {
     let lock = DirLock::take(dir)?;
-    let made_for = segment::made_for(dir).map_err(io_error("read the log in", dir))?;
-    let raft_id = made_for.unwrap_or(fresh);
+    let created_for = segment::created_for(dir).map_err(io_error("read the log in", dir))?;
+    let raft_id = created_for.unwrap_or(fresh);
     let seal = Arc::new(Seal::open(dir, raft_id)?);
     let snapshots = SnapshotStore::open(dir, raft_id, Arc::clone(&seal), Some(lock.clone()))?;
     let is_new = segment::list(dir)
@@ -72,7 +72,7 @@ pub(crate) fn open(
         lock: Some(lock.clone()),
     };
     let wal = Wal::open(dir, options)?;
-    fit_together(dir, &wal, &snapshots)?;
+    reconcile(dir, &wal, &snapshots)?;
     Ok(Opened {
         lock,
         wal,
@@ -80,9 +80,9 @@ pub(crate) fn open(
     })
 }
 
-/// The state is the snapshot and the log after it. A member that stopped while it took a snapshot in may still have the log
-/// of before: it ends too early, or has other entries in the place of those that were committed. Then the snapshot is all.
-fn fit_together(dir: &Path, wal: &Wal, snapshots: &SnapshotStore) -> Result<(), StartError> {
+/// Reconciles the log with the snapshot. A member that stopped while installing a snapshot may still have its old log,
+/// which ends too early or conflicts with the committed entries. Such a log is discarded.
+fn reconcile(dir: &Path, wal: &Wal, snapshots: &SnapshotStore) -> Result<(), StartError> {
     let covered = snapshots
         .current()
         .and_then(|snapshot| snapshot.meta.last_log_id);
@@ -91,7 +91,9 @@ fn fit_together(dir: &Path, wal: &Wal, snapshots: &SnapshotStore) -> Result<(), 
         let index = purged.map_or(0, |id| id.index);
         return Err(corrupt(
             dir,
-            &format!("the log begins after entry {index}, and no snapshot holds what was before"),
+            &format!(
+                "the log starts after entry {index}, and no snapshot covers the earlier entries"
+            ),
         ));
     }
     let Some(covered) = covered.filter(|covered| Some(*covered) > purged) else {
@@ -109,7 +111,7 @@ fn fit_together(dir: &Path, wal: &Wal, snapshots: &SnapshotStore) -> Result<(), 
     );
     written
         .recv()
-        .unwrap_or_else(|_| Err(std::io::Error::other("the writer of the log has ended")))
+        .unwrap_or_else(|_| Err(std::io::Error::other("the log writer has stopped")))
         .map_err(io_error("write the log in", dir))
 }
 

@@ -1,4 +1,4 @@
-//! Majorities, also of a configuration that is being changed.
+//! Quorum calculations, including for joint configurations.
 
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ pub(crate) fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Whether those for whom `has` holds are a majority of each set of voters.
+/// Whether the voters for which `has` is true are a majority of each voter set.
 pub(crate) fn is_quorum(membership: &Membership, has: impl Fn(u64) -> bool) -> bool {
     let configs = membership.get_joint_config();
     !configs.is_empty()
@@ -18,7 +18,7 @@ pub(crate) fn is_quorum(membership: &Membership, has: impl Fn(u64) -> bool) -> b
             .all(|config| config.iter().filter(|id| has(**id)).count() >= majority(config.len()))
 }
 
-/// The newest moment at which a majority of each set of voters was heard; `None` when there was none.
+/// The latest time by which a majority of each voter set had responded, if any.
 pub(crate) fn heard_since(
     membership: &Membership,
     heard: impl Fn(u64) -> Option<Instant>,

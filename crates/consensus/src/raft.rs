@@ -22,8 +22,8 @@ use crate::{
 
 /// How long a group of one may take to elect its leader: two syncs.
 const INITIALIZE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the word that this member goes away to reach the others.
-const FAREWELL: Duration = Duration::from_millis(50);
+/// Time for the shutdown announcement to reach the other members.
+const SHUTDOWN_NOTICE_DELAY: Duration = Duration::from_millis(50);
 
 /// An entry that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +34,8 @@ pub struct Applied {
     pub reply: Vec<u8>,
 }
 
-/// One member of the group. Clones share it; when the last one is dropped the member stops, as after a crash: use
-/// [`shutdown`](Self::shutdown) to stop in good order.
+/// One member of the group. Clones share it. Dropping the last one stops the member as a crash would; use
+/// [`shutdown`](Self::shutdown) to stop gracefully.
 #[derive(Clone)]
 pub struct Raft {
     handle: Arc<Handle>,
@@ -57,11 +57,11 @@ impl Drop for Handle {
 }
 
 impl Raft {
-    /// Opens the directory, restores the state machine and joins in. A member without a log waits until it is
+    /// Opens the directory, restores the state machine and starts the member. A member without a log waits until it is
     /// initialized or added by a leader.
     ///
     /// # Errors
-    /// When the directory is in use, belongs to another member or is damaged, or when the disk refuses.
+    /// When the directory is in use, belongs to another member or is damaged, or on a disk error.
     pub async fn start(
         config: Config,
         machine: Arc<dyn StateMachine>,
@@ -79,7 +79,7 @@ impl Raft {
         })
     }
 
-    /// As [`start`](Self::start), on a disk whose syncs do what a test needs.
+    /// Like [`start`](Self::start), with a sync function supplied by a test.
     #[cfg(test)]
     pub(crate) async fn start_on(
         config: Config,
@@ -93,13 +93,13 @@ impl Raft {
         })
     }
 
-    /// How much of the log is kept from now on. Each member decides for itself.
+    /// Sets how much of the log is kept. The setting is local to this member.
     pub fn set_compaction(&self, compaction: Compaction) {
         let replace = |now: &mut Compaction| std::mem::replace(now, compaction) != compaction;
         self.handle.inner.compaction.send_if_modified(replace);
     }
 
-    /// Forms a new group with this node as its only member; returns when it leads.
+    /// Forms a new group with this node as its only member. Returns once it is the leader.
     ///
     /// # Errors
     /// When this node is part of a group already.
@@ -135,7 +135,7 @@ impl Raft {
         wal.ends().1.is_some() || wal.vote().is_some()
     }
 
-    /// Replicates `entry` and returns what applying it gave. Concurrent calls are fine. There is no time limit while
+    /// Replicates `entry` and returns the result of applying it. Calls may be concurrent. There is no time limit while
     /// this member keeps its quorum; when it loses it, the result is [`ProposeError::Unknown`]. When the caller drops
     /// the future, the entry may still be committed.
     ///
@@ -207,7 +207,7 @@ impl Raft {
     }
 
     /// Adds `member`: as a learner, then, when it has the log, as a voter. Idempotent; waits for an earlier change. It
-    /// goes on when the caller drops the future.
+    /// continues if the caller drops the future.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -216,8 +216,8 @@ impl Raft {
             .await
     }
 
-    /// Removes a member, also this one. Refused when the reachable rest would be no quorum. A member that is gone
-    /// already is [`MembershipError::NotFound`].
+    /// Removes a member, possibly this one. Fails if the remaining reachable members would not be a quorum, and with
+    /// [`MembershipError::NotFound`] if the member was already removed.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -226,13 +226,13 @@ impl Raft {
             .await
     }
 
-    /// Tells `member`, which the group goes on without since [`force_new_group`](crate::force_new_group), that it was removed,
-    /// whenever it comes back. Returns `true` when it knows or is a member again, `false` when this member stops.
+    /// Notifies `member`, which [`force_new_group`](crate::force_new_group) dropped, of its removal when it comes back.
+    /// Returns `true` once it is notified or has rejoined, and `false` if this member stops.
     pub async fn dismiss(&self, member: Member) -> bool {
         membership::dismiss(&self.handle.inner, &member).await
     }
 
-    /// Whether [`Raft::remove_member`] would remove this member now, as far as the quorum of the rest is concerned.
+    /// Checks that [`Raft::remove_member`] would currently leave a quorum.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -253,7 +253,7 @@ impl Raft {
         .await
     }
 
-    /// The members by the latest configuration that this node has, ordered by id.
+    /// The members in this node's latest configuration, ordered by ID.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.handle.inner.members()
@@ -265,26 +265,26 @@ impl Raft {
         self.handle.inner.applied_index.load(Ordering::Acquire)
     }
 
-    /// Who leads; changes are published at once.
+    /// The leadership state. Changes are published immediately.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.handle.inner.leadership.subscribe()
     }
 
-    /// The newest format of entries and snapshots that all members read ([`Config::reads`]), as the leader knows it; 0 while a
-    /// member has not said it, or is of a version that does not.
+    /// The newest format of entries and snapshots that all members can read ([`Config::reads`]), as far as the leader
+    /// knows. It is 0 while any member has not reported its format, which old versions never do.
     #[must_use]
     pub fn readable(&self) -> watch::Receiver<u32> {
         self.handle.inner.readable.subscribe()
     }
 
-    /// The same for each member.
+    /// The newest format that each member can read.
     #[must_use]
     pub fn formats(&self) -> Vec<(Member, u32)> {
         self.handle.inner.formats()
     }
 
-    /// The leader's view: for each member whether it answered within the longest election time-out. Empty elsewhere.
+    /// On the leader, whether each member replied within the maximum election timeout. Empty on other members.
     #[must_use]
     pub fn reachability(&self) -> Vec<(u64, bool)> {
         membership::reachability(&self.handle.inner)
@@ -300,14 +300,14 @@ impl Raft {
             .max_encoding_message_size(limit)
     }
 
-    /// Hands leadership to another voter, if this node leads and there is one. Takes about the least election
-    /// time-out, during which nothing is served; when nobody takes over, this node leads on.
+    /// Transfers leadership to another voter, if this node is the leader and one exists. Takes about the minimum
+    /// election timeout, during which nothing is served. If no member takes over, this node remains the leader.
     pub async fn step_down(&self) {
         leader::step_down(&self.handle.inner).await;
     }
 
-    /// Stops: pending calls end, the log is synced and closed, the directory is unlocked. The same directory can be started
-    /// on again in this process, also after [`Halt::Failed`].
+    /// Stops the member: ends pending calls, syncs and closes the log, and unlocks the directory. This process can then
+    /// start a member on the same directory again, even after [`Halt::Failed`].
     pub async fn shutdown(&self) {
         let inner = &self.handle.inner;
         let led = inner.metrics().current_leader == Some(inner.me()) && inner.members().len() > 1;
@@ -315,21 +315,21 @@ impl Raft {
         inner.raft.runtime_config().heartbeat(false);
         inner.closing.send_replace(true);
         if led {
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(SHUTDOWN_NOTICE_DELAY).await;
         }
         start::abort_tasks(inner);
         if let Err(error) = inner.raft.shutdown().await {
-            tracing::warn!(%error, "the Raft engine ended badly");
+            tracing::warn!(%error, "the Raft core did not shut down cleanly");
         }
         let (sender, closed) = oneshot::channel();
         inner
             .wal
             .close(Box::new(move |result| drop(sender.send(result))));
         if let Ok(Err(error)) = closed.await {
-            tracing::warn!(%error, "the Raft log was not closed in good order");
+            tracing::warn!(%error, "the Raft log was not closed cleanly");
         }
         let snapshots = Arc::clone(&inner.snapshots);
-        // It fails only when the runtime ends, and this member with it.
+        // This fails only when the runtime shuts down, which stops this member too.
         let _ = tokio::task::spawn_blocking(move || snapshots.close()).await;
         drop(
             inner

@@ -1,8 +1,8 @@
 //! Encryption at rest: entries and snapshots hold the cluster's keys and its users' secrets.
 //!
-//! AES-256-GCM (NIST SP 800-38D) with one key per member, which lies beside the log in a file of mode 0600. So far this keeps
-//! secrets out of copies and backups of the log alone; a key that is itself locked can take its place later, since each
-//! sealed part names its key. Nonces are random: 2^32 entries, far beyond a member's life, stay within the bound of the mode.
+//! AES-256-GCM (NIST SP 800-38D) with one key per member, stored next to the log in a file of mode 0600. For now this
+//! only keeps secrets out of copies and backups of the log alone. A locked key can replace it later, since each sealed
+//! part names its key. Nonces are random: the mode's limit of 2^32 entries is far beyond a member's lifetime.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -15,25 +15,25 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::StartError;
 use crate::wal::{io_error, segment};
 
-/// The file of the key, beside the log.
+/// The key file, next to the log.
 const KEY_FILE: &str = "key";
 const TEMPORARY: &str = "key.tmp";
-/// First word of the file, with its format.
+/// The first word of the file, which includes the format version.
 const MAGIC: &str = "starling-raft-key-1";
-/// The same in any format.
+/// The prefix of that word that all format versions share.
 const ANY_FORMAT: &str = "starling-raft-key-";
 const KEY_LEN: usize = 32;
-/// A key file is a line of some hundred bytes; more is not ours.
+/// A key file is one line of about a hundred bytes. A larger file is not a key file.
 const MAX_KEY_FILE: u64 = 4096;
 const TAG_LEN: usize = 16;
-/// Snapshots are sealed in blocks of so many bytes, so that a part of one can be read without the rest.
+/// The block size of sealed snapshots. Blocks allow reading part of a snapshot without the rest.
 pub(crate) const BLOCK: usize = 64 << 10;
-/// A sealed block.
+/// The size of a sealed block.
 const SEALED_BLOCK: usize = BLOCK + TAG_LEN;
 /// Random bytes of a snapshot's nonces; the rest counts its blocks.
 const PREFIX_LEN: usize = NONCE_LEN - 4;
 
-/// Why something could not be opened.
+/// Why sealed data could not be decrypted.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
     #[error(
@@ -48,7 +48,7 @@ pub(crate) enum OpenError {
 pub(crate) struct Seal {
     id: u32,
     key: LessSafeKey,
-    /// Bound into everything that is sealed: what another member wrote does not pass for ours.
+    /// Authenticated with all sealed data, so that another member's data is rejected.
     owner: [u8; 8],
     random: SystemRandom,
 }
@@ -60,7 +60,7 @@ impl std::fmt::Debug for Seal {
 }
 
 impl Seal {
-    /// The key in `dir`, made when there is none yet. Blocking.
+    /// Loads the key from `dir`, or generates one if none exists. Blocking.
     pub(crate) fn open(dir: &Path, raft_id: u64) -> Result<Seal, StartError> {
         let path = dir.join(KEY_FILE);
         let key = match File::open(&path) {
@@ -111,7 +111,7 @@ impl Seal {
         out.extend_from_slice(tag.as_ref());
     }
 
-    /// What [`Seal::entry`] has sealed.
+    /// Decrypts the output of [`Seal::entry`].
     pub(crate) fn open_entry(&self, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
         let (id, rest) = sealed.split_first_chunk().ok_or(OpenError::Damaged)?;
         self.is_ours(u32::from_le_bytes(*id))?;
@@ -138,7 +138,7 @@ impl Seal {
         out
     }
 
-    /// What [`Seal::block`] has sealed.
+    /// Decrypts the output of [`Seal::block`].
     pub(crate) fn open_block(
         &self,
         blocks: &SealedBlocks,
@@ -179,7 +179,7 @@ impl Seal {
     }
 }
 
-/// How one snapshot is sealed: which key, and what its nonces begin with.
+/// The key ID and nonce prefix of a sealed snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SealedBlocks {
     pub(crate) key: u32,
@@ -187,7 +187,7 @@ pub(crate) struct SealedBlocks {
 }
 
 impl SealedBlocks {
-    /// As a snapshot's header has it.
+    /// Creates the value from the fields of a snapshot's header.
     pub(crate) fn from_header(key: u32, prefix: &[u8]) -> Option<SealedBlocks> {
         let prefix = prefix.try_into().ok()?;
         Some(SealedBlocks { key, prefix })
@@ -210,8 +210,8 @@ pub(crate) fn sealed_size(plain: u64) -> u64 {
     plain + plain.div_ceil(BLOCK as u64) * TAG_LEN as u64
 }
 
-/// Where block `number` lies in the sealed data of `plain` bytes: its offset and length.
-pub(crate) fn sealed_place(plain: u64, number: u32) -> (u64, usize) {
+/// The offset and length of block `number` in the sealed form of `plain` bytes.
+pub(crate) fn sealed_range(plain: u64, number: u32) -> (u64, usize) {
     let before = u64::from(number) * BLOCK as u64;
     let len = plain.saturating_sub(before).min(BLOCK as u64);
     let len = usize::try_from(len).expect("a block fits in memory");
@@ -241,12 +241,12 @@ fn read(file: File, path: &Path) -> Result<[u8; KEY_LEN], StartError> {
     }
 }
 
-/// Makes a key and its file: durable before anything is sealed with it.
+/// Generates a key and writes its file, which is durable before anything is sealed with it.
 fn create(dir: &Path, path: &PathBuf) -> Result<[u8; KEY_LEN], StartError> {
     let mut key = [0; KEY_LEN];
     SystemRandom::new()
         .fill(&mut key)
-        .map_err(|_| io_error("make a key for", path)(io::Error::other("no random bytes")))?;
+        .map_err(|_| io_error("generate a key for", path)(io::Error::other("no random bytes")))?;
     let temporary = dir.join(TEMPORARY);
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new()
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_keep_their_place() {
+    fn blocks_are_bound_to_their_position() {
         let seal = seal();
         let blocks = seal.blocks();
         let first = seal.block(&blocks, 0, b"one");
@@ -322,12 +322,12 @@ mod tests {
     }
 
     #[test]
-    fn places_of_blocks_follow_their_sizes() {
+    fn block_ranges_follow_block_sizes() {
         let block = BLOCK as u64;
         assert_eq!(sealed_size(0), 0);
         assert_eq!(sealed_size(block), block + 16);
         assert_eq!(sealed_size(block + 1), block + 1 + 32);
-        assert_eq!(sealed_place(block + 1, 1), (block + 16, 17));
+        assert_eq!(sealed_range(block + 1, 1), (block + 16, 17));
     }
 
     #[test]

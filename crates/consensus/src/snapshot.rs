@@ -1,10 +1,10 @@
 //! Snapshots on disk: one file each, complete or absent.
 //!
-//! A file is a frame with the header and then the data in sealed blocks, whose length and checksum the header tells. It is written
-//! under a temporary name, synced, renamed, and the directory synced.
+//! A file is a header frame followed by the data in sealed blocks. The header holds the data's length and checksum. The
+//! file is written under a temporary name, synced and renamed, and then the directory is synced.
 //!
-//! One that comes from the leader is on disk before the engine hears of it ([`SnapshotStore::receive`]): the engine purges the
-//! log as soon as it has one, and a member that dies then has to find what the log has no longer.
+//! A snapshot from the leader is stored before openraft sees it ([`SnapshotStore::receive`]). openraft purges the log
+//! as soon as it has a snapshot, so a member that crashes then must find the purged state on disk.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -28,8 +28,8 @@ const PREFIX: &str = "snapshot-";
 const TEMPORARY: &str = "snapshot-new.tmp";
 /// Sequence number that seeds the checksum of snapshot files; log segments count from 0 and never get here.
 const SEED: u64 = u64::MAX;
-/// Most bytes of a snapshot that is taken from another member: what says to be longer is not the state of a cluster. The
-/// state's own limit is far below; whoever is beyond it all the same must not lose its followers for that.
+/// Maximum bytes of a snapshot from another member. Anything larger is not a cluster's state. The state's own limit is
+/// far lower, but a leader that exceeds that limit must not lose its followers because of it.
 pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
 
 /// The data of a snapshot.
@@ -43,11 +43,11 @@ pub(crate) enum SnapshotData {
     Prepared(Arc<Prepared>),
 }
 
-/// A snapshot of the leader that only has to take the place of the state.
+/// A snapshot from the leader that is ready to replace the state.
 pub(crate) struct Prepared {
     /// Its file.
     pub(crate) snapshot: Snapshot,
-    /// Puts the state in its place; used once.
+    /// Replaces the state. Used once.
     pub(crate) restored: Mutex<Option<Restored>>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Stored {
     file: File,
     path: PathBuf,
     offset: u64,
-    /// How the data are sealed; absent in files of before sealing.
+    /// How the data is sealed. `None` in files written before sealing was introduced.
     sealed: Option<(Arc<Seal>, SealedBlocks)>,
     pub(crate) size: u64,
     pub(crate) crc32c: u32,
@@ -104,7 +104,7 @@ impl Stored {
     }
 
     fn read_block(&self, seal: &Seal, blocks: &SealedBlocks, number: u32) -> io::Result<Vec<u8>> {
-        let (offset, len) = seal::sealed_place(self.size, number);
+        let (offset, len) = seal::sealed_range(self.size, number);
         let mut sealed = vec![0; len];
         self.file.read_exact_at(&mut sealed, self.offset + offset)?;
         seal.open_block(blocks, number, &sealed).map_err(|error| {
@@ -115,7 +115,7 @@ impl Stored {
 }
 
 impl SnapshotData {
-    /// All of it, checked. Blocking.
+    /// Reads all the data and verifies its checksum. Blocking.
     pub(crate) fn bytes(&self) -> io::Result<Bytes> {
         let stored = match self {
             Self::Received(bytes) => return Ok(bytes.clone()),
@@ -134,14 +134,14 @@ impl SnapshotData {
     }
 }
 
-/// The snapshots of one member: at any time one, or none.
+/// A member's snapshot storage. At most one snapshot is current.
 #[derive(Debug)]
 pub(crate) struct SnapshotStore {
     dir: PathBuf,
     raft_id: u64,
     seal: Arc<Seal>,
     current: Mutex<Option<Snapshot>>,
-    /// One writer at a time: a snapshot may arrive from the leader while one is being built. Nothing once it is closed.
+    /// Serializes writers: a snapshot may arrive from the leader while one is being built. `None` once closed.
     writing: Mutex<Option<Writing>>,
 }
 
@@ -191,7 +191,7 @@ impl SnapshotStore {
             .clone()
     }
 
-    /// Makes a snapshot durable and current, unless a newer one is there already. Blocking.
+    /// Makes a snapshot durable and current, unless a newer one exists. Blocking.
     pub(crate) fn save(&self, meta: SnapshotMeta, data: &[u8]) -> io::Result<Snapshot> {
         let writing = self.writing();
         if let Some(newer) = self
@@ -205,7 +205,7 @@ impl SnapshotStore {
         Ok(snapshot)
     }
 
-    /// Makes a snapshot of the leader durable. A member that starts again begins with it; one that runs on has to
+    /// Makes a snapshot from the leader durable. A member that restarts uses it; one that keeps running must
     /// [`adopt`](Self::adopt) or [`discard`](Self::discard) it. Blocking.
     pub(crate) fn receive(&self, meta: SnapshotMeta, data: &[u8]) -> io::Result<Snapshot> {
         self.write(&self.writing(), meta, data)
@@ -213,14 +213,14 @@ impl SnapshotStore {
 
     /// Makes a received snapshot the current one. Blocking.
     pub(crate) fn adopt(&self, snapshot: &Snapshot) {
-        // After the end, the directory may be another member's.
+        // After closing, the directory may belong to another member.
         let writing = self.writing();
         if writing.is_some() {
             self.replace(snapshot);
         }
     }
 
-    /// Forgets a received snapshot that was not needed. Blocking.
+    /// Removes a received snapshot that was not needed. Blocking.
     pub(crate) fn discard(&self, snapshot: &Snapshot) {
         let writing = self.writing();
         let path = |snapshot: &Snapshot| match &*snapshot.snapshot {
@@ -236,7 +236,7 @@ impl SnapshotStore {
         }
     }
 
-    /// Waits for what is being written, and writes nothing more. Blocking.
+    /// Waits for the write in progress and rejects further writes. Blocking.
     pub(crate) fn close(&self) {
         *self.writing() = None;
     }
@@ -273,7 +273,7 @@ impl SnapshotStore {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let path = self.dir.join(format!("{PREFIX}{index:016x}"));
         self.write_file(&path, meta, data).map_err(|error| {
-            // What was written of it may be all that fills the disk.
+            // The partial file may be what fills the disk.
             let _ = std::fs::remove_file(self.dir.join(TEMPORARY));
             io::Error::new(
                 error.kind(),
@@ -347,7 +347,7 @@ fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Most bytes of a snapshot's header; it grows with the members only.
+/// Maximum bytes of a snapshot's header, which grows only with the number of members.
 const MAX_HEADER: usize = 1 << 20;
 
 fn read_header(path: &Path, raft_id: u64, seal: &Arc<Seal>) -> Result<Snapshot, StartError> {
@@ -377,7 +377,7 @@ fn read_header(path: &Path, raft_id: u64, seal: &Arc<Seal>) -> Result<Snapshot, 
         .sealed
         .map(|sealed| {
             SealedBlocks::from_header(sealed.key, &sealed.nonce_prefix)
-                .ok_or_else(|| corrupt("the header tells no whole nonce"))
+                .ok_or_else(|| corrupt("the header has an invalid nonce"))
         })
         .transpose()?;
     let size = match sealed {
@@ -385,9 +385,7 @@ fn read_header(path: &Path, raft_id: u64, seal: &Arc<Seal>) -> Result<Snapshot, 
         None => header.size,
     };
     if size.checked_add(offset) != Some(bytes) {
-        return Err(corrupt(
-            "the snapshot has another length than its header tells",
-        ));
+        return Err(corrupt("the snapshot length does not match its header"));
     }
     let meta = codec::to_snapshot_meta(
         header

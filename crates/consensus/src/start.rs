@@ -23,7 +23,7 @@ use crate::types::OpenRaft;
 use crate::wal;
 use crate::{Config, Connector, Halt, Leadership, StartError, StateMachine};
 
-/// Most entries in one replication message; their bytes are limited in the log store.
+/// Maximum entries in one replication message. The log store limits their size.
 const APPEND_ENTRIES: u64 = 1000;
 /// Smallest segment: its header and some entries.
 const MIN_SEGMENT_BYTES: u64 = 4 << 10;
@@ -107,13 +107,13 @@ pub(crate) async fn start(
         tokio::spawn(election::watch_leader(Arc::clone(&inner))),
         tokio::spawn(compaction::serve(Arc::clone(&inner))),
         tokio::spawn(barrier::serve(Arc::clone(&inner), waiting)),
-        tokio::spawn(hear_removals(Arc::clone(&inner), removals)),
+        tokio::spawn(receive_removals(Arc::clone(&inner), removals)),
     ];
     *inner.tasks.lock().expect("no panic while it is locked") = tasks;
     Ok(inner)
 }
 
-/// Ends what [`start`] has started.
+/// Aborts the tasks that [`start`] spawned.
 pub(crate) fn abort_tasks(inner: &Inner) {
     for task in inner
         .tasks
@@ -129,11 +129,11 @@ fn check(config: &Config) -> Result<(), StartError> {
     let wrong = |text: &str| Err(StartError::Config(text.to_owned()));
     if config.heartbeat.as_millis() == 0 || config.heartbeat * 2 > config.election_min {
         return wrong(
-            "the least election time-out must be at least two heartbeats, and a heartbeat at least 1 ms",
+            "the minimum election timeout must be at least two heartbeats, and a heartbeat at least 1 ms",
         );
     }
     if config.election_min >= config.election_max {
-        return wrong("the longest election time-out must be more than the least");
+        return wrong("the maximum election timeout must be greater than the minimum");
     }
     if config.segment_bytes < MIN_SEGMENT_BYTES {
         return wrong("a segment of the log must have at least 4 KiB");
@@ -141,8 +141,8 @@ fn check(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// openraft's part of the timing: the lease and the patience of single calls. Its election timer is off
-/// ([`election`](crate::election)), so the random time-out that it draws is of no use; it wants a range though.
+/// Configures openraft's timing: the lease and the timeouts of single calls. Its election timer is off
+/// ([`election`](crate::election)), so its random timeout is unused, but it still requires a range.
 fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
     let lease = u64::try_from(config.election_min.as_millis()).unwrap_or(u64::MAX);
     let heartbeat = u64::try_from(config.heartbeat.as_millis()).unwrap_or(u64::MAX);
@@ -152,11 +152,11 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         max_payload_entries: APPEND_ENTRIES,
-        // Both are the business of `compaction`.
+        // `compaction` handles both.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_elect: false,
-        // The leader's own heartbeats suffice, and it triggers openraft's where they are of use: see `leader::beat`.
+        // Our own heartbeats suffice, and `leader::beat` triggers openraft's when they are needed.
         enable_heartbeat: false,
         ..openraft::Config::default()
     }
@@ -164,7 +164,7 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
     .map_err(|error| StartError::Config(error.to_string()))
 }
 
-async fn hear_removals(
+async fn receive_removals(
     inner: Arc<Inner>,
     mut removals: mpsc::UnboundedReceiver<pb::StoredMembership>,
 ) {

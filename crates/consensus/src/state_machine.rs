@@ -25,7 +25,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Restores the state from the current snapshot, if there is one. The log after it follows from openraft.
+    /// Restores the state from the current snapshot, if there is one. openraft then replays the log after it.
     pub(crate) async fn open(
         inner: Arc<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
@@ -45,7 +45,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Follows the index of the last applied entry.
+    /// The shared index of the last applied entry.
     pub(crate) fn applied_index(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.applied_index)
     }
@@ -112,7 +112,7 @@ impl Machine {
     }
 }
 
-/// Decodes a snapshot, and says which when that fails. Blocking.
+/// Decodes a snapshot. An error includes the snapshot's index. Blocking.
 pub(crate) fn decode(
     machine: &dyn StateMachine,
     meta: &SnapshotMeta,
@@ -192,9 +192,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Encodes and stores a view of the state, while writes go on.
+/// Encodes and stores a view of the state while writes continue.
 pub(crate) struct Builder {
-    /// Used once; the lock is there because openraft asks for `Sync`.
+    /// Used once. The lock exists because openraft requires `Sync`.
     encoder: Mutex<Option<SnapshotEncoder>>,
     meta: SnapshotMeta,
     snapshots: Arc<SnapshotStore>,
@@ -212,8 +212,8 @@ impl Builder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    /// To the engine, a failed snapshot is the end of the member. It is none: the log is whole, and the next snapshot comes
-    /// after as many entries again. So the engine hears of the one that there is, or of one of nothing.
+    /// openraft treats a failed snapshot as fatal, but the log is intact and the next snapshot is due after the usual
+    /// number of entries. So on failure this returns the current snapshot, or an empty one.
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         Ok(self.build().await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot save the state; the log is kept until it can be");

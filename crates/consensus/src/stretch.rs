@@ -1,21 +1,21 @@
-//! Time-outs grow while members are slow or leaders do not last, and shrink again.
+//! Adaptive timeouts: they grow while members are slow or leaders change frequently, and then shrink again.
 //!
-//! Each member stretches its own, by what it sees itself, so nothing is agreed and older members need not know. Safety rests on
-//! none of them. A leader whose process is known to be gone is not waited for, however they are stretched.
+//! Each member scales its own timeouts from its own observations, so no agreement is needed and older members are not
+//! affected. Safety does not depend on them. A leader whose process is known to be gone is never waited for.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// Time-outs are at most so many times as long: a silent leader is still replaced within five seconds.
+/// The maximum factor. A silent leader is still replaced within five seconds.
 const LONGEST: u32 = 8;
-/// After each such time without trouble they are halved.
+/// The factor is halved after each such period without trouble.
 const CALM: Duration = Duration::from_secs(10);
-/// A term that ends earlier, while its leader's process lives, did not last.
+/// A shorter term indicates instability, unless its leader's process exited.
 const LASTING: Duration = Duration::from_secs(60);
 
 /// By how much this member's time-outs are stretched.
 pub(crate) struct Stretch {
-    /// A delay beyond two thirds of the least election time-out has nearly caused an election.
+    /// A delay beyond two thirds of the minimum election timeout has nearly caused an election.
     near_miss: Duration,
     state: Mutex<State>,
 }
@@ -24,7 +24,7 @@ struct State {
     /// The factor at the time of the last trouble.
     factor: u32,
     trouble: Instant,
-    /// When this member saw the present term begin.
+    /// When this member saw the current term start.
     term_began: Option<Instant>,
 }
 
@@ -37,7 +37,7 @@ impl State {
     fn set(&mut self, now: Instant, factor: u32, why: &str) {
         let factor = factor.min(LONGEST);
         if factor > self.factor(now) {
-            tracing::info!(factor, "election time-outs are longer for a while: {why}");
+            tracing::info!(factor, "temporarily increasing election timeouts: {why}");
         }
         (self.factor, self.trouble) = (factor, now);
     }
@@ -59,7 +59,8 @@ impl Stretch {
         self.state().factor(now)
     }
 
-    /// Within one term, the leader or its quorum was heard again after `gap`. That may have been a cut, so it counts as one step.
+    /// Records a `gap` in contact with the leader or its quorum within one term. It may have been a partition, so the
+    /// factor at most doubles.
     pub(crate) fn note_gap(&self, now: Instant, gap: Duration) {
         let mut state = self.state();
         let factor = state.factor(now);
@@ -69,26 +70,26 @@ impl Stretch {
         }
     }
 
-    /// This member got the processor `late`.
+    /// Records that this member was scheduled `late`.
     pub(crate) fn note_stall(&self, now: Instant, late: Duration) {
         let mut state = self.state();
         let needed = self.needed(late);
         if needed >= state.factor(now) {
-            state.set(now, needed, "this manager is short of processor time");
+            state.set(now, needed, "this manager is short of CPU time");
         }
     }
 
-    /// A term has begun. `leader_is_gone`: the last one ended with its leader's process, or was handed over.
+    /// Records a new term. `leader_is_gone` is true if the previous leader's process exited or it handed over.
     pub(crate) fn note_term(&self, now: Instant, leader_is_gone: bool) {
         let mut state = self.state();
         let last = state.term_began.replace(now);
         if !leader_is_gone && last.is_some_and(|began| now.duration_since(began) < LASTING) {
             let factor = state.factor(now);
-            state.set(now, factor * 2, "leaders do not last");
+            state.set(now, factor * 2, "the leader changes frequently");
         }
     }
 
-    /// The least factor at which `delay` is harmless.
+    /// The smallest factor at which `delay` is harmless.
     fn needed(&self, delay: Duration) -> u32 {
         let mut factor = 1;
         while factor < LONGEST && delay > self.near_miss * factor {
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn they_grow_while_leaders_do_not_last_and_shrink_again() {
+    fn timeouts_grow_while_leaders_change_and_shrink_again() {
         let (stretch, at) = stretch();
         let factors = [1, 2, 3, 4, 5].map(|second| {
             stretch.note_term(at(second), false);
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn they_stay_as_long_as_delays_need_them() {
+    fn timeouts_stay_long_while_delays_persist() {
         let (stretch, at) = stretch();
         stretch.note_gap(at(0), Duration::from_secs(60));
         assert_eq!(stretch.factor(at(0)), 2, "a cut is one step");

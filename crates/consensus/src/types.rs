@@ -44,7 +44,7 @@ pub(crate) struct Proposal {
     written: Written,
 }
 
-/// Tells the proposer whether its entry ever reached the log: what did not was certainly not committed.
+/// Shows the proposer whether its entry ever reached the log. If not, it was certainly not committed.
 #[derive(Clone, Default)]
 pub(crate) struct Written(Option<Arc<AtomicBool>>);
 
@@ -131,7 +131,7 @@ pub(crate) fn members_of(membership: &Membership) -> Vec<Member> {
         .collect()
 }
 
-/// An I/O error in openraft's clothes; the node stops on it.
+/// Wraps an I/O error as an openraft storage error, which stops the node.
 pub(crate) fn storage_error(
     subject: openraft::ErrorSubject<u64>,
     verb: openraft::ErrorVerb,

@@ -1,5 +1,5 @@
 //! A process that writes under load is killed with SIGKILL again and again; every entry that it acknowledged is found
-//! after the next start. `CONSENSUS_KILL9` asks for more rounds than the usual.
+//! after the next start. Set `CONSENSUS_KILL9` for more rounds.
 //!
 //! The process is this test binary itself, running the test `child`.
 
@@ -120,7 +120,7 @@ impl Spawned {
     }
 
     fn end(&mut self) {
-        // Both fail only when it has ended already.
+        // Both fail only if it has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -237,7 +237,7 @@ impl StateMachine for Numbers {
     fn members_changed(&self, _: &[Member]) {}
 }
 
-/// A group of one connects to nobody.
+/// A group of one opens no connections.
 struct Nowhere;
 
 #[async_trait::async_trait]

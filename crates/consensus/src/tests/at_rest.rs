@@ -1,4 +1,4 @@
-//! What lies on disk is sealed: entries and snapshots, but not what only counts.
+//! Entries and snapshots are sealed on disk. Records that hold only numbers are not.
 
 use std::path::Path;
 use std::sync::{Arc, mpsc};
@@ -51,7 +51,7 @@ fn write_secret(dir: &Path) {
     close(&wal);
 }
 
-/// Whether any file of `dir` holds `needle` as it is.
+/// Whether any file in `dir` contains `needle` in plain text.
 fn is_on_disk(dir: &Path, needle: &[u8]) -> bool {
     std::fs::read_dir(dir).expect("lists").any(|item| {
         let bytes = std::fs::read(item.expect("lists").path()).expect("reads");

@@ -56,14 +56,14 @@ impl Node {
         self.member.raft_id
     }
 
-    /// Ends everything of the member at once; what was not synced by then is not written.
+    /// Kills the member immediately. Unsynced data is not written.
     pub(super) fn kill(&mut self) {
         if let Some(running) = self.running.take() {
             running.runtime.shutdown_background();
         }
     }
 
-    /// Takes the processor from both threads of the member for a time.
+    /// Blocks both threads of the member for a time.
     pub(super) async fn starve(&self, time: Duration) {
         let runtime = &self.running.as_ref().expect("the member runs").runtime;
         let threads = [(); 2].map(|()| runtime.spawn(async move { std::thread::sleep(time) }));
@@ -116,7 +116,7 @@ impl Cluster {
         self.links.as_ref().expect("with links")
     }
 
-    /// Makes a member with an address of its own, which does not run yet.
+    /// Creates a member with its own address, without starting it.
     pub(super) fn prepare(&mut self, raft_id: u64, node_id: &str) -> usize {
         let addr = free_addr();
         let member = Member {
@@ -158,7 +158,7 @@ impl Cluster {
             .expect("a runtime");
         let started = runtime.spawn(async move {
             let deadline = Instant::now() + DEADLINE;
-            // A killed member lets go of its directory when its last task has ended.
+            // A killed member releases its directory when its last task has stopped.
             let raft = loop {
                 match Raft::start_on(
                     config.clone(),
@@ -229,7 +229,7 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.running.is_some())
     }
 
-    /// The position of the member that leads, once there is one that another position is not excluded by.
+    /// Waits for a leader and returns its position.
     pub(super) async fn leader(&self) -> usize {
         self.leader_but(None).await
     }
@@ -243,7 +243,7 @@ impl Cluster {
         .await
     }
 
-    /// Proposes at whoever leads until it is accepted.
+    /// Proposes to the current leader until the entry is accepted.
     pub(super) async fn write(&self, entry: &[u8]) -> Applied {
         let deadline = Instant::now() + DEADLINE;
         loop {
@@ -293,7 +293,7 @@ pub(super) fn free_addr() -> String {
     listener.local_addr().expect("an address").to_string()
 }
 
-/// The middle and the last of some times.
+/// The median and the maximum of the durations.
 pub(super) fn p50_max(mut times: Vec<Duration>) -> (Duration, Duration) {
     times.sort_unstable();
     (times[times.len() / 2], times[times.len() - 1])

@@ -1,4 +1,4 @@
-//! Members that die at the worst moment, and what brings them back.
+//! Members that crash at the worst moment, and their recovery.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use super::toy::{Plain, SLOW, Toy};
 use crate::{Config, Halt, Member, Raft, StartError, force_new_group};
 use test_support::{DEADLINE, eventually_some, expect_within};
 
-/// Three members, the third of which is new and takes the state in as a snapshot.
+/// Three members, the third of which is new and receives the state as a snapshot.
 async fn joining() -> (Cluster, usize, tokio::task::JoinHandle<()>) {
     let mut cluster = Cluster::tuned(|config| {
         config.compaction.snapshot_every = 50;
@@ -46,9 +46,9 @@ async fn a_member_that_dies_while_it_takes_a_snapshot_in_starts_again() {
             toy.restoring.load(Ordering::SeqCst).then_some(())
         })
         .await;
-        // The engine has time to do what it does meanwhile.
+        // Give openraft time to react.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        // Its disk as it is now: threads of a member that is killed within this process would still write.
+        // Copy its directory now: the threads of a member killed within this process could still write.
         let image = cluster.nodes[third].dir.with_extension(round.to_string());
         copy(&cluster.nodes[third].dir, &image);
         cluster.nodes[third].kill();
@@ -112,7 +112,7 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it() {
+async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
     let mut cluster = Cluster::tuned(|config| {
         config.compaction.snapshot_every = 50;
         config.compaction.keep_entries = 5;
@@ -152,7 +152,7 @@ async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it(
     ));
     match cluster.try_start(2).await {
         Err(StartError::WrongMember { found: 77, .. }) => {}
-        other => panic!("the old member is no more: {other:?}"),
+        other => panic!("the old member should be gone: {other:?}"),
     }
     cluster.nodes[2].member = me;
     cluster.start(2).await;
@@ -161,7 +161,7 @@ async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it(
     applied.expect("a group of one needs nobody");
     assert!(cluster.nodes[2].toy().entries().starts_with(&before));
 
-    // The others come back and have their old majority. What their leader sends is not for this member.
+    // The others come back and form their old majority. Their leader's messages are not addressed to this member.
     cluster.start(0).await;
     cluster.start(1).await;
     let theirs = cluster.leader_but(Some(2)).await;
@@ -173,7 +173,7 @@ async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it(
     tokio::time::sleep(crate::ELECTION_MAX * 2).await;
     assert!(cluster.nodes[2].leadership().i_lead);
     assert!(!cluster.nodes[2].toy().holds(b"split"));
-    // Told, they stop.
+    // They stop once they are notified.
     for at in [0, 1] {
         let member = cluster.nodes[at].member.clone();
         assert!(cluster.nodes[2].raft().dismiss(member).await);
@@ -186,7 +186,7 @@ async fn one_member_goes_on_alone_with_everything_and_the_others_cannot_harm_it(
     assert!(cluster.nodes[2].toy().holds(b"alone"));
 }
 
-/// A killed member lets go of its directory when its last task has ended.
+/// A killed member releases its directory when its last task has stopped.
 async fn eventually_forced(dir: &std::path::Path, old: u64, me: &Member) -> Vec<Member> {
     let deadline = Instant::now() + DEADLINE;
     loop {
@@ -200,7 +200,7 @@ async fn eventually_forced(dir: &std::path::Path, old: u64, me: &Member) -> Vec<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_goes_on_alone_from_nothing() {
+async fn a_new_group_cannot_be_forced_without_a_log() {
     let dir = tempfile::tempdir().expect("tempdir");
     let me = Member::default();
     for dir in [dir.path().to_owned(), dir.path().join("none")] {
@@ -209,7 +209,7 @@ async fn nobody_goes_on_alone_from_nothing() {
     }
 }
 
-/// The leader dies while every sync takes long, also longer than a leader may be silent.
+/// The leader dies while every sync is slow, even slower than the election timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_found_while_disks_are_slow() {
     for millis in [200, 320, 1000] {
@@ -240,7 +240,7 @@ async fn a_leader_is_found_while_disks_are_slow() {
             Duration::from_secs(2) + Duration::from_millis(millis) * 8,
         );
         assert!(terms <= 4, "a storm of elections: {terms} terms");
-        // It stays, while there is something to do.
+        // The leader is stable under writes.
         for number in 0..5_u8 {
             raft.propose(vec![number]).await.expect("accepted, slowly");
         }
@@ -249,10 +249,10 @@ async fn a_leader_is_found_while_disks_are_slow() {
     }
 }
 
-/// The state needs several times as long as a new member may be without progress.
+/// Transferring the state takes several times the join timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_joins_over_a_slow_line() {
-    // One message with entries is on this line for half a second, and shows no progress until it is on the disk.
+    // One message of entries takes half a second on this link, and shows no progress until it is on disk.
     const PATIENCE_TO_JOIN: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::tuned(|config| {
         config.compaction.snapshot_every = 8;

@@ -1,4 +1,4 @@
-//! Kills, cut networks, slow and full disks.
+//! Kills, network partitions, and slow and full disks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use super::cluster::{Cluster, halted, p50_max};
 use crate::{Halt, ProposeError, StartError};
 use test_support::{DEADLINE, eventually_some, expect_within};
 
-/// Rounds of killing the leader; `CONSENSUS_KILLS` asks for more.
+/// Rounds of killing the leader. Set `CONSENSUS_KILLS` for more.
 const KILLS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +35,7 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
                 .expect("accepted");
             acknowledged.push(entry);
         }
-        // Some are in flight at the end; what of them is acknowledged counts.
+        // Some writes are in flight at the kill. Those that are acknowledged must survive.
         let raft = cluster.nodes[leader].raft().clone();
         let in_flight: Vec<_> = (0..20)
             .map(|number| {
@@ -123,7 +123,7 @@ async fn a_leader_that_is_back_at_once_leads_on_or_is_replaced() {
     }
 }
 
-/// The leader dies at any point of a change of the voters: whoever leads next ends it.
+/// The leader dies at any point of a membership change, and the next leader completes it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_members_survives_its_leader() {
     let mut cluster = Cluster::new();
@@ -138,7 +138,7 @@ async fn a_change_of_members_survives_its_leader() {
         let change = tokio::spawn(async move { raft.add_member(member).await });
         tokio::time::sleep(Duration::from_millis(round * 3)).await;
         cluster.nodes[leader].kill();
-        // The caller ends with the process.
+        // The caller dies with the process.
         change.abort();
         let succeeded = matches!(change.await, Ok(Ok(())));
         let started = Instant::now();
@@ -154,7 +154,7 @@ async fn a_change_of_members_survives_its_leader() {
                 "round {round}"
             );
         }
-        // Adding is idempotent from whatever is left, and then all goes its way.
+        // Adding is idempotent from any intermediate state.
         let deadline = Instant::now() + DEADLINE;
         for step in ["add", "remove"] {
             loop {
@@ -182,7 +182,7 @@ async fn a_change_of_members_survives_its_leader() {
             3,
             "round {round}: {members:?}"
         );
-        // Removed for good: it joins again under a new directory only.
+        // Removal is permanent: it can only rejoin with a new directory.
         halted(&cluster.nodes[fourth], &Halt::Removed).await;
         cluster.nodes[fourth].kill();
         std::fs::remove_dir_all(&cluster.nodes[fourth].dir).expect("remove");
@@ -392,7 +392,7 @@ async fn leadership_is_handed_over() {
         "step_down to the next accepted write: {:?}",
         start.elapsed()
     );
-    // A leader that is shut down says so.
+    // A leader announces its shutdown.
     let start = Instant::now();
     cluster.nodes[new].shutdown().await;
     let last = cluster.write(b"after the shutdown").await.index;

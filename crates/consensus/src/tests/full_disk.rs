@@ -13,7 +13,7 @@ struct Mounted(std::path::PathBuf);
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Files may still be open in threads that are about to end.
+        // Files may still be open in threads that are about to exit.
         let _ = umount2(&self.0, MntFlags::MNT_DETACH);
     }
 }
@@ -66,7 +66,7 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
     assert!(text.contains("No space left on device"), "{text}");
     cluster.nodes[at].kill();
 
-    // With room again, everything acknowledged is there.
+    // With free space again, every acknowledged entry is found.
     let bigger = Some("size=4m,mode=0700");
     mount(
         Some("consensus-test"),

@@ -1,4 +1,4 @@
-//! Members, reads and writes in good weather.
+//! Membership, reads and writes without faults.
 
 use std::time::{Duration, Instant};
 
@@ -159,7 +159,7 @@ async fn three_members_agree() {
         Err(ProposeError::TooLarge { size: told, .. }) => assert_eq!(told, size),
         other => panic!("{other:?}"),
     }
-    // Many readers, few rounds: they end together.
+    // Many readers share few rounds and finish together.
     let start = Instant::now();
     let reads = (0..500).map(|_| cluster.nodes[0].raft().read_barrier());
     let reads = futures_util::future::try_join_all(reads)
@@ -206,7 +206,7 @@ async fn a_member_catches_up_by_log_and_by_snapshot() {
             "after a {absence} absence"
         );
     }
-    // A new member gets a snapshot at once.
+    // A new member gets a snapshot immediately.
     let fourth = cluster.prepare(4, "node4");
     cluster.start(fourth).await;
     let member = cluster.nodes[fourth].member.clone();
@@ -241,7 +241,7 @@ async fn members_come_go_and_move() {
         matches!(alone, Err(MembershipError::LastMember)),
         "{alone:?}"
     );
-    // One that is not there is not added.
+    // An unreachable member is not added.
     let absent = Member {
         raft_id: 9,
         node_id: "ghost".into(),
@@ -293,7 +293,7 @@ async fn members_come_go_and_move() {
         Err(MembershipError::NotFound(77))
     ));
 
-    // With one of three away, removing the other would leave one of two.
+    // With one of three down, removing another would leave one of two reachable.
     cluster.nodes[2].kill();
     eventually_some("member 3 to be missed", async || {
         raft.reachability().contains(&(3, false)).then_some(())
@@ -311,7 +311,7 @@ async fn members_come_go_and_move() {
         ),
         "{refused:?}"
     );
-    // The one that is away may go, and learns of it when it returns, also after another restart.
+    // The member that is down can be removed. It finds out when it returns, and still knows after a restart.
     raft.remove_member(3)
         .await
         .expect("removes the member that is away");
@@ -331,7 +331,7 @@ async fn members_come_go_and_move() {
         .add_member(member)
         .await
         .expect("adds");
-    // It moves.
+    // Its address changes.
     cluster.nodes[again].kill();
     let addr = super::cluster::free_addr();
     cluster.nodes[again].member.addr = addr.clone();

@@ -27,7 +27,7 @@ pub(super) struct Links {
     runtime: Handle,
     links: Mutex<HashMap<(u64, u64), Link>>,
     isolated: Mutex<HashSet<u64>>,
-    /// What members can send, also on links that do not exist yet.
+    /// Each member's send rate, which also applies to future links.
     rates: Mutex<HashMap<u64, u64>>,
 }
 
@@ -41,9 +41,9 @@ impl Links {
         }
     }
 
-    /// The address that leads `from` to `to`.
+    /// The proxy address through which `from` reaches `to`.
     pub(super) fn route(&self, from: u64, to: u64, target: &str) -> io::Result<String> {
-        // Held until the link is there: two connections at a time would make two, one of which nobody could cut.
+        // Held until the link exists: concurrent connections would create two links, and one could not be cut.
         let mut links = self.links.lock().expect("lock");
         if let Some(link) = links.get(&(from, to)) {
             return Ok(link.addr.clone());
@@ -127,7 +127,7 @@ async fn forward(client: TcpStream, target: String, faults: watch::Receiver<Faul
     let (_, _) = (client.set_nodelay(true), server.set_nodelay(true));
     let (client_in, client_out) = client.into_split();
     let (server_in, server_out) = server.into_split();
-    // Either side's end ends both.
+    // Closing either side closes both.
     tokio::select! {
         _ = copy(client_in, server_out, faults.clone()) => {}
         _ = copy(server_in, client_out, faults) => {}

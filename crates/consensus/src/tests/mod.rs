@@ -1,4 +1,4 @@
-//! Tests of the whole: the store against openraft's suite, members over loopback, faults.
+//! Crate-level tests: the store against openraft's suite, members over loopback, and faults.
 
 mod at_rest;
 mod cluster;

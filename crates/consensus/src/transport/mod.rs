@@ -1,4 +1,4 @@
-//! What travels between members: tonic on the channels of the owner's [`Connector`](crate::Connector).
+//! The transport between members: tonic over the channels of the owner's [`Connector`](crate::Connector).
 
 pub(crate) mod network;
 pub(crate) mod peer;

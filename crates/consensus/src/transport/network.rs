@@ -24,32 +24,32 @@ use crate::codec::{self, Missing};
 use crate::snapshot::SnapshotData;
 use crate::types::{LogId, MemberNode, Snapshot, TypeConfig, Vote, storage_error};
 
-/// How long one message with entries may take, besides its time on the line. openraft gives up after a heartbeat, but what is
-/// under way goes on and its result is taken by the next attempt: else a slow link or disk would send the same
-/// entries for ever.
+/// Timeout for one message of entries, in addition to its transfer time. openraft gives up after one heartbeat
+/// interval, but the request continues and the next attempt uses its result. Otherwise a slow link or disk would cause
+/// the same entries to be resent forever.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the line may take no further piece of a snapshot. A piece is small, so any line that is of use is quicker.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for the receiver to restore the state, besides what is still on the line.
+/// Timeout for sending one snapshot chunk. Chunks are small, so any usable link is faster.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the receiver to restore the state, in addition to the transfer of data still in flight.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes that may be on the line when the last piece is handed over: buffers of both hosts.
-const ON_THE_LINE: u64 = 8 << 20;
-/// The slowest line for which they are waited for, in bytes per second: 1 Mbit/s.
-const SLOWEST_LINE: u64 = 128 << 10;
-/// Bytes of one piece of a snapshot.
+/// Bytes that may be in flight when the last chunk is queued: the buffers of both hosts.
+const IN_FLIGHT_BYTES: u64 = 8 << 20;
+/// The slowest link that timeouts allow for, in bytes per second: 1 Mbit/s.
+const MIN_BANDWIDTH: u64 = 128 << 10;
+/// Bytes per snapshot chunk.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Pieces in flight.
+/// Chunks in flight.
 const CHUNK_QUEUE: usize = 4;
-/// Pause after a member was not reached. Short: a restarted member is back in the group as fast.
+/// Delay after a member was unreachable. It is short so that a restarted member rejoins quickly.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 type AppendError = RPCError<u64, MemberNode, RaftError<u64>>;
 type AppendResult = Result<AppendEntriesResponse<u64>, AppendError>;
 
-/// Makes the clients for openraft's replication and elections.
+/// Creates the clients for openraft's replication and elections.
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
-    /// Told when another member says that this one was removed.
+    /// Notified when another member reports that this one was removed.
     pub(crate) removed: mpsc::UnboundedSender<pb::StoredMembership>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct Client {
     in_flight: Option<InFlight>,
 }
 
-/// Entries that are under way.
+/// An append request in flight.
 struct InFlight {
     vote: Vote,
     prev: Option<LogId>,
@@ -124,7 +124,7 @@ impl RaftNetwork<TypeConfig> for Client {
                 task,
             }
         }));
-        // When openraft's patience ends here, `in_flight` stays for its next attempt.
+        // If openraft times out here, `in_flight` is kept for its next attempt.
         let result = (&mut in_flight.task).await;
         let sent = in_flight.last;
         self.in_flight = None;
@@ -156,7 +156,7 @@ impl RaftNetwork<TypeConfig> for Client {
             Err(status) => return Err(failed(&self.peer, Lane::Control, &status).await),
         };
         if let Some(membership) = reply.removed {
-            // The receiver ends only with the node.
+            // The receiver is only dropped when the node stops.
             let _ = self.removed.send(membership);
         }
         Ok(VoteResponse {
@@ -185,9 +185,9 @@ impl RaftNetwork<TypeConfig> for Client {
     }
 }
 
-/// What times out is sent again whole, so a fixed limit would never let a large entry over a slow line.
+/// A message that times out is resent in full, so a fixed limit would never let a large entry cross a slow link.
 fn append_timeout(bytes: u64) -> Duration {
-    APPEND_TIMEOUT + Duration::from_secs(bytes / SLOWEST_LINE)
+    APPEND_TIMEOUT + Duration::from_secs(bytes / MIN_BANDWIDTH)
 }
 
 /// Sends one append request and notes the acknowledgement.
@@ -235,7 +235,7 @@ fn response(reply: pb::AppendReply) -> Result<AppendEntriesResponse<u64>, Missin
     })
 }
 
-/// The error for a failed call; what a new connection may mend gets one.
+/// Converts a failed call to an error, and disconnects if a new connection may help.
 async fn failed(peer: &Peer, lane: Lane, status: &Status) -> AppendError {
     if matches!(
         status.code(),
@@ -280,14 +280,17 @@ async fn send_snapshot(
         .await
         .map_err(|error| Unreachable::new(&error))?;
     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE);
-    peer.note_taking(Some(PIECE_TIMEOUT));
+    peer.note_snapshot_progress(Some(CHUNK_TIMEOUT));
     let (feeder, to) = (Arc::clone(peer), Arc::clone(&stored));
     let reader = tokio::spawn(async move { send_parts(&feeder, &sender, header, to).await });
     let call = client.snapshot(tokio_stream::wrappers::ReceiverStream::new(receiver));
     let sent = Instant::now();
-    // Each piece that the line takes gives it more time.
+    // Each chunk that is sent extends the deadline.
     let stuck = async {
-        while let Some(until) = peer.takes_until().filter(|until| *until > Instant::now()) {
+        while let Some(until) = peer
+            .snapshot_deadline()
+            .filter(|until| *until > Instant::now())
+        {
             tokio::time::sleep_until(until.into()).await;
         }
     };
@@ -296,7 +299,7 @@ async fn send_snapshot(
         () = stuck => Err(std::io::Error::from(std::io::ErrorKind::TimedOut)),
     };
     reader.abort();
-    peer.note_taking(None);
+    peer.note_snapshot_progress(None);
     let reply = match result {
         Ok(Ok(reply)) => reply.into_inner(),
         Ok(Err(status)) => {
@@ -345,10 +348,10 @@ async fn send_parts(
             .send(part(pb::snapshot_request::Part::Chunk(chunk)))
             .await
             .map_err(|error| AnyError::new(&error))?;
-        peer.note_taking(Some(PIECE_TIMEOUT));
+        peer.note_snapshot_progress(Some(CHUNK_TIMEOUT));
     }
-    let on_the_line = Duration::from_secs(stored.size.min(ON_THE_LINE) / SLOWEST_LINE);
-    peer.note_taking(Some(RESTORE_TIMEOUT + on_the_line));
+    let transfer_time = Duration::from_secs(stored.size.min(IN_FLIGHT_BYTES) / MIN_BANDWIDTH);
+    peer.note_snapshot_progress(Some(RESTORE_TIMEOUT + transfer_time));
     Ok(())
 }
 

@@ -13,13 +13,13 @@ use crate::{Connector, Member};
 
 /// How long the [`Connector`] may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Silence after which the connections to a member are made anew: a cut network leaves TCP in long retransmission
-/// pauses, in which a healed one would go unnoticed.
+/// Silence after which the connections to a member are reopened. A partition leaves TCP in a long retransmission
+/// backoff, during which recovery of the network would go unnoticed.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
-/// Most bytes of one message besides its largest entry.
+/// Maximum bytes of one message in addition to its largest entry.
 const MESSAGE_OVERHEAD: usize = 4 << 20;
 
-/// Messages wait only behind their like: a heartbeat never behind a large append.
+/// Each lane has its own connection, so that a heartbeat never waits behind a large append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// Heartbeats, votes, the watch.
@@ -44,12 +44,12 @@ impl Peers {
         }
     }
 
-    /// Most bytes of one message in either direction.
+    /// Maximum bytes of one message in either direction.
     pub(crate) fn max_message(&self) -> usize {
         self.max_message
     }
 
-    /// The peer for `member`, made when it is new or has moved.
+    /// The peer for `member`, created if the member is new or its address has changed.
     pub(crate) fn get(&self, member: &Member) -> Arc<Peer> {
         let mut known = self.known.lock().expect("no panic while it is locked");
         if let Some(peer) = known.get(&member.raft_id)
@@ -75,7 +75,7 @@ impl Peers {
         peer
     }
 
-    /// Forgets who is no member.
+    /// Drops the peers that are no longer members.
     pub(crate) fn retain(&self, members: &[Member]) {
         let mut known = self.known.lock().expect("no panic while it is locked");
         known.retain(|id, _| members.iter().any(|member| member.raft_id == *id));
@@ -102,15 +102,15 @@ pub(crate) struct Peer {
     bulk: Slot,
     /// The newest acknowledged message: its term and when it was sent.
     acked: Mutex<Option<(u64, Instant)>>,
-    /// Since when no heartbeat was answered.
+    /// The time since which heartbeats have gone unanswered.
     silent_since: Mutex<Option<Instant>>,
-    /// A heartbeat is under way.
+    /// Whether a heartbeat is in flight.
     beating: AtomicBool,
-    /// It was said in the log that this member does not answer.
+    /// Whether this member has been logged as not responding.
     missed: AtomicBool,
-    /// The newest format that it reads, as it said last; 0 before.
+    /// The newest format that it last reported it can read; initially 0.
     reads: AtomicU32,
-    /// While it takes a snapshot: how long without another sign it is believed to do so.
+    /// While it receives a snapshot, the deadline for its next progress.
     taking: Mutex<Option<Instant>>,
 }
 
@@ -149,11 +149,11 @@ impl Peer {
             .lock()
             .expect("no panic while it is locked") = None;
         if self.missed.swap(false, Ordering::AcqRel) {
-            tracing::info!(node = self.member.node_id, "a manager answers again");
+            tracing::info!(node = self.member.node_id, "a manager is responding again");
         }
     }
 
-    /// Notes that a heartbeat was not answered. Returns whether it is time to connect anew.
+    /// Records an unanswered heartbeat. Returns whether it is time to reconnect.
     pub(crate) fn note_silence(&self) -> bool {
         let mut since = self
             .silent_since
@@ -167,7 +167,7 @@ impl Peer {
                 tracing::warn!(
                     node = self.member.node_id,
                     addr = self.member.addr,
-                    "a manager does not answer"
+                    "a manager is not responding"
                 );
             }
         }
@@ -178,23 +178,23 @@ impl Peer {
         self.reads.store(format, Ordering::Release);
     }
 
-    /// The newest format that this member reads, as far as it is known; else 0.
+    /// The newest format that this member can read, or 0 if unknown.
     pub(crate) fn reads(&self) -> u32 {
         self.reads.load(Ordering::Acquire)
     }
 
-    /// Notes that this member takes a snapshot in, and goes on to for `patience`; or that it has ended.
-    pub(crate) fn note_taking(&self, patience: Option<Duration>) {
+    /// Records that this member is receiving a snapshot and must make progress within `patience`. `None` ends that.
+    pub(crate) fn note_snapshot_progress(&self, patience: Option<Duration>) {
         *self.taking.lock().expect("no panic while it is locked") =
             patience.map(|patience| Instant::now() + patience);
     }
 
-    /// Until when this member is believed to take a snapshot in.
-    pub(crate) fn takes_until(&self) -> Option<Instant> {
+    /// The time until which this member counts as receiving a snapshot.
+    pub(crate) fn snapshot_deadline(&self) -> Option<Instant> {
         *self.taking.lock().expect("no panic while it is locked")
     }
 
-    /// Marks that a heartbeat starts; `None` while one is under way.
+    /// Marks the start of a heartbeat. Returns `None` while one is in flight.
     pub(crate) fn begin_beat(self: &Arc<Self>) -> Option<Beat> {
         let busy = self.beating.swap(true, Ordering::AcqRel);
         (!busy).then(|| Beat(Arc::clone(self)))
@@ -215,7 +215,7 @@ impl Peer {
     }
 }
 
-/// The heartbeat that is under way.
+/// A heartbeat in flight.
 pub(crate) struct Beat(pub(crate) Arc<Peer>);
 
 impl Drop for Beat {

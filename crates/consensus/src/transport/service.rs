@@ -99,8 +99,8 @@ impl pb::raft_server::Raft for RaftService {
             entries: entries.map_err(|error| bad_request(&error))?,
             leader_commit: request.committed.as_ref().map(codec::to_log_id),
         };
-        if self.can_vouch(&rpc) {
-            // The loop hears of it too, for its lease, when it gets to it.
+        if self.can_reply_directly(&rpc) {
+            // openraft's loop also needs the heartbeat for its lease, but can process it later.
             let raft = self.inner.raft.clone();
             tokio::spawn(async move { raft.append_entries(rpc).await });
             return Ok(Response::new(pb::AppendReply {
@@ -137,14 +137,14 @@ impl pb::raft_server::Raft for RaftService {
             parts.message().await?.and_then(|part| part.part)
         else {
             return Err(Status::invalid_argument(
-                "a snapshot begins with its header",
+                "a snapshot must start with its header",
             ));
         };
         self.check_target(header.to)?;
         let vote = need_vote(header.vote.as_ref())?;
         if header.size > MAX_SNAPSHOT_BYTES {
             return Err(Status::resource_exhausted(
-                "the snapshot is larger than this version takes",
+                "the snapshot is larger than this version accepts",
             ));
         }
         self.note_leader(&vote);
@@ -182,7 +182,7 @@ impl pb::raft_server::Raft for RaftService {
         self.check_target(request.into_inner().to)?;
         let mut closing = self.inner.closing.subscribe();
         let end = async move {
-            // An error means that the member has ended without a word; the stream then ends in the same way.
+            // An error means that the member stopped without an announcement, so the stream sends none either.
             closing.wait_for(|closing| *closing).await.ok()?;
             Some((Ok(pb::WatchReply { closing: true }), ()))
         };
@@ -196,7 +196,7 @@ impl pb::raft_server::Raft for RaftService {
 }
 
 impl RaftService {
-    /// An address may have passed to another member; what is meant for the old one is not for this one.
+    /// Rejects messages for another member, which may have had this address before.
     fn check_target(&self, to: u64) -> Result<(), Status> {
         if to == self.inner.me() {
             return Ok(());
@@ -207,7 +207,7 @@ impl RaftService {
         )))
     }
 
-    /// Notes a sign of life of the leader, unless it comes from a former one.
+    /// Records contact with the leader, unless the message is from a former leader.
     fn note_leader(&self, vote: &Vote) {
         if vote.committed
             && vote.leader_id.term >= self.inner.raft.metrics().borrow().current_term
@@ -217,9 +217,9 @@ impl RaftService {
         }
     }
 
-    /// Whether a heartbeat can be answered at once: it claims nothing about the log, its sender is whom this member
-    /// follows, and all that may be in the way is a sync of the disk.
-    fn can_vouch(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+    /// Whether a heartbeat can be answered without openraft: it claims nothing about the log, it comes from this
+    /// member's leader, and at most a disk sync blocks the loop.
+    fn can_reply_directly(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let claims_nothing =
             rpc.entries.is_empty() && rpc.prev_log_id.is_none() && rpc.leader_commit.is_none();
         claims_nothing
@@ -241,7 +241,7 @@ impl RaftService {
         self.inner.contact.silence() > lease
     }
 
-    /// The committed configuration, when `candidate` is not in it and cannot know: its log ends before.
+    /// The committed membership, if `candidate` is not in it and its log ends too early to show that.
     fn departed(&self, candidate: u64, last_log: Option<LogId>) -> Option<pb::StoredMembership> {
         let metrics = self.inner.metrics();
         let stored = &metrics.membership_config;
@@ -257,7 +257,7 @@ impl RaftService {
     }
 }
 
-/// The data of a snapshot, whole and right.
+/// Collects a snapshot's data and verifies its length and checksum.
 async fn collect(
     parts: &mut Streaming<pb::SnapshotRequest>,
     header: &pb::SnapshotHeader,
@@ -265,17 +265,19 @@ async fn collect(
     let mut data = BytesMut::new();
     while let Some(part) = parts.message().await? {
         let Some(pb::snapshot_request::Part::Chunk(chunk)) = part.part else {
-            return Err(Status::invalid_argument("a snapshot has one header"));
+            return Err(Status::invalid_argument(
+                "a snapshot must have only one header",
+            ));
         };
         if (data.len() + chunk.len()) as u64 > header.size {
             return Err(Status::invalid_argument(
-                "the snapshot is longer than its header tells",
+                "the snapshot is longer than its header declares",
             ));
         }
         data.extend_from_slice(&chunk);
     }
     if data.len() as u64 != header.size || crc32c::crc32c(&data) != header.crc32c {
-        return Err(Status::data_loss("the snapshot did not arrive whole"));
+        return Err(Status::data_loss("the snapshot is incomplete or corrupt"));
     }
     Ok(data.freeze())
 }

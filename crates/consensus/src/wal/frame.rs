@@ -1,18 +1,18 @@
-//! The frame: how bytes lie in a segment and in a snapshot file, so that a reader knows what was written whole.
+//! The frame format of segments and snapshot files, which lets a reader detect incomplete writes.
 //!
 //! `len u32 | crc32c u32 | format version u8 | 0 u8 | 0 u16 | payload | zeros up to a multiple of 8`, little endian.
 //! The checksum covers everything but itself and the padding, and starts from a seed that belongs to the file: bytes
 //! copied from another file (or sent by a client) never pass for a frame of this one. What has to be secret is sealed
 //! within the payload.
 //!
-//! Length, checksum and format version stay where they are in every version, so that a reader tells a frame that it does
-//! not know from one that was not written whole.
+//! The length, checksum and format version have the same offsets in every version, so that a reader can distinguish an
+//! unknown frame from a torn one.
 
 use std::ops::Range;
 
 /// Bytes before the payload.
 pub(crate) const HEADER: usize = 12;
-/// Frames start at multiples of this, which bounds the search for frames behind a damaged one.
+/// Frames start at multiples of this, which bounds the search for frames after a damaged one.
 pub(crate) const ALIGN: usize = 8;
 const VERSION: u8 = 1;
 const RESERVED: [u8; 2] = [0; 2];
@@ -45,16 +45,16 @@ pub(crate) fn encode(seed: u32, payload: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A whole frame.
+/// An intact frame.
 #[derive(Debug, PartialEq, Eq)]
 enum Whole {
-    /// Of this version; the payload's place.
+    /// A frame of this version, with the payload's range.
     Known(Range<usize>),
-    /// Of another version, which has this number.
+    /// A frame of another version, with the version number.
     Other(u8),
 }
 
-/// The payload's place in `buffer`, when a whole frame starts at `at`.
+/// The payload's range in `buffer`, if an intact frame starts at `at`.
 pub(crate) fn decode(seed: u32, buffer: &[u8], at: usize) -> Option<Range<usize>> {
     match whole(seed, buffer, at)? {
         Whole::Known(payload) => Some(payload),
@@ -62,7 +62,7 @@ pub(crate) fn decode(seed: u32, buffer: &[u8], at: usize) -> Option<Range<usize>
     }
 }
 
-/// The version of the frame at `at`, when it is whole and not of ours.
+/// The version of the frame at `at`, if it is intact and of another version.
 pub(crate) fn other_version(seed: u32, buffer: &[u8], at: usize) -> Option<u8> {
     match whole(seed, buffer, at)? {
         Whole::Known(_) => None,
@@ -90,9 +90,9 @@ fn whole(seed: u32, buffer: &[u8], at: usize) -> Option<Whole> {
     })
 }
 
-/// The place of a whole frame behind `at`, if there is one.
+/// The offset of an intact frame after `at`, if there is one.
 ///
-/// Each frame is synced before the next is written, so a frame behind a damaged one proves that the damaged one had
+/// Each frame is synced before the next is written, so a frame after a damaged one proves that the damaged one had
 /// reached the disk: no crash explains it.
 pub(crate) fn find_after(seed: u32, buffer: &[u8], at: usize) -> Option<usize> {
     let first = (at + 1).next_multiple_of(ALIGN);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_frame_of_another_version_is_told_from_a_torn_one() {
+    fn an_intact_frame_of_another_version_differs_from_a_torn_one() {
         let seed = seed(7, 3);
         let frame = of_version(seed, b"later", 2);
         assert_eq!(decode(seed, &frame, 0), None);

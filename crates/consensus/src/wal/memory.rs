@@ -1,17 +1,17 @@
-//! What is known of the log without reading it: its ends, where each entry lies, and the newest entries themselves.
+//! The log's in-memory index: its first and last IDs, each entry's location, and a cache of the newest entries.
 
 use std::collections::VecDeque;
 
 use crate::types::{Entry, LogId, Vote};
 
-/// Bytes of entries kept in memory. Followers in good health and the state machine read only these.
+/// Bytes of entries kept in memory. Healthy followers and the state machine read only these.
 const CACHE_BYTES: usize = 4 << 20;
 /// What an entry occupies besides its data, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// Where an entry's record lies.
+/// The location of an entry's record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct RecordLocation {
     pub(crate) segment: u64,
     pub(crate) offset: u64,
     pub(crate) len: u32,
@@ -22,15 +22,15 @@ struct Slot {
     id: LogId,
     bytes: usize,
     /// Absent until it is written.
-    place: Option<Place>,
-    /// Absent when it was dropped from the cache; then it has a place.
+    location: Option<RecordLocation>,
+    /// `None` once evicted from the cache, in which case it has a location.
     entry: Option<Entry>,
 }
 
 /// An entry as the reader finds it.
 pub(crate) enum Found {
     Cached(Entry),
-    OnDisk(LogId, Place),
+    OnDisk(LogId, RecordLocation),
 }
 
 /// The log in memory. Indexes are consecutive: an empty log continues after what was purged.
@@ -64,7 +64,7 @@ impl Memory {
             .or(self.purged)
     }
 
-    pub(crate) fn push(&mut self, entry: Entry, place: Option<Place>) {
+    pub(crate) fn push(&mut self, entry: Entry, location: Option<RecordLocation>) {
         if self.slots.is_empty() {
             self.first = entry.log_id.index;
         }
@@ -73,18 +73,18 @@ impl Memory {
         self.slots.push_back(Slot {
             id: entry.log_id,
             bytes,
-            place,
+            location,
             entry: Some(entry),
         });
-        if place.is_some() {
+        if location.is_some() {
             self.evict();
         }
     }
 
     /// Notes where an entry was written, unless it is gone by now.
-    pub(crate) fn placed(&mut self, id: LogId, place: Place) {
+    pub(crate) fn set_location(&mut self, id: LogId, location: RecordLocation) {
         if let Some(slot) = self.slot_mut(id.index).filter(|slot| slot.id == id) {
-            slot.place = Some(place);
+            slot.location = Some(location);
         }
         self.evict();
     }
@@ -122,25 +122,24 @@ impl Memory {
             if bytes > max_bytes && !found.is_empty() {
                 break;
             }
-            found.push(match (&slot.entry, slot.place) {
+            found.push(match (&slot.entry, slot.location) {
                 (Some(entry), _) => Found::Cached(entry.clone()),
-                (None, Some(place)) => Found::OnDisk(slot.id, place),
-                (None, None) => unreachable!("only entries that have a place leave the cache"),
+                (None, Some(location)) => Found::OnDisk(slot.id, location),
+                (None, None) => unreachable!("only entries that are on disk leave the cache"),
             });
         }
         found
     }
 
-    /// The segment of the oldest entry; entries that are not written yet lie in none.
+    /// The segment of the oldest entry, if that entry has been written.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         self.slots
             .front()
-            .and_then(|slot| slot.place)
-            .map(|place| place.segment)
+            .and_then(|slot| slot.location)
+            .map(|location| location.segment)
     }
 
-    /// The first index that should be there and is not. Indexes are consecutive behind the first entry, so that one
-    /// alone can be wrong.
+    /// The first missing index. Indexes are consecutive after the first entry, so only the first can be wrong.
     pub(crate) fn hole(&self) -> Option<u64> {
         let expected = self.purged.map_or(0, |purged| purged.index + 1);
         (!self.slots.is_empty() && self.first != expected).then_some(expected)
@@ -160,7 +159,7 @@ impl Memory {
     fn evict(&mut self) {
         while self.cached > CACHE_BYTES && self.evicted < self.slots.len() {
             let slot = &mut self.slots[self.evicted];
-            if slot.place.is_none() {
+            if slot.location.is_none() {
                 return;
             }
             if slot.entry.take().is_some() {

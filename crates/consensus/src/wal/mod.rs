@@ -1,6 +1,6 @@
 //! The log on disk: append-only segments that hold entries, the vote and what is committed.
 //!
-//! In memory it is up to date at once; on disk when the callback says so.
+//! Changes are visible in memory immediately, and are durable when their callback runs.
 
 pub(crate) mod frame;
 mod memory;
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use memory::{Found, Memory, Place};
+use memory::{Found, Memory, RecordLocation};
 pub(crate) use pace::Pace;
 use record::Record;
 pub(crate) use recover::io_error;
@@ -44,9 +44,9 @@ pub(crate) struct Wal {
     pub(crate) pace: Pace,
 }
 
-/// How a log is kept.
+/// Options for opening a log.
 pub(crate) struct Options {
-    /// For whom the files are made.
+    /// The Raft ID that the files are bound to.
     pub(crate) raft_id: u64,
     pub(crate) seal: Arc<Seal>,
     pub(crate) segment_bytes: u64,
@@ -137,7 +137,7 @@ impl Wal {
         id.filter(|id| id.index == index)
     }
 
-    /// What broke the log, if something did.
+    /// The error that made the log fail, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure
             .lock()
@@ -167,8 +167,8 @@ impl Wal {
         });
     }
 
-    /// From here on the log belongs to `member`, which has this vote and this entry behind all others. It happens as a whole
-    /// or not at all; the log has to be opened again then.
+    /// Atomically transfers the log to `member`, saves its vote and appends `entry`. The log must be reopened
+    /// afterwards.
     pub(crate) fn hand_over(&self, member: u64, vote: Vote, entry: Entry, done: Done) {
         self.send(Command::Write {
             records: vec![
@@ -180,14 +180,14 @@ impl Wal {
         });
     }
 
-    /// Remembers that the vote which is on disk has won; it reaches the disk with the next write, or soon. Without it, this
-    /// member has voted for the same leader.
+    /// Records that the vote on disk has won. This is persisted with the next write or after a short delay. If it is
+    /// lost, this member has still voted for the same leader.
     pub(crate) fn vote_has_won(&self, vote: Vote) {
         self.memory().vote = Some(vote);
         self.send(Command::Won(vote));
     }
 
-    /// Remembers what is committed; it reaches the disk with the next write, or soon.
+    /// Records the committed log ID. This is persisted with the next write or after a short delay.
     pub(crate) fn save_committed(&self, committed: LogId) {
         self.memory().committed = Some(committed);
         self.send(Command::Committed(committed));
@@ -211,7 +211,7 @@ impl Wal {
         });
     }
 
-    /// Drops all entries, the first of which has the index `first`, and goes on after `covered`.
+    /// Drops all entries, the first of which has the index `first`, and continues the log after `covered`.
     pub(crate) fn begin_after(&self, first: u64, covered: LogId, done: Done) {
         {
             let mut memory = self.memory();
@@ -241,7 +241,7 @@ impl Wal {
             .map_err(io::Error::other)?
     }
 
-    /// Writes what is pending and ends the writer.
+    /// Flushes pending writes and stops the writer.
     pub(crate) fn close(&self, done: Done) {
         self.send(Command::Close(done));
     }
@@ -276,35 +276,40 @@ fn read_entries(dir: &Path, seal: &Seal, found: Vec<Found>) -> io::Result<Vec<En
     let mut open: Option<(u64, std::fs::File)> = None;
     let mut entries = Vec::with_capacity(found.len());
     for item in found {
-        let (id, place) = match item {
+        let (id, location) = match item {
             Found::Cached(entry) => {
                 entries.push(entry);
                 continue;
             }
-            Found::OnDisk(id, place) => (id, place),
+            Found::OnDisk(id, location) => (id, location),
         };
         if open
             .as_ref()
-            .is_none_or(|(segment, _)| *segment != place.segment)
+            .is_none_or(|(segment, _)| *segment != location.segment)
         {
-            match std::fs::File::open(segment::path(dir, place.segment)) {
-                Ok(file) => open = Some((place.segment, file)),
+            match std::fs::File::open(segment::path(dir, location.segment)) {
+                Ok(file) => open = Some((location.segment, file)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(entries),
                 Err(error) => return Err(error),
             }
         }
         let (_, file) = open.as_ref().expect("set just above");
-        entries.push(read_entry(file, seal, place, id)?);
+        entries.push(read_entry(file, seal, location, id)?);
     }
     Ok(entries)
 }
 
-fn read_entry(file: &std::fs::File, seal: &Seal, place: Place, id: LogId) -> io::Result<Entry> {
-    let mut bytes = vec![0; place.len as usize];
-    file.read_exact_at(&mut bytes, place.offset)?;
+fn read_entry(
+    file: &std::fs::File,
+    seal: &Seal,
+    location: RecordLocation,
+    id: LogId,
+) -> io::Result<Entry> {
+    let mut bytes = vec![0; location.len as usize];
+    file.read_exact_at(&mut bytes, location.offset)?;
     match Record::decode(seal, &bytes) {
         Ok((Record::Entry(entry), _)) if entry.log_id == id => Ok(entry),
-        Ok(_) => Err(damaged(id, "another record lies in its place")),
+        Ok(_) => Err(damaged(id, "a different record is stored at its offset")),
         Err(error) => Err(damaged(id, &error.to_string())),
     }
 }

@@ -1,19 +1,20 @@
-//! How long the disk takes. What waits for other members' disks has to know: a slow one is no dead member.
+//! Measures sync latency. Timeouts that wait for other members' disks use it, so that a slow member is not presumed
+//! dead.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// Shared by the writer of the log, which measures, and whoever wants to know.
+/// Sync timings, shared between the log writer, which measures them, and their readers.
 #[derive(Clone)]
 pub(crate) struct Pace(Arc<Mutex<State>>);
 
 #[derive(Clone, Copy)]
 struct State {
-    /// The sync that is under way.
+    /// When the sync in progress started.
     began: Option<Instant>,
-    /// When the last one ended.
+    /// When the last sync finished.
     ended: Instant,
-    /// What a sync takes: the last one, or what is left of slower ones before it.
+    /// The duration of the last sync, or the decayed duration of an earlier, slower one.
     usual: Duration,
 }
 
@@ -36,19 +37,19 @@ impl Pace {
         let mut state = self.state();
         state.began = None;
         state.ended = Instant::now();
-        // A few quick syncs do not make a busy disk a quick one.
+        // Decay slowly: a few fast syncs do not mean that a busy disk has become fast.
         state.usual = began.elapsed().max(state.usual / 4 * 3);
         result
     }
 
-    /// What a sync takes at present, the one under way included.
+    /// The current sync latency, including the sync in progress.
     pub(crate) fn sync(&self) -> Duration {
         let state = *self.state();
         let running = state.began.map_or(Duration::ZERO, |began| began.elapsed());
         running.max(state.usual)
     }
 
-    /// What a sync took before the one under way.
+    /// The sync latency, excluding the sync in progress.
     pub(crate) fn usual(&self) -> Duration {
         self.state().usual
     }

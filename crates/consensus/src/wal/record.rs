@@ -1,7 +1,7 @@
 //! The records inside a frame: `kind u8 | len u32 | crc32c u32 | body`, body in protobuf.
 //!
 //! The frame's checksum guards the log at start; the record's own guards an entry that is read back later. Entries are
-//! sealed; the other records are numbers only. Logs of before sealing have plain entries, which are still read.
+//! sealed; the other records hold only numbers. Older logs have unsealed entries, which can still be read.
 
 use prost::Message;
 use wire::raft as pb;
@@ -23,7 +23,7 @@ const SEALED_ENTRY: u8 = 6;
 const MEMBER: u8 = 7;
 const SEGMENT: u8 = 16;
 
-/// A step in the life of the log.
+/// One change to the log.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Record {
     /// The entry at the end of the log.
@@ -36,16 +36,16 @@ pub(crate) enum Record {
     Truncate(u64),
     /// Entries up to this one are no longer needed.
     Purge(LogId),
-    /// From here on the log is that of a member with this Raft id, which continues the one of before.
+    /// From here on, the log belongs to the member with this Raft ID, which succeeds the previous one.
     Member(u64),
     /// The start of a segment.
     Segment(Box<pb::SegmentHeader>),
 }
 
-/// Why bytes are no record.
+/// Why bytes are not a valid record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("a record is cut short")]
+    #[error("a record is truncated")]
     Short,
     #[error("the checksum of a record is wrong")]
     Checksum,

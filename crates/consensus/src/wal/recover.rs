@@ -1,8 +1,8 @@
-//! Reading the log back at start, and judging damage.
+//! Replays the log at startup and classifies any damage.
 //!
-//! Damage that a crash explains is only at the very end: the last frame, which was not synced, may be torn, and is
-//! cut. Anything else (a bad frame with good ones behind it, a gap, a foreign file) means that acknowledged data may
-//! be lost, and the member must not vote or acknowledge on such a base. What a later version wrote is refused as it is.
+//! A crash can only damage the very end: the last frame, which was not synced, may be torn and is discarded. Any other
+//! damage (a bad frame followed by good ones, a gap, a foreign file) means that acknowledged data may be lost, and the
+//! member must not vote or acknowledge. Files written by a newer version are rejected and left unchanged.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use wire::raft as pb;
 
 use super::frame;
-use super::memory::{Memory, Place};
+use super::memory::{Memory, RecordLocation};
 use super::record::{DecodeError, Record};
 use super::segment::{self, Segment};
 use crate::StartError;
@@ -21,11 +21,11 @@ use crate::seal::Seal;
 /// The log as it was found.
 pub(super) struct Recovered {
     pub(super) memory: Memory,
-    /// The segment to go on with; none in a new directory.
+    /// The segment to append to. `None` in a new directory.
     pub(super) current: Option<Segment>,
     /// All segments, ascending.
     pub(super) segments: Vec<u64>,
-    /// Whose log it is, when it is not the member's for whom it was made.
+    /// The log's owner, if it is not the member that the log was created for.
     pub(super) member: Option<u64>,
 }
 
@@ -78,7 +78,7 @@ struct Replay {
 }
 
 impl Replay {
-    /// What is missing, when all is read.
+    /// Describes any entries that are missing after the replay.
     fn gap(&self) -> Option<String> {
         let last = self.memory.last().map(|id| id.index);
         if let Some(index) = self.memory.hole() {
@@ -149,7 +149,7 @@ impl Reader<'_> {
         })
     }
 
-    /// `head` is set for the first record of the segment and tells whether the segment is the first one.
+    /// `head` is set for the first record of a segment, and is true if the segment is the first one.
     fn replay(
         &self,
         log: &mut Replay,
@@ -175,12 +175,12 @@ impl Reader<'_> {
                         self.corrupt(offset, format!("entry {index} does not continue the log"))
                     );
                 }
-                let place = Place {
+                let location = RecordLocation {
                     segment: self.sequence,
                     offset: offset as u64,
                     len: len as u32,
                 };
-                log.memory.push(entry, Some(place));
+                log.memory.push(entry, Some(location));
                 log.last = Some(index);
             }
             (Record::Vote(vote), None) => log.memory.vote = Some(vote),
@@ -220,9 +220,9 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Makes the end of the log certain. What a torn frame left becomes zeros, so that it can never be taken for something
-    /// behind later frames. The newest frame is written again: when its sync failed, the kernel may show it though the disk
-    /// does not have it.
+    /// Repairs the end of the log. The remains of a torn frame are zeroed, so that they cannot be mistaken for data
+    /// after later frames. The newest frame is rewritten: if its sync failed, the kernel may return it although it is
+    /// not on disk.
     fn settle_tail(
         &self,
         file: &std::fs::File,
@@ -233,7 +233,7 @@ impl Reader<'_> {
         let torn = buffer[at..].iter().rposition(|byte| *byte != 0);
         let mut tail = buffer[newest..at].to_vec();
         if let Some(dirty) = torn {
-            tracing::warn!(path = %self.path.display(), offset = at, "cutting a write that the last stop interrupted");
+            tracing::warn!(path = %self.path.display(), offset = at, "discarding a write that the last shutdown interrupted");
             tail.resize(tail.len() + dirty + 1, 0);
         }
         file.write_all_at(&tail, newest as u64)

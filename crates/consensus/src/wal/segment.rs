@@ -15,7 +15,7 @@ use crate::seal::Seal;
 const SPARE: &str = "log-next.tmp";
 /// Bytes of zeros written at a time while preallocating.
 const ZEROS: usize = 1 << 20;
-/// Only the daemon reads the log: the cluster's keys lie in it.
+/// Only the daemon may read the log, which contains the cluster's keys.
 pub(crate) const FILE_MODE: u32 = 0o600;
 
 /// The file of segment `sequence`.
@@ -38,10 +38,10 @@ pub(crate) fn list(dir: &Path) -> io::Result<Vec<u64>> {
     Ok(found)
 }
 
-/// For which Raft id the log in `dir` was made: its checksums and what is sealed are bound to it. Nothing when there is no
-/// log, or when its beginning cannot be read, which whoever opens it will find out.
-pub(crate) fn made_for(dir: &Path) -> io::Result<Option<u64>> {
-    /// More than the header of a segment takes.
+/// The Raft ID that the log in `dir` was created for. Its checksums and sealed data are bound to that ID. `None` if the
+/// log is missing or its header is unreadable, which opening it will detect.
+pub(crate) fn created_for(dir: &Path) -> io::Result<Option<u64>> {
+    /// An upper bound on the size of a segment's header.
     const HEAD: u64 = 4096;
     let first = match list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -100,7 +100,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Turns the spare into segment `header.sequence`. Its header is durable before it has its name.
+    /// Turns the spare into segment `header.sequence`. The header is synced before the rename.
     pub(crate) fn create(
         dir: &Path,
         header: pb::SegmentHeader,

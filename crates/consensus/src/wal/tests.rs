@@ -129,7 +129,7 @@ async fn purged_segments_are_removed_and_the_vote_survives() {
     close(&wal);
 }
 
-/// A truncation behind removed segments: what the first remaining header tells of the log's end is void by then.
+/// A truncation into removed segments invalidates the log's end as recorded in the first remaining header.
 #[tokio::test]
 async fn truncation_then_purge_of_everything_before_it() {
     let dir = tempfile::tempdir().expect("tempdir");
@@ -272,7 +272,7 @@ fn another_members_log_is_refused() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_final_and_told() {
+async fn a_failed_sync_is_final_and_reported() {
     let dir = tempfile::tempdir().expect("tempdir");
     let syncs = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&syncs);
@@ -348,8 +348,8 @@ async fn writes_that_wait_share_a_sync() {
     close(&wal);
 }
 
-/// Loses the power during the `fatal`-th sync: of what was written since the sync before, each sector reached the disk
-/// or did not, as `random` says.
+/// Simulates a power loss during the `fatal`-th sync. `random` decides which of the sectors written since the previous
+/// sync reach the disk.
 fn lose_power(dir: &Path, fatal: u64, random: u64) -> Wal {
     const SECTOR: usize = 512;
     let count = AtomicU64::new(0);
@@ -426,7 +426,7 @@ async fn a_power_loss_at_any_sync_loses_nothing_acknowledged() {
     }
 }
 
-/// A frame behind the last one that is whole, but of a later version, is no torn write.
+/// An intact trailing frame of a newer version is not a torn write.
 #[test]
 fn what_a_later_version_wrote_is_refused_and_left_alone() {
     let dir = tempfile::tempdir().expect("tempdir");
@@ -468,7 +468,7 @@ async fn a_log_that_is_handed_over_belongs_to_another_member() {
     let wal = open(dir.path());
     assert_eq!((wal.member(), wal.vote()), (99, Some(Vote::new(2, 99))));
     assert_eq!(terms(&wal).await, [(1, 0), (1, 1), (1, 2), (2, 3)]);
-    // Also when the segment that says so is gone.
+    // This holds even after the segment with that record is removed.
     append(&wal, 2, 4..200);
     sync(|done| wal.purge(id(2, 190), done)).expect("purges");
     append(&wal, 2, 200..201);

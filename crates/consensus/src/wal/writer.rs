@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 use wire::raft as pb;
 
 use super::frame;
-use super::memory::{Memory, Place};
+use super::memory::{Memory, RecordLocation};
 use super::pace::Pace;
 use super::record::Record;
 use super::segment::{self, Segment};
@@ -23,15 +23,15 @@ use crate::types::{LogId, Vote};
 
 /// Bytes after which a batch is closed: a sync of this size takes a few milliseconds on a slow disk.
 const BATCH_BYTES: usize = 4 << 20;
-/// How long what only spares work after a restart may stay in memory when nothing else is written.
-const NEWS_DELAY: Duration = Duration::from_secs(1);
+/// How long records that only save work after a restart may stay in memory when nothing else is written.
+const DEFERRED_DELAY: Duration = Duration::from_secs(1);
 
 /// Called once with the outcome, after the sync.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 /// Makes a file's data durable; replaced by tests that need a slow or a broken disk.
 pub(crate) type Syncer = Arc<dyn Fn(&File) -> io::Result<()> + Send + Sync>;
 
-/// What the writer is told.
+/// A command for the writer.
 pub(super) enum Command {
     Write { records: Vec<Record>, done: Done },
     Committed(LogId),
@@ -65,11 +65,11 @@ pub(super) struct State {
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
     pub(super) last: Option<LogId>,
-    /// Whose log it is, when it is not the member's for whom it was made.
+    /// The log's owner, if it is not the member that the log was created for.
     pub(super) member: Option<u64>,
-    /// Learned, but not written yet.
+    /// A committed log ID that has not been written yet.
     pub(super) new_committed: Option<LogId>,
-    /// The same of a vote.
+    /// A won vote that has not been written yet.
     pub(super) new_vote: Option<Vote>,
 }
 
@@ -86,8 +86,8 @@ impl State {
         }
     }
 
-    /// Whether there is something to write though nobody waits for it.
-    fn has_news(&self) -> bool {
+    /// Whether there are deferred records, which no caller waits for.
+    fn has_deferred(&self) -> bool {
         self.new_committed.is_some() || self.new_vote.is_some()
     }
 
@@ -141,18 +141,18 @@ impl Writer {
         let close = self.serve(commands);
         self.spare.finish();
         if let Some(done) = close {
-            let result = self.write_news();
-            // Whoever hears that the log is closed may open it again.
+            let result = self.write_deferred();
+            // Unlock first: the caller may reopen the log as soon as it is notified.
             drop(self.lock.take());
             done(result);
         }
     }
 
-    /// Works until it is told to close, or nobody can tell it anything any more.
+    /// Runs until it receives a close command or all senders are dropped.
     fn serve(&mut self, commands: &Receiver<Command>) -> Option<Done> {
         loop {
-            let first = if self.state.has_news() {
-                commands.recv_timeout(NEWS_DELAY)
+            let first = if self.state.has_deferred() {
+                commands.recv_timeout(DEFERRED_DELAY)
             } else {
                 commands.recv().map_err(|_| RecvTimeoutError::Disconnected)
             };
@@ -165,8 +165,8 @@ impl Writer {
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    // An error is kept and reported to whoever writes next.
-                    let _ = self.write_news();
+                    // An error is stored and returned for the next write.
+                    let _ = self.write_deferred();
                 }
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
@@ -198,10 +198,10 @@ impl Writer {
         (batch, None)
     }
 
-    fn write_news(&mut self) -> io::Result<()> {
+    fn write_deferred(&mut self) -> io::Result<()> {
         let (sender, receiver) = std::sync::mpsc::channel();
         let mut batch = Batch::new(&self.seal);
-        if !self.state.has_news() {
+        if !self.state.has_deferred() {
             return Ok(());
         }
         batch.done.push(Box::new(move |result| {
@@ -261,12 +261,12 @@ impl Writer {
         for (record, start, len) in &batch.records {
             self.state.note(record, |since| memory.id_before(since));
             if let Record::Entry(entry) = record {
-                let place = Place {
+                let location = RecordLocation {
                     segment: self.current.sequence,
                     offset: base + *start as u64,
                     len: *len as u32,
                 };
-                memory.placed(entry.log_id, place);
+                memory.set_location(entry.log_id, location);
             }
         }
         Ok(())
@@ -284,7 +284,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes the segments that hold nothing any more. The purge itself is durable by now.
+    /// Removes the segments whose entries are all purged. The purge itself is durable by now.
     fn remove_purged(&mut self) {
         let oldest = {
             let memory = self
@@ -338,11 +338,11 @@ impl Writer {
 /// Bytes that a segment's header needs at most: ids and numbers only.
 const HEADER_ROOM: usize = 256;
 
-/// What goes to disk together.
+/// Records that are written to disk together.
 struct Batch {
     seal: Arc<Seal>,
     bytes: Vec<u8>,
-    /// Each record with its place in `bytes`.
+    /// Each record with its offset and length in `bytes`.
     records: Vec<(Record, usize, usize)>,
     done: Vec<Done>,
 }
