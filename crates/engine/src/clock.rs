@@ -19,7 +19,7 @@ pub(crate) fn zone_offset(seconds: i64) -> i64 {
     time.with_timezone(&Local).offset().local_minus_utc().into()
 }
 
-/// `Jan  2 15:04:05`, as syslog has it; in UTC unless the caller adds an offset.
+/// Formats a time as syslog does, `Jan  2 15:04:05`, in UTC unless the caller adds an offset.
 pub(crate) fn stamp(seconds: i64) -> String {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",

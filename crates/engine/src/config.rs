@@ -1,4 +1,4 @@
-//! What an engine is given, and what a container is asked to be.
+//! Engine and container configuration.
 
 mod mount;
 
@@ -10,53 +10,53 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Time between the stop signal and SIGKILL when nothing else is asked, as in Docker.
+/// Default time between the stop signal and SIGKILL, as in Docker.
 pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Docker's variable that makes the engine ask no registry for an image that is there.
+/// Docker's environment variable that makes the engine use a local image without contacting its registry.
 pub const PREFER_OFFLINE_VARIABLE: &str = "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE";
 
 /// Settings of an engine.
 #[derive(Clone, Debug)]
 pub struct EngineConfig {
-    /// Where containers' files are: `containers/<id>`, `rootfs/<id>`, `trash`. One file system.
+    /// The directory of containers' files: `containers/<id>`, `rootfs/<id>`, `trash`. Must be one file system.
     pub data_root: PathBuf,
     /// Directory on a tmpfs for the supervisor's socket and records.
     pub exec_root: PathBuf,
-    /// Executable that contains the supervisor; usually this program.
+    /// The executable that contains the supervisor; usually the current one.
     pub supervisor_binary: PathBuf,
     /// As dockerd's `--cgroup-parent`: containers are in `<cgroup_parent>/<id>`.
     pub cgroup_parent: String,
-    /// Use an image that is there without asking its registry.
+    /// Use a local image without contacting its registry.
     pub prefer_offline_images: bool,
-    /// How long containers of services run on without a daemon, before they are stopped here and run elsewhere.
+    /// How long service containers keep running without a daemon before they are stopped and rescheduled.
     pub absence_limit: Duration,
-    /// What containers get where nobody says otherwise.
+    /// Default settings for containers.
     pub defaults: ContainerDefaults,
     /// The default bridge, and where subnets come from.
     pub networks: NetworkDefaults,
 }
 
-/// What containers get where nobody says otherwise: the daemon's settings.
+/// The daemon's default settings for containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerDefaults {
-    /// Who their users are on the host, if not the host's own.
+    /// The host ID range that container users are mapped to, if they are remapped.
     pub remap: Option<sandbox::IdRange>,
     /// Rotation of logs.
     pub log: LogConfig,
-    /// Limits for containers that have none of that name.
+    /// Ulimits for containers that do not set one of the same name.
     pub ulimits: Vec<UlimitConfig>,
-    /// No program gains privileges by exec, in no container.
+    /// Sets no-new-privileges for every container.
     pub no_new_privileges: bool,
-    /// Run a small init process where the container does not say whether it wants one.
+    /// Run a small init process unless the container specifies otherwise.
     pub init: bool,
     /// Time between the stop signal and SIGKILL.
     pub stop_timeout: Option<Duration>,
-    /// Resolver settings, each kind where the container has none.
+    /// Resolver settings. Each field applies if the container leaves it empty.
     pub dns: DnsConfig,
 }
 
 impl ContainerDefaults {
-    /// Fills the gaps of what is asked for: limits by their names, resolver settings by their kinds.
+    /// Applies the defaults to `config`: ulimits by name, resolver settings by field.
     pub fn fill(&self, config: &mut ContainerConfig) {
         config.no_new_privileges |= self.no_new_privileges;
         config.stop_timeout = config.stop_timeout.or(self.stop_timeout);
@@ -78,7 +78,7 @@ impl ContainerDefaults {
 }
 
 impl EngineConfig {
-    /// Whether the environment asks for [`EngineConfig::prefer_offline_images`].
+    /// Whether the environment enables [`EngineConfig::prefer_offline_images`].
     pub fn prefers_offline_images() -> bool {
         std::env::var(PREFER_OFFLINE_VARIABLE).is_ok_and(|value| value == "1")
     }
@@ -88,23 +88,23 @@ fn was_managed() -> bool {
     true
 }
 
-/// What a container is asked to be, before its image has filled the gaps.
+/// A container's requested configuration, before its image's defaults are applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerConfig {
     /// Unique on this host, without a leading slash.
     pub name: String,
-    /// Something above the engine leads its life: it runs once, and is stopped when no daemon is there for too long, since
-    /// another one takes its place. So it is with all whose record does not say.
+    /// Whether a layer above the engine manages its life cycle. Such a container runs once, and is stopped if the
+    /// daemon is down for too long, since it is then replaced. True for records that lack the field.
     #[serde(default = "was_managed")]
     pub managed: bool,
-    /// Reference of the image as it was asked for.
+    /// The image reference as requested.
     pub image: String,
     /// Replaces the image's entrypoint, and with it its command, when not empty.
     pub entrypoint: Vec<String>,
     /// Replaces the image's command when not empty.
     pub command: Vec<String>,
-    /// `NAME=value`; `NAME` alone takes the variable away.
+    /// `NAME=value`; `NAME` alone unsets the variable.
     pub env: Vec<String>,
     /// Working directory; the image's when empty.
     pub working_dir: String,
@@ -118,21 +118,21 @@ pub struct ContainerConfig {
     pub stop_signal: String,
     /// Time between the stop signal and SIGKILL; [`DEFAULT_STOP_TIMEOUT`] when absent.
     pub stop_timeout: Option<Duration>,
-    /// Time for clients that wait for an answer before the stop signal. Whoever knows them keeps to it.
+    /// Time for pending client requests to finish before the stop signal. The layer that tracks clients enforces it.
     pub drain_period: Option<Duration>,
-    /// Which network.
+    /// The network mode.
     pub network: NetworkMode,
     /// Its networks, ports and links.
     pub networking: NetworkingConfig,
-    /// Bind mounts, volumes and tmpfs. In a record, volumes without a name have got one, and the image's are there.
+    /// Bind mounts, volumes and tmpfs. In a record, anonymous volumes have names and the image's volumes are included.
     pub mounts: Vec<MountConfig>,
     /// The root file system is read-only.
     pub read_only: bool,
-    /// No program gains privileges by exec.
+    /// Prevents processes from gaining privileges through exec.
     pub no_new_privileges: bool,
     /// Added to Docker's default capabilities.
     pub cap_add: Vec<String>,
-    /// Taken from Docker's default capabilities.
+    /// Dropped from Docker's default capabilities.
     pub cap_drop: Vec<String>,
     /// Kernel parameters of the container's own namespaces.
     pub sysctls: BTreeMap<String, String>,
@@ -150,92 +150,92 @@ pub struct ContainerConfig {
     pub log: LogConfig,
     /// Supplementary groups, by name or number.
     pub groups: Vec<String>,
-    /// A small init process runs the program and reaps what it leaves.
+    /// Run the command under a small init process that reaps orphaned processes.
     pub init: bool,
     /// Standard input, output and error are a terminal.
     pub tty: bool,
     /// Standard input stays open.
     pub open_stdin: bool,
-    /// How its health is found out; the image's where it says nothing.
+    /// The health check. Unset fields come from the image.
     pub healthcheck: Option<HealthConfig>,
     /// Devices of the host.
     pub devices: Vec<DeviceConfig>,
-    /// All rights on the host.
+    /// Grants full privileges on the host.
     pub privileged: bool,
     /// System call filter.
     pub seccomp: SeccompConfig,
     /// AppArmor profile; the engine's when absent.
     pub apparmor: Option<String>,
-    /// SELinux label that was asked for. It is ignored, as by a Docker without `selinux-enabled`.
+    /// The requested SELinux label. It is ignored, as in Docker without `selinux-enabled`.
     pub selinux: Option<String>,
-    /// What happens when it ends.
+    /// The restart policy.
     pub restart: RestartPolicy,
-    /// It is removed when it ends, with its anonymous volumes.
+    /// Remove the container and its anonymous volumes when it exits.
     pub auto_remove: bool,
-    /// Standard input is closed when the first client that was attached to it has gone.
+    /// Close standard input when the first attached client disconnects.
     pub stdin_once: bool,
-    /// Its maker means to attach to standard input.
+    /// Whether the creating client intends to attach to standard input.
     pub attach_stdin: bool,
-    /// Its maker means to attach to standard output.
+    /// Whether the creating client intends to attach to standard output.
     pub attach_stdout: bool,
-    /// Its maker means to attach to standard error.
+    /// Whether the creating client intends to attach to standard error.
     pub attach_stderr: bool,
     /// Rows and columns of its terminal at the start.
     pub console_size: Option<(u16, u16)>,
     /// The domain of its host name.
     pub domain_name: String,
-    /// Runs a health check that is one line; the image's when empty.
+    /// The shell for shell-form health checks; the image's when empty.
     pub shell: Vec<String>,
-    /// It has the host's users, even where the daemon remaps them.
+    /// Use the host's user namespace, even if the daemon remaps users.
     pub host_userns: bool,
-    /// Whose processes it sees.
+    /// The PID namespace.
     pub pid: NamespaceMode,
-    /// Whose shared memory, semaphores and message queues it has.
+    /// The IPC namespace: shared memory, semaphores and message queues.
     pub ipc: IpcMode,
-    /// Whose host name it has.
+    /// The UTS namespace, which holds the host name.
     pub uts: NamespaceMode,
-    /// It sees control groups by the host's names for them.
+    /// Use the host's cgroup namespace.
     pub host_cgroupns: bool,
-    /// Its control group is below this one; the engine's when empty.
+    /// The parent cgroup; the engine's when empty.
     pub cgroup_parent: String,
     /// Bytes of `/dev/shm`; [`crate::SHM_SIZE`] when absent.
     pub shm_size: Option<u64>,
-    /// Devices that it may use beside those that it is given: `c 13:* rwm`.
+    /// Device cgroup rules in addition to those for `devices`: `c 13:* rwm`.
     pub device_rules: Vec<String>,
     /// Paths that are hidden from it; Docker's when absent.
     pub masked_paths: Option<Vec<String>>,
     /// Paths that it cannot write; Docker's when absent.
     pub readonly_paths: Option<Vec<String>>,
-    /// Containers whose mounts it gets, too: `name[:ro|rw]`.
+    /// Containers whose mounts it inherits: `name[:ro|rw]`.
     pub volumes_from: Vec<String>,
-    /// The words of `--security-opt` that the fields above follow from, to be shown again.
+    /// The original `--security-opt` values from which the fields above are derived, kept for display.
     pub security_options: Vec<String>,
-    /// Notes of its maker, which images do not inherit.
+    /// The client's annotations, which images do not inherit.
     pub annotations: BTreeMap<String, String>,
-    /// Where its maker has written its id.
+    /// The file to which the client wrote the container's ID.
     pub id_file: String,
-    /// It is given files or variables whose content is not written down: see [`crate::Injected`].
+    /// Whether it receives files or variables whose content is not persisted: see [`crate::Injected`].
     pub injects: bool,
 }
 
-/// Whether a container that has ended is started again.
+/// Whether a container is restarted after it exits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartPolicy {
     /// Never.
     #[default]
     No,
-    /// Yes; after a stop by hand, when the daemon starts.
+    /// Always. After a manual stop, only when the daemon starts.
     Always,
-    /// Yes, but not after a stop by hand.
+    /// Always, except after a manual stop.
     UnlessStopped,
     /// When its exit code is not 0.
     OnFailure {
-        /// So many times at most; 0 is no limit.
+        /// The maximum number of restarts; 0 is unlimited.
         max: u64,
     },
 }
 
-/// Whose namespace of one kind a container is in.
+/// Which namespace of a given kind a container uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NamespaceMode {
     /// Its own.
@@ -243,11 +243,11 @@ pub enum NamespaceMode {
     Private,
     /// The host's.
     Host,
-    /// That of this container; in a record, by its id.
+    /// Another container's. A record stores that container's ID.
     Container(String),
 }
 
-/// Whose IPC namespace and `/dev/shm` a container has.
+/// Which IPC namespace and `/dev/shm` a container uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IpcMode {
     /// Its own.
@@ -259,23 +259,23 @@ pub enum IpcMode {
     None,
     /// The host's.
     Host,
-    /// Those of this container; in a record, by its id.
+    /// Another container's. A record stores that container's ID.
     Container(String),
 }
 
-/// A health check as it is asked for, in Docker's terms. Zero means the image's, or Docker's default.
+/// A requested health check, in Docker's terms. Zero means the image's value, or Docker's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HealthConfig {
     /// `["NONE"]`, `["CMD", …]`, `["CMD-SHELL", "…"]`; empty is the image's.
     pub test: Vec<String>,
-    /// Between two probes.
+    /// Time between two probes.
     pub interval: Duration,
-    /// After which a probe has failed.
+    /// Time after which a probe fails.
     pub timeout: Duration,
-    /// Failures in it do not count until the first success.
+    /// Initial period in which failures do not count until the first success.
     pub start_period: Duration,
-    /// Between two probes during the start period.
+    /// Time between two probes during the start period.
     pub start_interval: Duration,
     /// Failures in a row that make it unhealthy.
     pub retries: u64,
@@ -304,7 +304,7 @@ pub enum SeccompConfig {
     Custom(String),
 }
 
-/// Networks that a container can have.
+/// A container's network mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {
     /// The host's own.
@@ -312,29 +312,29 @@ pub enum NetworkMode {
     /// A namespace of its own with the loopback device only.
     #[default]
     Loopback,
-    /// A namespace of its own on the networks of [`ContainerConfig::networking`]; with the first one as it was asked for.
+    /// Its own namespace, attached to the networks of [`ContainerConfig::networking`]. Holds the first as requested.
     Connected(String),
-    /// That of this other container.
+    /// The namespace of another container.
     Container(String),
-    /// A namespace that somebody else makes before each start.
+    /// A namespace that is created outside the engine before each start.
     Joined {
         /// The file on which it is mounted.
         namespace: PathBuf,
-        /// The networks with names that lead there; none when it only reaches the outside.
+        /// The named networks attached to it. Empty if it only has external connectivity.
         networks: Vec<JoinedNetwork>,
     },
 }
 
-/// A container's place on a network.
+/// A container's endpoint on a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedNetwork {
     /// The network's id.
     pub id: String,
     /// Its name.
     pub name: String,
-    /// The container's addresses there, with the lengths of their subnets.
+    /// The container's addresses on the network, with their prefix lengths.
     pub addresses: Vec<(IpAddr, u8)>,
-    /// It carries only what comes to published ports: the container's host name does not mean these addresses.
+    /// Whether it carries only published-port traffic. The container's host name does not resolve to these addresses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
 }
@@ -359,7 +359,7 @@ pub struct ResourceConfig {
     pub memory_bytes: u64,
     /// Processes and threads.
     pub pids: u64,
-    /// The finer ones.
+    /// The less common cgroup settings.
     #[serde(default)]
     pub tuning: sandbox::tuning::Tuning,
 }

@@ -1,4 +1,4 @@
-//! One container in memory: its record and its state, and how both get to the disk.
+//! One container in memory: its record, its state, and their persistence.
 
 use crate::inject::Injected;
 use crate::paths::Paths;
@@ -16,44 +16,44 @@ use tokio::sync::watch;
 pub(crate) struct Container {
     pub(crate) id: String,
     record: RwLock<Arc<ContainerRecord>>,
-    /// Held from reading the record until its successor is in its place.
+    /// Held from reading the record until the updated record replaces it.
     changing: Arc<tokio::sync::Mutex<()>>,
     pub(crate) state: watch::Sender<State>,
-    /// Where both are written down.
+    /// The file that stores the record and the state.
     file: RecordFile,
-    /// Held by whoever changes where it is in its life, and never while its end is waited for.
+    /// Held during life cycle transitions, but never while waiting for the container to exit.
     pub(crate) busy: tokio::sync::Mutex<()>,
-    /// Makes a start fail that holds `busy`; it listens during the steps that can hang.
+    /// Interrupts a start that holds `busy`. The start watches it during the steps that can hang.
     pub(crate) interrupt: watch::Sender<()>,
-    /// Held during a commit: the end of one must not end the pause of another.
+    /// Held during a commit, so that one commit does not unpause the container during another.
     pub(crate) committing: tokio::sync::Mutex<()>,
     /// Keeps the layers of its root.
     pub(crate) layers: Option<LayerHold>,
-    /// Keeps those of the images that are mounted in it.
+    /// Keeps the layers of its mounted images.
     pub(crate) mounted_layers: Vec<LayerHold>,
-    /// Secrets and configs until it starts; none when they have yet to come.
+    /// Secrets and configs, kept until it starts. `None` if they have not arrived yet.
     pub(crate) injected: Mutex<Option<Injected>>,
-    /// The last run whose health somebody looks after.
+    /// The last run that has a health monitor.
     pub(crate) monitored: AtomicU64,
-    /// Its state at its last end. In `state` the next run may hide that from whoever is slow.
+    /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
     pub(crate) ends: watch::Sender<State>,
     pending: Mutex<Pending>,
 }
 
-/// What is under way with a container. The next daemon needs none of it.
+/// A container's operations in progress. None of this needs to survive a daemon restart.
 #[derive(Default)]
 pub(crate) struct Pending {
-    /// A stop waits for the end of this run.
+    /// Whether a stop is waiting for this run to exit.
     pub(crate) stop: bool,
-    /// Somebody removes it.
+    /// Whether a removal is in progress.
     pub(crate) removal: bool,
-    /// Restarts by hand: the end that they cause does not remove it.
+    /// Manual restarts in progress. The exit that they cause does not trigger auto-removal.
     pub(crate) restarts: usize,
-    /// The last pause that its restart policy made.
+    /// The last delay applied by its restart policy.
     pub(crate) restart_delay: Option<Duration>,
-    /// Number of the newest plan to restart it; older ones are void.
+    /// The number of the newest scheduled restart. Older ones are obsolete.
     pub(crate) plan: u64,
-    /// The run whose end the supervisor still holds.
+    /// The run whose exit the supervisor still holds.
     pub(crate) unacknowledged: Option<u64>,
 }
 
@@ -86,12 +86,12 @@ impl Container {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What it is now.
+    /// The current record.
     pub(crate) fn record(&self) -> Arc<ContainerRecord> {
         Arc::clone(&self.record.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Changes its record. Nobody sees the change before it is on disk, and nobody at all if it does not get there.
+    /// Updates the record. The change becomes visible only after it is on disk, and never if the write fails.
     pub(crate) async fn change(
         self: &Arc<Self>,
         edit: impl FnOnce(&mut ContainerRecord),
@@ -124,7 +124,7 @@ impl Container {
         place.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// It runs, or will never run: nobody needs them any more.
+    /// Drops the secrets and configs once the container is running or will never run.
     pub(crate) fn forget_injected(&self) {
         let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
         *place = None;
@@ -138,7 +138,7 @@ impl Container {
         names.into_iter()
     }
 
-    /// Mounted images count, too.
+    /// Whether it has volumes or mounted images.
     pub(crate) fn has_volumes(&self) -> bool {
         let config = &self.record().config;
         volumes::of(config).next().is_some() || volumes::image::of(config).next().is_some()
@@ -155,13 +155,13 @@ impl Container {
         self.state.borrow().phase
     }
 
-    /// Writes it down as it is now; returns when it is on disk.
+    /// Persists the record and the state. Returns when they are on disk.
     pub(crate) async fn write(self: &Arc<Self>) -> Result<(), String> {
         let container = Arc::clone(self);
         blocking(move || container.add(true)).await
     }
 
-    /// Writes it down some time soon: for what is found out again after a crash.
+    /// Persists in the background, for changes that can be recovered after a crash.
     pub(crate) fn write_later(self: &Arc<Self>) {
         let container = Arc::clone(self);
         tokio::task::spawn_blocking(move || match container.add(false) {
@@ -169,7 +169,7 @@ impl Container {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 let id = &container.id;
-                tracing::error!(container = id, %error, "a change of this container is not written down");
+                tracing::error!(container = id, %error, "cannot persist a change to this container");
             }
             Ok(()) => {}
         });
@@ -185,7 +185,7 @@ impl Container {
     }
 }
 
-/// Work with files, on a thread that may wait.
+/// Runs file I/O on a blocking thread.
 pub(crate) async fn blocking(
     work: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> Result<(), String> {
@@ -194,8 +194,8 @@ pub(crate) async fn blocking(
     done.map_err(|error| error.to_string())
 }
 
-/// Work that goes on when whoever asked for it goes away.
-pub(crate) async fn carried_through<T: Send + 'static>(
+/// Runs `work` to completion even if the caller is cancelled.
+pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> T {
     match tokio::spawn(work)
@@ -204,7 +204,7 @@ pub(crate) async fn carried_through<T: Send + 'static>(
     {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime ends, and the caller with it.
+        // The runtime is shutting down, which drops the caller too.
         Err(Err(_)) => std::future::pending().await,
     }
 }

@@ -1,4 +1,4 @@
-//! What is in a container's file system: `cp`, `export`, `diff`, `commit` and sizes.
+//! Access to a container's file system: `cp`, `export`, `diff`, `commit` and sizes.
 
 mod archive;
 mod changes;
@@ -29,21 +29,21 @@ pub enum FilesError {
     /// There is no such container.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// It has no such file.
+    /// The container has no such file.
     #[error("Could not find the file {path} in container {container}")]
     NoSuchPath {
-        /// As it was asked for.
+        /// The path as requested.
         path: String,
-        /// The same.
+        /// The container as requested.
         container: String,
     },
-    /// What is asked for cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// No image is made of them.
+    /// An image could not be created from the files.
     #[error(transparent)]
     Image(#[from] images::ImportError),
-    /// This host could not.
+    /// An I/O error on this host.
     #[error(transparent)]
     Host(#[from] io::Error),
 }
@@ -59,13 +59,13 @@ impl FilesError {
         io::Error::other(crate::with_causes(&error)).into()
     }
 
-    fn of_the_kernel() -> FilesError {
+    fn kernel_files() -> FilesError {
         FilesError::Invalid(
-            "the kernel's files, as in /proc and /sys, are not copied: use exec for them".into(),
+            "the kernel's files, such as those in /proc and /sys, cannot be copied: use exec instead".into(),
         )
     }
 
-    /// Names the file that the kernel has spoken of, and whose fault it is.
+    /// Adds the file's name to an I/O error, and classifies the error as the request's or the host's.
     fn about(self, name: &str) -> FilesError {
         const OF_THE_REQUEST: [Errno; 9] = [
             Errno::BUSY,
@@ -89,17 +89,17 @@ impl FilesError {
     }
 }
 
-/// Bytes of a container's files.
+/// The size of a container's files in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContainerSize {
-    /// Of those that it has written.
+    /// The size of the writable layer.
     pub writable: u64,
-    /// With its image's.
+    /// The size including the image.
     pub total: u64,
 }
 
 impl Engine {
-    /// What differs from its image, without the files that the engine gives it.
+    /// Lists the container's differences from its image, without the files that the engine adds.
     ///
     /// # Errors
     /// When there is no such container, or its files cannot be read.
@@ -108,7 +108,7 @@ impl Engine {
         blocking(move || Ok(layers.changes()?)).await
     }
 
-    /// Goes through all that it has written.
+    /// Computes the container's size by walking its writable layer.
     ///
     /// # Errors
     /// When there is no such container.
@@ -125,8 +125,8 @@ impl Engine {
         Ok(Layers {
             upper: self.0.paths.rootfs(&container.id).join("upper"),
             lower: self.lower(container).map_err(FilesError::host)?,
-            // Only the empty files on which they are mounted; but programs would take those for secrets.
-            hidden: changes::of_the_engine(match container.record().config.injects {
+            // These are only empty mount points, but applications would mistake them for secrets.
+            hidden: changes::engine_paths(match container.record().config.injects {
                 true => &["run/secrets"],
                 false => &[],
             }),
@@ -135,7 +135,7 @@ impl Engine {
 }
 
 impl Volume {
-    /// Bytes of its files; none when they are those of a device or a server.
+    /// The size of the volume's files in bytes. `None` if it is backed by a device or a server.
     pub async fn size(&self) -> Option<u64> {
         let content = self.options.is_empty().then(|| self.mountpoint.clone())?;
         blocking(move || Ok(size_below(&content))).await.ok()

@@ -1,4 +1,4 @@
-//! Making a container: everything but its processes.
+//! Creates a container: everything except its processes.
 
 use crate::clock;
 use crate::config::{ContainerConfig, MountKind};
@@ -22,10 +22,10 @@ use std::sync::Arc;
 
 /// Random bytes of an id.
 const ID_BYTES: usize = 32;
-/// Where scripts look to find out that they run in a container.
+/// The file that scripts check to detect that they run in a container.
 pub(crate) const IN_CONTAINER: &str = ".dockerenv";
 
-/// What a container is made of: an image, or the layers that a step of a build has left.
+/// The base of a container: an image, or the layers produced by a build step.
 pub(crate) struct Base {
     pub(crate) id: String,
     pub(crate) config: images::ImageConfig,
@@ -33,11 +33,11 @@ pub(crate) struct Base {
 }
 
 impl Engine {
-    /// Makes a container of an image that is here; returns its id. When it returns, the container survives a crash.
-    /// Once begun it is carried through even when the caller goes away.
+    /// Creates a container from a local image and returns its ID. On return, the container survives a crash. Runs to
+    /// completion even if the caller is cancelled.
     ///
     /// # Errors
-    /// When what is asked for cannot be; nothing is left then.
+    /// When the request cannot be fulfilled. Nothing is left behind.
     pub async fn create(&self, config: ContainerConfig) -> Result<String, CreateError> {
         self.create_with(config, Injected::default()).await
     }
@@ -45,7 +45,7 @@ impl Engine {
     /// [`Engine::create`] with secrets and configs, which are kept in memory until the container starts.
     ///
     /// # Errors
-    /// When what is asked for cannot be; nothing is left then.
+    /// When the request cannot be fulfilled. Nothing is left behind.
     pub async fn create_with(
         &self,
         mut config: ContainerConfig,
@@ -113,20 +113,20 @@ impl Engine {
             return Err(error);
         }
         container.inject(injected);
-        if let Err(error) = write_down(&inner.paths, &container).await {
+        if let Err(error) = persist(&inner.paths, &container).await {
             self.undo(&container);
             return Err(error);
         }
         let id = container.id.clone();
         let container = Arc::new(container);
-        self.attend_log(&container);
+        self.manage_log(&container);
         inner.insert(Arc::clone(&container));
         reservation.keep();
         inner.emit(&container, ContainerAction::Create);
         Ok(id)
     }
 
-    /// Adds what follows from the daemon's settings, from other containers and from images.
+    /// Completes `config` from the daemon's settings, other containers and images.
     pub(crate) fn complete(
         &self,
         config: &mut ContainerConfig,
@@ -149,7 +149,7 @@ impl Engine {
         })
     }
 
-    /// Takes its volumes, those that are not there are made and filled.
+    /// Claims the container's volumes, creating and populating them as needed.
     async fn make_volumes(&self, container: &Container) -> Result<(), CreateError> {
         if !container.has_volumes() {
             return Ok(());
@@ -181,14 +181,14 @@ impl Engine {
     }
 }
 
-/// Writes its record; it survives a crash from then on.
-async fn write_down(paths: &Paths, container: &Container) -> Result<(), CreateError> {
+/// Writes the container's record, after which it survives a crash.
+async fn persist(paths: &Paths, container: &Container) -> Result<(), CreateError> {
     let (paths, record) = (paths.clone(), container.record());
     let work = move || {
         let (directory, root) = (paths.container(&record.id), paths.rootfs(&record.id));
         let line = file::line(&record, &State::default());
         if record.config.auto_remove {
-            // It keeps the mark of the unfinished: whatever a power loss leaves of it goes, as it would anyway.
+            // Keep it marked as unfinished: after a power loss its remains are removed, as they would be anyway.
             return file::write_new(&directory.join(file::NAME), &line).map(drop);
         }
         file::create(&directory, &root, &line)?;
@@ -211,7 +211,7 @@ pub(crate) fn new_id() -> io::Result<String> {
     Ok(id)
 }
 
-/// As Docker does: `/a/../b` is `/b`.
+/// Normalizes mount targets as Docker does: `/a/../b` is `/b`.
 fn clean_targets(config: &mut ContainerConfig) {
     for mount in &mut config.mounts {
         if let Some(target) = mount.target.to_str() {
@@ -220,13 +220,13 @@ fn clean_targets(config: &mut ContainerConfig) {
     }
 }
 
-/// What the supervisor would refuse at the start is refused now: the task is rejected, as in Docker.
+/// Rejects now what the supervisor would reject at start, so that the task is rejected, as in Docker.
 pub(crate) fn check_start(
     record: &ContainerRecord,
     paths: &Paths,
     remap: Option<sandbox::Remap>,
 ) -> Result<(), CreateError> {
-    // Where a volume is on the host is found out at the start, and does not matter here.
+    // Volumes' host paths are resolved at start and do not matter here.
     let somewhere = record
         .config
         .mounts
@@ -239,10 +239,10 @@ pub(crate) fn check_start(
         .map_err(CreateError::Invalid)
 }
 
-/// What can be said without touching anything.
+/// Validates the configuration without side effects.
 pub(crate) fn check(config: &ContainerConfig) -> Result<(), CreateError> {
     limits::check(&config.ulimits).map_err(CreateError::Invalid)?;
-    // What a manager has accepted for a whole cluster is not judged again by one host's measures.
+    // A spec that a manager accepted for the cluster is not checked again against one host's rules.
     if !config.managed {
         crate::rename::check_name(&config.name)?;
         config.resources.check().map_err(CreateError::Invalid)?;
@@ -284,7 +284,7 @@ async fn make_files(paths: &Paths, record: &ContainerRecord) -> Result<(), Creat
         if made.is_err()
             && let Err(error) = paths.discard(&record.id)
         {
-            tracing::warn!(container = record.id, %error, "files of a failed container stay");
+            tracing::warn!(container = record.id, %error, "cannot remove the files of a failed container");
         }
         made
     };
@@ -294,7 +294,7 @@ async fn make_files(paths: &Paths, record: &ContainerRecord) -> Result<(), Creat
     }
 }
 
-/// What is bound into the container must be there.
+/// Checks that the sources of bind mounts exist, or creates them if requested.
 fn sources(config: &ContainerConfig) -> Result<(), CreateError> {
     for mount in &config.mounts {
         let MountKind::Bind {
@@ -316,18 +316,18 @@ fn sources(config: &ContainerConfig) -> Result<(), CreateError> {
         match source.try_exists() {
             Ok(true) => {}
             Ok(false) if *create_source => files::make_directories(source)
-                .map_err(|error| invalid(format!("cannot make {shown}: {error}")))?,
+                .map_err(|error| invalid(format!("cannot create {shown}: {error}")))?,
             Ok(false) => {
                 return Err(invalid(format!("bind source path does not exist: {shown}")));
             }
-            Err(error) => return Err(invalid(format!("cannot look at {shown}: {error}"))),
+            Err(error) => return Err(invalid(format!("cannot access {shown}: {error}"))),
         }
     }
     Ok(())
 }
 
 pub(crate) fn directories(paths: &Paths, record: &ContainerRecord) -> Result<(), CreateError> {
-    // Named without the id: the next try has another one, and should have the same reason.
+    // Omit the ID from the path: a retry has another ID and should produce the same error.
     let files_error = |path: &Path| {
         let whole = path.ancestors().find(|part| part.ends_with(&record.id));
         let path = whole.and_then(Path::parent).unwrap_or(path).to_owned();

@@ -1,4 +1,4 @@
-//! The end of a run, and those who wait for it.
+//! Handles the exit of a run, and waiting for it.
 
 use crate::container::Container;
 use crate::engine::Engine;
@@ -9,19 +9,19 @@ use sandbox::{Exit, Started};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What can be waited for. The container's removal ends every wait.
+/// A condition to wait for. Removing the container ends every wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitCondition {
-    /// It is not up, or its run ends.
+    /// The container is not up, or its run exits.
     NotRunning,
-    /// A run ends from now on, even if another one follows.
+    /// The next exit, even if a restart follows.
     NextExit,
-    /// It is gone, or [dead](State::dead).
+    /// The container is removed or [dead](State::dead).
     Removed,
 }
 
 impl Engine {
-    /// Returns the state in which the container ended; waits until it has run.
+    /// Waits until the container has run and exited, and returns its state at the exit.
     ///
     /// # Errors
     /// When there is no such container, or it is removed before it has run.
@@ -38,8 +38,8 @@ impl Engine {
         }
     }
 
-    /// The state in which the condition is met. The wait begins with this call, not when its result is first polled: clients
-    /// ask for it, and then for the start.
+    /// Returns the state in which the condition is met. The wait starts with this call, not at the first poll, because
+    /// clients request the wait and then the start.
     ///
     /// # Errors
     /// When there is no such container.
@@ -51,11 +51,11 @@ impl Engine {
         Ok(self.0.find(reference)?.wait(condition))
     }
 
-    /// The supervisor says that a run has ended, maybe not for the first time. Everybody is told, and it is written down
-    /// before the supervisor may forget it. The caller holds `busy`.
+    /// Handles an exit reported by the supervisor, possibly a duplicate. Notifies all waiters and persists the exit
+    /// before the supervisor may drop it. The caller holds `busy`.
     pub(crate) async fn exited(&self, container: &Arc<Container>, exit: Exit) {
         let run = exit.run;
-        // Its start may have been answered to an earlier daemon.
+        // The reply to its start may have gone to an earlier daemon.
         let started = Started {
             pid: 0,
             start_time: 0,
@@ -64,7 +64,7 @@ impl Engine {
         self.now_running(container, run, started);
         if container.state.borrow().is_in(run) {
             self.release(container).await;
-            self.tell_end(container, &exit);
+            self.publish_exit(container, &exit);
         }
         if container.state.borrow().run > run {
             return self.acknowledge(&container.id, run).await;
@@ -74,13 +74,13 @@ impl Engine {
         if container.phase() == Phase::Exited
             && let Err(error) = container.write().await
         {
-            tracing::error!(container = container.id, %error, "its end is not written down");
+            tracing::error!(container = container.id, %error, "cannot persist the container's exit");
             return;
         }
         self.acknowledge_end(container).await;
     }
 
-    fn tell_end(&self, container: &Arc<Container>, exit: &Exit) {
+    fn publish_exit(&self, container: &Arc<Container>, exit: &Exit) {
         let mut state = container.view().state;
         state.end(exit);
         let ran = Duration::from_nanos(state.finished_at.saturating_sub(state.started_at));
@@ -100,8 +100,8 @@ impl Engine {
         container.wake_waiters();
     }
 
-    /// Lets the supervisor forget the last end if it still holds it. Also when that could not be written down: a full disk
-    /// keeps no container from its removal.
+    /// Lets the supervisor drop the last exit if it still holds it. This works even if the exit could not be persisted,
+    /// so that a full disk does not prevent removal.
     pub(crate) async fn acknowledge_end(&self, container: &Container) {
         let run = container.pending().unacknowledged.take();
         if let Some(run) = run {
@@ -109,10 +109,10 @@ impl Engine {
         }
     }
 
-    /// A supervisor that is lost meanwhile reports the end again.
+    /// Acknowledges an exit. If the supervisor connection is lost first, the exit is reported again.
     pub(crate) async fn acknowledge(&self, id: &str, run: u64) {
         if let Err(error) = self.0.supervisor().acknowledge(id, run).await {
-            tracing::debug!(container = id, %error, "not acknowledged");
+            tracing::debug!(container = id, %error, "cannot acknowledge the exit");
         }
     }
 }
@@ -140,7 +140,7 @@ impl Container {
         }
     }
 
-    /// It has ended, or is removed.
+    /// Wakes the waiters after an exit or a removal.
     pub(crate) fn wake_waiters(&self) {
         self.ends.send_replace(self.view().state);
     }

@@ -1,4 +1,4 @@
-//! The engine: who knows all containers.
+//! The engine and its index of all containers.
 
 use crate::clock;
 use crate::config::{ContainerDefaults, EngineConfig};
@@ -32,25 +32,25 @@ pub(crate) struct Inner {
     pub(crate) paths: Paths,
     pub(crate) images: Images,
     pub(crate) logs: crate::logs::Watches,
-    /// What new containers get where nobody says otherwise.
+    /// Default settings for new containers.
     defaults: RwLock<ContainerDefaults>,
-    /// Containers whose record cannot be read: whatever is theirs is left alone.
+    /// Containers whose record cannot be read. Their resources are left untouched.
     pub(crate) unreadable: BTreeSet<String>,
     /// Replaced when the supervisor was lost.
     pub(crate) supervisor: RwLock<Supervisor>,
-    /// Where each supervisor of this engine answers.
+    /// The presence port's listener, which is handed to each supervisor.
     pub(crate) presence: Mutex<Option<Arc<TcpListener>>>,
-    /// What each supervisor of this engine keeps for the next daemon.
+    /// Listeners that each supervisor keeps for the next daemon.
     pub(crate) listeners: tokio::sync::Mutex<BTreeMap<String, OwnedFd>>,
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
-    /// Has listened from the beginning, for whoever asks first.
+    /// A receiver subscribed since the engine was opened, kept for the first caller.
     first_listener: Mutex<Option<broadcast::Receiver<ContainerEvent>>>,
     pub(crate) volumes: volumes::Store,
     pub(crate) networks: Networks,
-    /// This daemon ends: restart policies are left to the next one.
+    /// Set when the daemon is shutting down. Restart policies are then left to the next daemon.
     pub(crate) closing: AtomicBool,
-    /// There is something in the trash.
+    /// Notified when the trash is not empty.
     pub(crate) trash: Arc<Notify>,
     pub(crate) execs: crate::streams::Execs,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Inner {
 #[derive(Default)]
 struct Index {
     by_id: BTreeMap<String, Arc<Container>>,
-    /// Ids by name; also of containers that are being made.
+    /// IDs by name, including containers that are being created.
     by_name: BTreeMap<String, String>,
 }
 
@@ -70,7 +70,7 @@ impl Index {
         self.by_id.insert(record.id.clone(), container);
     }
 
-    /// Containers by the volumes that they have.
+    /// The containers that use each volume.
     fn volume_users(&self) -> BTreeMap<String, BTreeSet<String>> {
         let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for (id, container) in &self.by_id {
@@ -87,14 +87,14 @@ impl Index {
     }
 }
 
-/// A name that is taken for a container in the making; free again when this is dropped.
+/// A name reserved for a container that is being created. Dropping this releases the name.
 pub(crate) struct Reservation<'a> {
     inner: &'a Inner,
     name: Option<String>,
 }
 
 impl Reservation<'_> {
-    /// Keeps it, and frees the name that the container had.
+    /// Keeps the reserved name and releases the container's old name.
     pub(crate) fn replace(mut self, old: &str) {
         self.name = Some(old.into());
     }
@@ -122,7 +122,7 @@ impl Inner {
         supervisor.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes a name, or says which container has it.
+    /// Reserves a name, or returns the ID of the container that has it.
     pub(crate) fn reserve(&self, name: &str, id: &str) -> Result<Reservation<'_>, String> {
         let mut index = self.index();
         if let Some(owner) = index.by_name.get(name) {
@@ -151,7 +151,7 @@ impl Inner {
         self.index().by_id.values().cloned().collect()
     }
 
-    /// Docker's rule: the id, else the name, else the only one whose id begins so.
+    /// Finds a container as Docker does: by ID, then by name, then by unique ID prefix.
     pub(crate) fn find(&self, reference: &str) -> Result<Arc<Container>, FindError> {
         let index = self.index();
         let name = reference.strip_prefix('/').unwrap_or(reference);
@@ -187,7 +187,7 @@ impl Inner {
         if is_step(&container.id) {
             return;
         }
-        // Nobody may be listening.
+        // There may be no subscribers.
         let _ = self.events.send(ContainerEvent {
             container: container.record(),
             action,
@@ -197,12 +197,12 @@ impl Inner {
 }
 
 impl Engine {
-    /// The host's supervisor. Another one takes its place when it is lost.
+    /// The host's supervisor. It is replaced when it is lost.
     pub fn supervisor(&self) -> Supervisor {
         self.0.supervisor()
     }
 
-    /// Opens the engine: reads the containers, finds or starts the supervisor, and adopts what runs. Run
+    /// Opens the engine: loads the containers, finds or starts the supervisor, and adopts running containers. Run
     /// [`Images::gc`] only afterwards.
     ///
     /// # Errors
@@ -249,9 +249,9 @@ impl Engine {
             trash: Arc::new(Notify::new()),
             execs: crate::streams::Execs::default(),
         }));
-        // Before those that have ended meanwhile remove themselves.
+        // This must precede the auto-removal of containers that exited while the daemon was down.
         for container in engine.0.all() {
-            engine.attend_log(&container);
+            engine.manage_log(&container);
         }
         supervise::adopt(&engine).await?;
         for container in engine.0.all() {
@@ -270,9 +270,9 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Containers that have run, although their record does not know of it: the host lost power before it was on disk,
-    /// or the record was damaged. They are not started as if they were new. Those that the supervisor still starts are
-    /// not lost: whoever asks for the start again gets its result.
+    /// Marks containers as exited that have run although their record does not show it, because of a power loss or a
+    /// damaged record. They must not be started as if they were new. Containers that the supervisor is still starting
+    /// are not lost: a repeated start request returns the result.
     async fn end_lost_runs(&self) -> Result<(), sandbox::ClientError> {
         let held = self.0.supervisor().list().await?;
         let held: BTreeSet<&str> = held.iter().map(|state| state.id.as_str()).collect();
@@ -307,12 +307,12 @@ impl Engine {
         Ok(())
     }
 
-    /// Ids of containers whose record cannot be read: whatever is theirs is left alone.
+    /// IDs of containers whose record cannot be read. Their resources are left untouched.
     pub fn unreadable(&self) -> &BTreeSet<String> {
         &self.0.unreadable
     }
 
-    /// What containers get where nobody says otherwise; for those that are made from now on.
+    /// Sets the defaults for containers created from now on.
     pub fn set_defaults(&self, defaults: ContainerDefaults) {
         let mut place = self.0.defaults.write();
         *place
@@ -320,19 +320,19 @@ impl Engine {
             .unwrap_or_else(|poisoned| poisoned.get_mut()) = defaults;
     }
 
-    /// What it was opened with.
+    /// The configuration that the engine was opened with.
     pub fn config(&self) -> &EngineConfig {
         &self.0.config
     }
 
-    /// Gives a container that an earlier daemon made what that one had in memory for its start.
+    /// Restores the in-memory secrets and configs of a container that an earlier daemon created but did not start.
     pub fn inject(&self, id: &str, injected: crate::Injected) {
         if let Some(container) = self.0.get(id).filter(|c| c.phase() == Phase::Created) {
             container.inject(injected);
         }
     }
 
-    /// What containers get now where nobody says otherwise.
+    /// The current defaults for new containers.
     pub fn defaults(&self) -> ContainerDefaults {
         let defaults = self.0.defaults.read();
         defaults.unwrap_or_else(PoisonError::into_inner).clone()
@@ -343,14 +343,14 @@ impl Engine {
         &self.0.images
     }
 
-    /// All containers but the steps of builds, by id.
+    /// All containers except build steps, ordered by ID.
     pub fn list(&self) -> Vec<ContainerView> {
         let all = self.0.all();
         let shown = all.iter().filter(|container| !is_step(&container.id));
         shown.map(|container| container.view()).collect()
     }
 
-    /// The container of this id, name or beginning of an id.
+    /// Finds a container by ID, name or ID prefix.
     ///
     /// # Errors
     /// When there is none, or more than one.
@@ -366,7 +366,7 @@ impl Engine {
         Ok(self.0.find(reference)?.state.subscribe())
     }
 
-    /// Who uses an image, for [`Images::remove`].
+    /// The containers that use an image, for [`Images::remove`].
     pub fn users_of(&self, image: &ImageId) -> Vec<ContainerUse> {
         let all = self.0.all();
         let uses = all.iter().filter(|container| {
@@ -381,8 +381,8 @@ impl Engine {
         .collect()
     }
 
-    /// [`Engine::events`], for the first caller with those since the engine was opened: ends that no daemon has seen, and the
-    /// starts that follow them.
+    /// Like [`Engine::events`], but the first caller also gets the events since the engine was opened: exits that no
+    /// daemon observed, and the restarts that follow them.
     pub fn events_since_open(&self) -> broadcast::Receiver<ContainerEvent> {
         let mut first = self
             .0
@@ -392,7 +392,7 @@ impl Engine {
         first.take().unwrap_or_else(|| self.events())
     }
 
-    /// What happens to containers from now on.
+    /// Subscribes to container events.
     pub fn events(&self) -> broadcast::Receiver<ContainerEvent> {
         self.0.events.subscribe()
     }

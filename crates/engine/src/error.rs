@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per operation.
+//! Error types, one per operation.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,15 +6,15 @@ use std::path::PathBuf;
 /// The engine cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Their files or the kernel's network cannot be used.
+    /// The networks' files or the kernel's networking cannot be used.
     #[error("cannot open the networks of this host")]
     Networks(#[from] crate::NetworkError),
-    /// A directory cannot be made or read.
+    /// A directory cannot be created or read.
     #[error("cannot use the directory {path}")]
     Directory {
-        /// Which.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -25,10 +25,10 @@ pub enum OpenError {
     #[error("cannot read the volumes")]
     Volumes(#[source] io::Error),
     /// There is no supervisor.
-    #[error("the supervisor of containers cannot be had")]
+    #[error("cannot connect to or start the container supervisor")]
     Supervisor(#[from] sandbox::ConnectError),
-    /// The supervisor did not say what runs.
-    #[error("the supervisor does not say which containers run")]
+    /// The supervisor did not list its containers.
+    #[error("cannot list the supervisor's containers")]
     List(#[from] sandbox::ClientError),
 }
 
@@ -38,26 +38,26 @@ pub enum FindError {
     /// Docker's text.
     #[error("No such container: {0}")]
     NotFound(String),
-    /// It is left alone.
+    /// The container's record cannot be read, so it is left untouched.
     #[error(
-        "the record of container {0} cannot be read, so the container is left alone: the daemon's log says why, and how to \
-         have it back"
+        "the record of container {0} cannot be read, so the container is left alone: see the daemon's log for the cause and how to \
+         restore it"
     )]
     Unreadable(String),
-    /// Several ids begin so.
+    /// Several IDs have this prefix.
     #[error("container ID {prefix} is ambiguous ({count} matches found): give more of its digits")]
     Ambiguous {
-        /// What was given.
+        /// The given prefix.
         prefix: String,
-        /// How many containers it may mean.
+        /// The number of matching containers.
         count: usize,
     },
 }
 
-/// A container could not be made; nothing of it is left.
+/// A container could not be created. Nothing is left behind.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// It cannot be on networks like that.
+    /// The network configuration cannot be applied.
     #[error(transparent)]
     Network(#[from] crate::NetworkError),
     /// Docker's text.
@@ -68,34 +68,34 @@ pub enum CreateError {
     NameInUse {
         /// The name.
         name: String,
-        /// Who has it.
+        /// The ID of the container that has the name.
         id: String,
     },
-    /// The image is not here.
+    /// The image is not available locally.
     #[error(transparent)]
     Image(#[from] images::LookupError),
-    /// What is asked for cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A volume cannot be had.
+    /// A volume is unavailable.
     #[error(transparent)]
     Volume(#[from] VolumeError),
-    /// This host could not.
-    #[error("cannot make the files of the container: {path}")]
+    /// An I/O error on this host.
+    #[error("cannot create the container's files: {path}")]
     Files {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It could not be written down.
-    #[error("cannot write the container down: {0}")]
+    /// The record could not be written.
+    #[error("cannot save the container's record: {0}")]
     Record(String),
 }
 
 impl CreateError {
-    /// Trying again is of no use.
+    /// Whether retrying is pointless.
     pub fn is_permanent(&self) -> bool {
         let passing = matches!(
             self,
@@ -107,7 +107,7 @@ impl CreateError {
     }
 }
 
-/// A volume could not be made, found, mounted or removed.
+/// A volume could not be created, found, mounted or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     /// Docker's text.
@@ -121,20 +121,20 @@ pub enum VolumeError {
         /// Ids of containers.
         users: String,
     },
-    /// The name or the options are not right.
+    /// The name or the options are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// Only `local` is there.
+    /// The driver is not `local`, the only one available.
     #[error(
         "error looking up volume plugin {0}: plugin \"{0}\" not found (only the driver local is built in)"
     )]
     Driver(String),
-    /// This host could not.
+    /// An I/O error on this host.
     #[error("cannot use the files of a volume: {path}")]
     Files {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -145,7 +145,7 @@ pub enum VolumeError {
         name: String,
         /// Its device.
         device: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -156,29 +156,29 @@ pub enum VolumeError {
         name: String,
         /// Where it is to be mounted.
         target: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// An image that is mounted like one cannot be had.
+    /// An image mount is unavailable.
     #[error("cannot mount '/{subpath}' of the image {image}")]
     Image {
-        /// Its name.
+        /// The image's name.
         image: String,
-        /// The part.
+        /// The subpath.
         subpath: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// A part of it cannot be had.
+    /// A subpath of the volume is inaccessible.
     #[error("cannot access the subpath '{subpath}' of the volume '{name}'")]
     Subpath {
         /// The volume.
         name: String,
-        /// The part.
+        /// The subpath.
         subpath: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -187,10 +187,10 @@ pub enum VolumeError {
 /// A container did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// It cannot come to its networks.
+    /// The container cannot be connected to its networks.
     #[error("failed to set up container networking: {0}")]
     Network(crate::NetworkError),
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
     /// Docker's text.
@@ -199,7 +199,7 @@ pub enum StartError {
     /// Docker's text.
     #[error("container is marked for removal and cannot be started")]
     Removing,
-    /// It is managed, and has had its one run.
+    /// The container is managed and has already run once.
     #[error("container {0} has already run; it cannot be started again")]
     AlreadyRan(String),
     /// Its layers are gone.
@@ -207,7 +207,7 @@ pub enum StartError {
     Layers {
         /// Which container.
         id: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: images::LookupError,
     },
@@ -216,24 +216,24 @@ pub enum StartError {
         "the secrets and configs of container {0} are not in memory: it has to be prepared again"
     )]
     NotInjected(String),
-    /// One of its volumes cannot be had.
+    /// One of its volumes is unavailable.
     #[error(transparent)]
     Volume(#[from] VolumeError),
-    /// Its program does not run, in Docker's words.
+    /// The command could not be executed.
     #[error("{message}")]
     Failed {
-        /// Why.
+        /// The reason, in Docker's wording.
         message: String,
         /// Docker's exit code.
         exit_code: i32,
     },
-    /// The supervisor was lost meanwhile; trying again is of use.
-    #[error("the container's start could not be asked for: {0}")]
+    /// The supervisor was lost. A retry may succeed.
+    #[error("cannot send the start request to the supervisor: {0}")]
     Supervisor(sandbox::ClientError),
 }
 
 impl StartError {
-    /// What the container's state says of it.
+    /// The exit code to record in the container's state.
     pub fn exit_code(&self) -> i32 {
         match self {
             StartError::Failed { exit_code, .. } => *exit_code,
@@ -257,13 +257,13 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
 /// A container could not be restarted.
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// It still runs.
+    /// The container could not be stopped.
     #[error(transparent)]
     Stop(#[from] StopError),
-    /// It does not run.
+    /// The container could not be started.
     #[error(transparent)]
     Start(#[from] StartError),
 }
@@ -271,22 +271,22 @@ pub enum RestartError {
 /// A container could not be paused or unpaused. The texts are Docker's.
 #[derive(Debug, thiserror::Error)]
 pub enum PauseError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
     /// It has no processes.
     #[error("container {0} is not running")]
     NotRunning(String),
-    /// It is between two runs.
+    /// The container is restarting.
     #[error("Container {0} is restarting, wait until the container is running")]
     Restarting(String),
-    /// There is nothing to freeze.
+    /// The container is already paused.
     #[error("Container {0} is already paused")]
     Paused(String),
-    /// There is nothing to thaw.
+    /// The container is not paused.
     #[error("Container {0} is not paused")]
     NotPaused(String),
-    /// The supervisor could not.
+    /// The request to the supervisor failed.
     #[error(transparent)]
     Supervisor(#[from] sandbox::ClientError),
 }
@@ -294,24 +294,24 @@ pub enum PauseError {
 /// A container could not be signalled or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
     /// Docker's text.
     #[error("container {0} is not running")]
     NotRunning(String),
-    /// The supervisor did not take the request; trying again is of use.
+    /// The supervisor did not accept the request. A retry may succeed.
     #[error("the container cannot be signalled")]
     Supervisor(#[from] sandbox::ClientError),
-    /// The kernel did not end its processes.
-    #[error("the processes of container {0} do not end although they were killed")]
+    /// The processes did not exit after SIGKILL.
+    #[error("the processes of container {0} did not exit after being killed")]
     StillRuns(String),
 }
 
 /// A container could not be removed.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
     /// Docker's text.
@@ -333,8 +333,8 @@ pub enum RemoveError {
     /// It could not be stopped by force.
     #[error(transparent)]
     Stop(#[from] StopError),
-    /// The removal could not be written down.
-    #[error("cannot forget the container: {0}")]
+    /// The removal could not be persisted.
+    #[error("cannot record the container's removal: {0}")]
     Record(String),
 }
 
@@ -344,15 +344,15 @@ pub enum LogError {
     /// There is no such container.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// Its driver keeps nothing.
+    /// The log driver stores nothing.
     #[error("configured logging driver does not support reading")]
     Unreadable,
     /// A file cannot be read.
     #[error("cannot read the log {path}")]
     Read {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },

@@ -1,9 +1,9 @@
-//! What happens to containers, for `/events` and for whoever waits.
+//! Container events, for `/events` and other subscribers.
 
 use crate::record::ContainerRecord;
 use std::sync::Arc;
 
-/// Events that a listener may be behind; a slower one misses some and is told so.
+/// How many events a subscriber may lag behind. A slower one misses events and receives a lag error.
 pub(crate) const QUEUE: usize = 4096;
 
 /// Something that happened to a container.
@@ -13,25 +13,25 @@ pub struct ContainerEvent {
     pub container: Arc<ContainerRecord>,
     /// What happened.
     pub action: ContainerAction,
-    /// When, nanoseconds since 1970.
+    /// The time in nanoseconds since 1970.
     pub time: u64,
 }
 
 /// What can happen to a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerAction {
-    /// It was made.
+    /// It was created.
     Create,
-    /// Its program runs.
+    /// It was started.
     Start,
     /// A signal was sent to it.
     Kill {
-        /// The number.
+        /// The signal number.
         signal: i32,
     },
     /// The kernel killed it, or a process of it, for lack of memory.
     Oom,
-    /// It ended.
+    /// It exited.
     Die {
         /// Exit code.
         exit_code: i32,
@@ -40,9 +40,9 @@ pub enum ContainerAction {
     },
     /// It was stopped on request.
     Stop,
-    /// A health check changed its mind.
+    /// Its health status changed.
     Health {
-        /// To healthy; else to unhealthy.
+        /// Whether it became healthy rather than unhealthy.
         healthy: bool,
     },
     /// It was removed.
@@ -51,20 +51,20 @@ pub enum ContainerAction {
     Restart,
     /// Its processes were frozen.
     Pause,
-    /// They run again.
+    /// Its processes were thawed.
     Unpause,
-    /// It got another name.
+    /// It was renamed.
     Rename {
-        /// The one before, without a slash.
+        /// The previous name, without a slash.
         old_name: String,
     },
     /// Its limits or its restart policy were changed.
     Update,
-    /// A client has its streams.
+    /// A client attached.
     Attach,
-    /// A client has left them by the detach keys.
+    /// A client detached with the detach keys.
     Detach,
-    /// Its terminal has another size.
+    /// Its terminal was resized.
     Resize {
         /// Rows.
         height: u16,
@@ -79,37 +79,37 @@ pub enum ContainerAction {
     ArchivePath,
     /// Files were copied into it.
     ExtractToDir,
-    /// An image was made of it.
+    /// It was committed to an image.
     Commit {
-        /// What its maker said.
+        /// The commit message.
         comment: String,
         /// The image.
         image_id: String,
         /// Its name, if any.
         image_ref: String,
     },
-    /// A further program was asked for.
+    /// An exec was created.
     ExecCreate {
         /// Id of the exec.
         id: String,
-        /// Program and arguments, with blanks between them.
+        /// The command and its arguments, separated by spaces.
         command: String,
     },
-    /// That program runs.
+    /// An exec started.
     ExecStart {
         /// Id of the exec.
         id: String,
-        /// Program and arguments, with blanks between them.
+        /// The command and its arguments, separated by spaces.
         command: String,
     },
-    /// That program has ended.
+    /// An exec exited.
     ExecDie {
         /// Id of the exec.
         id: String,
         /// Exit code.
         exit_code: i32,
     },
-    /// Its client has left it by the detach keys.
+    /// A client detached from an exec with the detach keys.
     ExecDetach {
         /// Id of the exec.
         id: String,
@@ -151,7 +151,7 @@ impl ContainerAction {
         word.into()
     }
 
-    /// What Docker's API tells beside the name.
+    /// The event's attributes in Docker's API.
     pub fn attributes(&self) -> Vec<(&'static str, String)> {
         match self.clone() {
             Self::Kill { signal } => vec![("signal", signal.to_string())],

@@ -1,5 +1,5 @@
-//! The small files of a container: hostname, hosts, resolv.conf. And directories and files whose modes do not depend on
-//! the daemon's umask: what is in a container is read by users other than root.
+//! Writes a container's hostname, hosts and resolv.conf. Also creates directories and files with modes that ignore the
+//! daemon's umask, because users other than root read a container's files.
 
 use crate::config::{ContainerConfig, DnsConfig, NetworkMode};
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;
 
-/// Docker's lines for a container without a network of the host.
+/// Docker's `hosts` lines for a container that does not use the host network.
 const HOSTS: &str = "127.0.0.1\tlocalhost\n\
     ::1\tlocalhost ip6-localhost ip6-loopback\n\
     fe00::\tip6-localnet\n\
@@ -19,40 +19,40 @@ const HOSTS: &str = "127.0.0.1\tlocalhost\n\
 
 /// Stands for the host's address in a line for `hosts`.
 pub(crate) const HOST_GATEWAY: &str = "host-gateway";
-/// Bytes of a container's `hosts` that are read: it can write there whatever it likes.
+/// Maximum bytes to read from a container's `hosts`, which the container can write to.
 const LONGEST_HOSTS: u64 = 4 << 20;
 
 const RESOLV: &str = "/etc/resolv.conf";
-/// Where systemd-resolved listens, and where it says whom it asks.
+/// The address of systemd-resolved's stub resolver. The next constant is the file that lists its upstream servers.
 const SYSTEMD_STUB: &str = "127.0.0.53";
 const SYSTEMD_RESOLV: &str = "/run/systemd/resolve/resolv.conf";
 /// Where the resolver of a container on a network listens.
 const RESOLVER: &str = "127.0.0.11";
-/// Search domains of a container that wants none, not even the host's.
+/// The search domain setting that means none, not even the host's.
 const NO_SEARCH: &[&str] = &["."];
 
-/// Mode of directories that only the daemon's own processes go into.
+/// Mode of directories that only the daemon's own processes enter.
 pub(crate) const PRIVATE: u32 = 0o710;
-/// Mode of directories that everybody may read.
+/// Mode of world-readable directories.
 pub(crate) const PUBLIC: u32 = 0o755;
-/// Mode of files that everybody may read.
+/// Mode of world-readable files.
 const READABLE: u32 = 0o644;
 
-/// Makes a directory with exactly this mode.
+/// Creates a directory with exactly this mode.
 pub(crate) fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
-    // Never more than in the end.
+    // Never grant more than the final mode.
     DirBuilder::new().mode(mode).create(path)?;
     set_mode(path, mode)
 }
 
-/// Makes a directory that everybody may read, and those above it that are missing.
+/// Creates a world-readable directory and its missing parents.
 pub(crate) fn make_directories(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     path.parent().map(make_directories).transpose()?;
     match make_directory(path, PUBLIC) {
-        // Somebody else was faster.
+        // It was created concurrently.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         other => other,
     }
@@ -62,10 +62,10 @@ pub(crate) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// What a container's files say beyond its own settings.
+/// The inputs to a container's network files other than its own settings.
 #[derive(Default)]
-pub(crate) struct Surroundings {
-    /// What of the host's `resolv.conf` is of use to it.
+pub(crate) struct NetworkFileInputs {
+    /// The part of the host's `resolv.conf` that the container can use.
     resolv: String,
     pub(crate) has_resolver: bool,
     /// What [`HOST_GATEWAY`] stands for.
@@ -74,8 +74,8 @@ pub(crate) struct Surroundings {
     pub(crate) hosts: Vec<String>,
 }
 
-impl Surroundings {
-    pub(crate) fn of(config: &ContainerConfig) -> Surroundings {
+impl NetworkFileInputs {
+    pub(crate) fn of(config: &ContainerConfig) -> NetworkFileInputs {
         let mut resolv = read(RESOLV);
         if matches!(config.network, NetworkMode::Connected(_)) {
             if resolv.lines().filter_map(nameserver).eq([SYSTEMD_STUB]) {
@@ -84,10 +84,10 @@ impl Surroundings {
             resolv = reachable(&resolv);
         }
         let has_resolver = matches!(config.network, NetworkMode::Joined { .. });
-        Surroundings {
+        NetworkFileInputs {
             resolv,
             has_resolver,
-            ..Surroundings::default()
+            ..NetworkFileInputs::default()
         }
     }
 
@@ -103,7 +103,7 @@ fn nameserver(line: &str) -> Option<&str> {
         .next()
 }
 
-/// Without the servers that only the host reaches.
+/// Removes the name servers that only the host can reach.
 fn reachable(resolv: &str) -> String {
     let is_reached = |server: &str| {
         server
@@ -116,18 +116,18 @@ fn reachable(resolv: &str) -> String {
         .collect()
 }
 
-/// Writes them into a new container's directory.
+/// Writes the three files into a new container's directory.
 pub(crate) fn write(dir: &Path, config: &ContainerConfig, hostname: &str) -> io::Result<()> {
     overwrite(&dir.join("hostname"), &format!("{hostname}\n"))?;
-    renew(dir, config, hostname, &Surroundings::of(config))
+    renew(dir, config, hostname, &NetworkFileInputs::of(config))
 }
 
-/// Writes those that depend on its networks.
+/// Writes the files that depend on the container's networks.
 pub(crate) fn renew(
     dir: &Path,
     config: &ContainerConfig,
     hostname: &str,
-    around: &Surroundings,
+    around: &NetworkFileInputs,
 ) -> io::Result<()> {
     let resolv = match around.has_resolver {
         true => resolv_conf(&inside(&config.dns, &around.resolv), &around.resolv),
@@ -140,7 +140,7 @@ pub(crate) fn renew(
     )
 }
 
-/// A running container has got a resolver.
+/// Points a running container's `resolv.conf` at the embedded resolver.
 pub(crate) fn use_resolver(dir: &Path, dns: &DnsConfig) -> io::Result<()> {
     let of_host = read(RESOLV);
     overwrite(
@@ -149,7 +149,7 @@ pub(crate) fn use_resolver(dir: &Path, dns: &DnsConfig) -> io::Result<()> {
     )
 }
 
-/// Takes lines out of a container's `hosts` and adds others.
+/// Removes lines from a container's `hosts` and adds others.
 pub(crate) fn edit_hosts(
     dir: &Path,
     goes: impl Fn(&str) -> bool,
@@ -170,7 +170,7 @@ pub(crate) fn edit_hosts(
     )
 }
 
-/// In place, since it may be mounted; and never empty in between, which ext4 would answer by a write to the disk.
+/// Writes in place, since the file may be mounted. It is never truncated to empty, which would make ext4 flush it.
 fn overwrite(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::options()
         .write(true)
@@ -188,8 +188,8 @@ fn overwrite(path: &Path, text: &str) -> io::Result<()> {
     }
 }
 
-/// Names are asked of the resolver that each container on a network has. Docker's option makes it see single words as
-/// they are.
+/// DNS settings for using the embedded resolver, which each container on a network has. Docker's `ndots:0` makes
+/// single-label names reach it unchanged.
 fn inside(dns: &DnsConfig, of_host: &str) -> DnsConfig {
     let mut options = dns.options.clone();
     if options.is_empty() {
@@ -209,12 +209,17 @@ fn inside(dns: &DnsConfig, of_host: &str) -> DnsConfig {
     }
 }
 
-/// A host without the file is a host with an empty one.
+/// Reads a host file. A missing file counts as empty.
 fn read(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str, around: &Surroundings) -> String {
+fn hosts(
+    config: &ContainerConfig,
+    hostname: &str,
+    of_host: &str,
+    around: &NetworkFileInputs,
+) -> String {
     let mut text = match &config.network {
         NetworkMode::Host => of_host.to_owned(),
         _ => HOSTS.to_owned(),
@@ -237,7 +242,7 @@ fn hosts(config: &ContainerConfig, hostname: &str, of_host: &str, around: &Surro
     if let NetworkMode::Joined { networks, .. } = &config.network {
         let networks: Vec<_> = networks.iter().filter(|network| !network.ingress).collect();
         if networks.is_empty() {
-            // Programs ask for themselves. Debian's way for hosts without an address of their own.
+            // Applications resolve their own host name. This is Debian's convention for hosts without an address.
             let _ = writeln!(text, "127.0.1.1\t{hostname}");
         }
         for (address, _) in networks.iter().flat_map(|network| &network.addresses) {
@@ -267,9 +272,9 @@ fn resolv_conf(dns: &DnsConfig, of_host: &str) -> String {
     for server in &dns.nameservers {
         let _ = writeln!(text, "nameserver {server}");
     }
-    // A search domain of `.` is Docker's word for none at all.
-    let is_told = |(_, own): &&(&str, &Vec<String>)| !own.is_empty() && *own != NO_SEARCH;
-    for (kind, own) in kinds.iter().skip(1).filter(is_told) {
+    // In Docker, a search domain of `.` means none at all.
+    let is_set = |(_, own): &&(&str, &Vec<String>)| !own.is_empty() && *own != NO_SEARCH;
+    for (kind, own) in kinds.iter().skip(1).filter(is_set) {
         let _ = writeln!(text, "{kind} {}", own.join(" "));
     }
     text
@@ -281,7 +286,7 @@ mod tests {
     use crate::config::JoinedNetwork;
 
     #[test]
-    fn a_container_is_told_only_servers_that_it_reaches() {
+    fn a_container_gets_only_reachable_name_servers() {
         let host = "nameserver 127.0.0.1\nnameserver fe80::1%eth0\nnameserver 10.0.0.1\nsearch a\n";
         assert_eq!(reachable(host), "nameserver 10.0.0.1\nsearch a\n");
     }
@@ -292,7 +297,7 @@ mod tests {
             extra_hosts: vec!["10.0.0.9 db db.local".into()],
             ..ContainerConfig::default()
         };
-        let own = hosts(&config, "c", "1.2.3.4 box", &Surroundings::default());
+        let own = hosts(&config, "c", "1.2.3.4 box", &NetworkFileInputs::default());
         assert!(own.starts_with("127.0.0.1\tlocalhost\n"), "{own}");
         assert!(own.ends_with("10.0.0.9\tdb db.local\n"), "{own}");
         config.network = NetworkMode::Joined {
@@ -305,11 +310,11 @@ mod tests {
                 })
                 .into(),
         };
-        let joined = hosts(&config, "c", "1.2.3.4 box", &Surroundings::default());
+        let joined = hosts(&config, "c", "1.2.3.4 box", &NetworkFileInputs::default());
         assert!(joined.ends_with("db.local\n10.0.1.5\tc\n"), "{joined}");
         config.network = NetworkMode::Host;
         assert_eq!(
-            hosts(&config, "c", "1.2.3.4 box", &Surroundings::default()),
+            hosts(&config, "c", "1.2.3.4 box", &NetworkFileInputs::default()),
             "1.2.3.4 box\n10.0.0.9\tdb db.local\n"
         );
     }

@@ -1,4 +1,4 @@
-//! One sync of a directory for all who wait for it.
+//! Group commit for a directory: concurrent callers share one sync.
 
 use std::fs::File;
 use std::io;
@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// A directory in which many files come and go at once.
+/// A directory in which many files are created and removed concurrently.
 #[derive(Debug)]
 pub(crate) struct GroupSync {
     directory: PathBuf,
-    /// How many have asked.
+    /// The number of sync requests so far.
     asked: AtomicU64,
-    /// How many of them had asked before the last sync that succeeded began. Held during a sync: who comes meanwhile shares
-    /// the next one.
+    /// The number of requests made before the last successful sync started. Locked during a sync, so callers that
+    /// arrive in the meantime share the next one.
     served: Mutex<u64>,
 }
 
@@ -26,7 +26,7 @@ impl GroupSync {
         }
     }
 
-    /// Returns when all names that the directory has now are on disk. May block.
+    /// Returns when all of the directory's current entries are on disk. May block.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.share(|| File::open(&self.directory)?.sync_all())
     }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_shares_the_next_sync() {
+    fn waiters_share_the_next_sync() {
         let group = GroupSync::new(PathBuf::new());
         let syncs = AtomicU64::new(0);
         let sync = || {
@@ -66,7 +66,7 @@ mod tests {
             drop(under_way);
         });
         assert_eq!(syncs.load(Ordering::SeqCst), 1);
-        // Whoever comes later, or after one that failed, is not served by it.
+        // A sync does not cover later callers, and a failed sync covers none.
         group
             .share(|| Err(io::ErrorKind::StorageFull.into()))
             .unwrap_err();

@@ -19,15 +19,15 @@ const KEPT_RESULTS: usize = 5;
 pub(crate) const MAX_OUTPUT: usize = 4096;
 /// The shell of `CMD-SHELL` when the image names none.
 const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
-/// Docker's exit code of a probe that could not be run, or took too long.
+/// Docker's exit code for a probe that could not be run or timed out.
 pub const PROBE_FAILED: i32 = -1;
 
 /// A health check in effect, with all defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// Program and arguments.
+    /// The command and its arguments.
     pub args: Vec<String>,
-    /// As in Docker's `Healthcheck`, after the image has filled the gaps.
+    /// As in Docker's `Healthcheck`, with the image's values for unset fields.
     pub config: HealthConfig,
 }
 
@@ -44,7 +44,7 @@ impl Probe {
         }
     }
 
-    /// Pause before the next probe of a container that runs for so long.
+    /// The delay before the next probe of a container that has been running for `running`.
     fn pause(&self, health: &Health, running: Duration) -> Duration {
         let starting = health.status == HealthStatus::Starting;
         if starting && running < self.config.start_period {
@@ -62,13 +62,13 @@ fn or(asked: Duration, default: Duration) -> Duration {
     if asked.is_zero() { default } else { asked }
 }
 
-/// The check that a container gets: what was asked for, each gap filled by the image's.
+/// The effective health check: the requested one, with unset fields taken from the image.
 pub(crate) fn probe(
     asked: Option<&HealthConfig>,
     image: &ImageConfig,
 ) -> Result<Option<Probe>, String> {
     let of_image = match &image.healthcheck {
-        Some(value) => of_image(value).ok_or("the image's cannot be read")?,
+        Some(value) => of_image(value).ok_or("the image's health check cannot be read")?,
         None => HealthConfig::default(),
     };
     let config = match asked {
@@ -89,12 +89,12 @@ pub(crate) fn probe(
         }
         other => {
             return Err(format!(
-                "its test begins with {other:?} instead of CMD, CMD-SHELL or NONE"
+                "the test starts with {other:?} instead of CMD, CMD-SHELL or NONE"
             ));
         }
     };
     if words.is_empty() {
-        return Err(format!("there is nothing after {kind}"));
+        return Err(format!("{kind} must be followed by a command"));
     }
     Ok(Some(Probe { args, config }))
 }
@@ -113,7 +113,7 @@ fn filled(mut asked: HealthConfig, image: HealthConfig) -> HealthConfig {
     asked
 }
 
-/// The image's own, as `HEALTHCHECK` wrote it: durations in nanoseconds.
+/// Parses the image's health check as `HEALTHCHECK` wrote it, with durations in nanoseconds.
 fn of_image(value: &serde_json::Value) -> Option<HealthConfig> {
     #[derive(Default, Deserialize)]
     #[serde(rename_all = "PascalCase", default)]
@@ -140,7 +140,7 @@ fn of_image(value: &serde_json::Value) -> Option<HealthConfig> {
 /// The health of a container that has a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// What is thought of it.
+    /// The current status.
     pub status: HealthStatus,
     /// Failures in a row.
     pub failing_streak: u64,
@@ -148,7 +148,7 @@ pub struct Health {
     pub log: VecDeque<ProbeResult>,
 }
 
-/// What is thought of a container's health.
+/// A container's health status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthStatus {
     /// No probe has succeeded, and not enough have failed.
@@ -171,21 +171,21 @@ impl HealthStatus {
     }
 }
 
-/// What came of one probe.
+/// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeResult {
-    /// When it began, nanoseconds since 1970.
+    /// When the probe started, in nanoseconds since 1970.
     pub start: u64,
-    /// When it ended.
+    /// When the probe finished.
     pub end: u64,
     /// 0 is healthy; [`PROBE_FAILED`] when it could not be run, or took too long.
     pub exit_code: i32,
-    /// The first [`MAX_OUTPUT`] bytes of what it wrote.
+    /// The first [`MAX_OUTPUT`] bytes of its output.
     pub output: String,
 }
 
 impl Health {
-    /// Takes in a result. Failures of a container that is starting do not count in its start period.
+    /// Records a result. Failures of a starting container do not count during its start period.
     fn take(&mut self, result: ProbeResult, probe: &Probe, running: Duration) {
         let good = result.exit_code == 0;
         if self.log.len() >= KEPT_RESULTS {

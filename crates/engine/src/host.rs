@@ -1,4 +1,4 @@
-//! What this host is and has.
+//! This host's name, platform and resources.
 
 use model::task::{Platform, Resources};
 
@@ -13,7 +13,7 @@ pub fn hostname() -> String {
     name.trim().to_owned()
 }
 
-/// Machine type as `uname -m` says, and operating system.
+/// The machine type, as printed by `uname -m`, and the operating system.
 pub fn platform() -> Platform {
     Platform {
         architecture: std::env::consts::ARCH.into(),

@@ -1,11 +1,11 @@
-//! What a container is given beside its record: secrets and configs. It stays in memory, is handed to the supervisor
-//! when the container starts, and is forgotten then.
+//! Secrets and configs, which are not part of a container's record. They stay in memory, are passed to the supervisor
+//! when the container starts, and are then dropped.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Files and variables whose content is never written down.
+/// Files and variables whose content is never persisted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Injected {
     /// Files.
@@ -15,13 +15,13 @@ pub struct Injected {
 }
 
 impl Injected {
-    /// There is nothing.
+    /// Whether there are no files and no variables.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && self.env.is_empty()
     }
 }
 
-/// A file on the container's own file system in memory.
+/// A file on the container's own in-memory file system.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InjectedFile {
     /// Absolute path inside.

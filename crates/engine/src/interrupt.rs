@@ -1,5 +1,5 @@
-//! Ending a start that hangs, as one does on a share whose server is silent. It holds the container's `busy`, which whoever
-//! kills, stops or removes the container needs.
+//! Interrupts a start that hangs, for example on a network share whose server does not respond. The start holds the
+//! container's `busy` lock, which kill, stop and remove need.
 
 use crate::container::Container;
 use crate::engine::Engine;
@@ -14,13 +14,16 @@ use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout};
 
-/// Time that a start has to complete before it is interrupted. It takes milliseconds, and the container is then ended as usual.
+/// Time for a start to complete before it is interrupted. A start takes milliseconds, and the stop then proceeds
+/// normally.
 pub(crate) const START_PATIENCE: Duration = Duration::from_secs(2);
-/// Pause between two interruptions: a start may have been between two of its steps, or another one may have waited behind it.
+/// Delay between interruptions. They repeat because a start may be between two steps, or another may be queued behind
+/// it.
 const REPEAT: Duration = Duration::from_millis(100);
 
 impl Container {
-    /// Takes `busy` to end the container; a start that holds it for longer than `patience` fails. Also says whether one did.
+    /// Locks `busy` to stop the container, interrupting a start that holds it for longer than `patience`. Also returns
+    /// whether a start was interrupted.
     pub(crate) async fn lock_to_end(
         &self,
         patience: Duration,
@@ -31,7 +34,7 @@ impl Container {
             if let Ok(busy) = timeout(wait, &mut lock).await {
                 return Ok((busy, first.is_some()));
             }
-            // Nobody listens when something else holds the lock, a copy for example.
+            // There is no receiver when another operation holds the lock, such as a copy.
             if self.interrupt.send(()).is_ok()
                 && first.get_or_insert_with(Instant::now).elapsed() > KILL_TIMEOUT
             {
@@ -43,8 +46,8 @@ impl Container {
 }
 
 impl Engine {
-    /// [`Engine::mount_volumes`] until it is interrupted. Nothing ends a thread that waits in the kernel: it is left behind, and
-    /// what it mounts in the end is given back.
+    /// Runs [`Engine::mount_volumes`] until it is interrupted. A thread blocked in the kernel cannot be stopped, so it
+    /// is abandoned and any mounts that it eventually makes are released.
     pub(crate) async fn mount_unless_interrupted(
         &self,
         container: &Arc<Container>,
@@ -74,7 +77,7 @@ impl Engine {
         })
     }
 
-    /// Has the supervisor start it. An interruption kills the set-up, which then fails.
+    /// Starts the container through the supervisor. An interruption kills the setup, which then fails.
     pub(crate) async fn start_unless_interrupted(
         &self,
         container: &Container,

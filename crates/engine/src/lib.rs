@@ -1,8 +1,7 @@
 //! This host's containers: life cycle, logs.
 //!
-//! [`Engine`] keeps containers under the data root, each with a file that says what it is, and has the supervisor (crate
-//! `sandbox`) run them. It knows nothing of services or clusters; what tasks of a
-//! service need is in the crate `executor`.
+//! [`Engine`] keeps containers under the data root, each with a record file, and runs them through the supervisor
+//! (crate `sandbox`). It knows nothing of services or clusters; support for service tasks is in the crate `executor`.
 //!
 //! # On disk
 //! ```text
@@ -17,8 +16,8 @@
 //! because a record is missing or damaged: see `record/load.rs`.
 //!
 //! # After a restart
-//! Of the daemon: what the supervisor holds is adopted. Of the supervisor: a new one kills what the old one left and
-//! reports it as ended. Of the host: nothing runs, so all that ran has ended with exit code 255.
+//! After a daemon restart, the supervisor's containers are adopted. After a supervisor restart, the new one kills the
+//! old one's containers and reports them as exited. After a reboot, containers that were running have exit code 255.
 #![forbid(unsafe_code)]
 
 mod clock;
@@ -26,6 +25,7 @@ mod config;
 mod container;
 pub mod contents;
 mod create;
+mod dirs;
 mod end;
 mod engine;
 mod error;
@@ -42,7 +42,6 @@ pub mod logs;
 mod merge;
 pub mod networks;
 mod paths;
-mod places;
 mod record;
 mod remap;
 mod remove;
@@ -68,6 +67,7 @@ pub use config::{
     VolumeMount,
 };
 pub use config::{ImageMount, IpcMode, MountOrigin, NamespaceMode, RestartPolicy};
+pub use dirs::ContainerDirs;
 pub use end::WaitCondition;
 pub use engine::Engine;
 pub use error::{
@@ -79,7 +79,6 @@ pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
 pub use networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
-pub use places::Places;
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;
 pub use rename::RenameError;

@@ -1,11 +1,11 @@
-//! Whether this host can give the resource limits that a container asks for.
+//! Checks whether this host can grant a container's requested ulimits.
 
 use crate::config::UlimitConfig;
 
-/// CAP_SYS_RESOURCE's bit: who has it may raise hard limits.
+/// The bit of CAP_SYS_RESOURCE, which allows raising hard limits.
 const CAP_SYS_RESOURCE: u32 = 24;
 
-/// Docker's names, and the words of `/proc/PID/limits`.
+/// Docker's names, with their labels in `/proc/PID/limits`.
 const NAMES: [(&str, &str); 16] = [
     ("core", "Max core file size"),
     ("cpu", "Max cpu time"),
@@ -25,10 +25,10 @@ const NAMES: [(&str, &str); 16] = [
     ("as", "Max address space"),
 ];
 
-/// Says what is wrong with the limits, if anything is.
+/// Validates ulimits.
 ///
 /// # Errors
-/// When one is unknown, makes no sense or is more than this host can give.
+/// When a limit is unknown, inconsistent or higher than this host can grant.
 pub fn check(ulimits: &[UlimitConfig]) -> Result<(), String> {
     if ulimits.is_empty() {
         return Ok(());
@@ -60,7 +60,7 @@ fn check_against(ulimits: &[UlimitConfig], limits: &str, status: &str) -> Result
         if hard > of_host && !may_raise {
             return Err(format!(
                 "ulimit {name}={} is above this host's hard limit of {of_host}, which the daemon cannot raise \
-                 without CAP_SYS_RESOURCE: ask for less, or raise the limit of the daemon",
+                 without CAP_SYS_RESOURCE: request a lower limit, or raise the limit of the daemon",
                 ulimit.hard
             ));
         }

@@ -5,11 +5,11 @@ use sandbox::{ClientError, Supervisor};
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
 
-/// What their names begin with at the supervisor, which keeps other sockets too.
+/// The prefix of their names in the supervisor, which keeps other sockets too.
 const PREFIX: &str = "listener ";
 
 impl Engine {
-    /// Those that an earlier daemon left, by name.
+    /// The listeners that an earlier daemon left, by name.
     ///
     /// # Errors
     /// When the supervisor is lost.
@@ -20,11 +20,11 @@ impl Engine {
             .collect())
     }
 
-    /// Has these kept, and no others; also by a supervisor that replaces a lost one. While no daemon is there, connections to
-    /// them are closed at once.
+    /// Makes the supervisor, and any replacement, keep exactly these listeners. While no daemon is running, connections
+    /// to them are closed immediately.
     ///
     /// # Errors
-    /// When the supervisor is lost, or takes no socket.
+    /// When the supervisor is lost or rejects a socket.
     pub async fn keep_listeners(
         &self,
         listeners: BTreeMap<String, OwnedFd>,
@@ -38,7 +38,7 @@ impl Engine {
         self.hand_over_listeners(&self.0.supervisor()).await
     }
 
-    /// The next daemon does not need this one.
+    /// Stops keeping a listener for the next daemon.
     pub async fn forget_listener(&self, name: &str) {
         self.0.listeners.lock().await.remove(name);
         if let Err(error) = self.0.supervisor().forget(&format!("{PREFIX}{name}")).await {

@@ -1,4 +1,4 @@
-//! Containers' logs: reading Docker's json-file format, through rotations and on as it grows; and the log drivers.
+//! Container logs: the log drivers, and reading and following Docker's json-file format across rotations.
 
 mod driver;
 mod follow;
@@ -34,10 +34,10 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
 
 impl Engine {
-    /// Lines of a container's log. When it follows, the stream goes on until the container has ended.
+    /// Streams a container's log lines. When following, the stream continues until the container exits.
     ///
     /// # Errors
-    /// When there is no such container. A log that is not there is empty.
+    /// When there is no such container. A missing log counts as empty.
     pub fn logs(
         &self,
         reference: &str,
@@ -47,10 +47,10 @@ impl Engine {
         Ok(batches.flat_map(futures_util::stream::iter).boxed())
     }
 
-    /// [`Engine::logs`], with the lines that were read at once together.
+    /// Like [`Engine::logs`], with lines batched as they were read.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Engine::logs`].
     pub fn log_batches(
         &self,
         reference: &str,
@@ -75,10 +75,10 @@ impl Engine {
     }
 }
 
-/// How an engine hears of its logs.
+/// The engine's inotify watches on log directories.
 pub(crate) struct Watches {
     writes: Notices,
-    /// Apart, so that who waits for them is not woken by each line.
+    /// Separate, so that waiting for a rotation does not wake up on every line.
     rotations: Notices,
 }
 
@@ -111,12 +111,12 @@ impl Watches {
 /// How long a log is followed.
 struct Watched {
     state: watch::Receiver<State>,
-    /// To the end of this run; without one until the container is removed.
+    /// Follow until this run exits, or until the container is removed if `None`.
     run: Option<u64>,
 }
 
 impl Watched {
-    /// The present run, or the first when there was none yet.
+    /// Follows the current run, or the first if the container has not run yet.
     fn run(state: watch::Receiver<State>) -> Watched {
         let run = Some(state.borrow().run.max(1));
         Watched { state, run }
@@ -129,7 +129,7 @@ impl Watched {
         }
     }
 
-    /// Without a sender the engine is gone, and with it whoever could write more.
+    /// Whether to stop following. A dropped sender means that the engine is gone, so nothing more is written.
     fn is_over(&self) -> bool {
         let state = self.state.borrow();
         let has_ended = |run| state.phase == Phase::Exited || state.run > run;

@@ -1,4 +1,4 @@
-//! What really runs: what was asked for, with the gaps filled by the image, as Docker does it.
+//! Computes the effective process: the requested configuration with the image's defaults, as in Docker.
 
 use crate::config::{ContainerConfig, NetworkMode};
 use crate::error::CreateError;
@@ -12,7 +12,7 @@ const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/b
 /// Digits of the id that make a default host name.
 const SHORT_ID: usize = 12;
 
-/// Joins a container's configuration with its image's.
+/// Merges a container's configuration with its image's.
 pub(crate) fn merge(
     id: &str,
     config: &ContainerConfig,
@@ -54,8 +54,8 @@ fn first_of(asked: &str, image: &str) -> String {
     if asked.is_empty() { image } else { asked }.to_owned()
 }
 
-/// Without `.`, `..` and double slashes, by the text alone, as Docker does it with paths inside: no link is looked at.
-/// One that does not begin with a slash is left for others to refuse.
+/// Lexically removes `.`, `..` and double slashes, as Docker does for container paths. Symlinks are not resolved. A
+/// relative path is returned unchanged, to be rejected elsewhere.
 pub(crate) fn cleaned(path: &str) -> String {
     if !path.starts_with('/') {
         return path.to_owned();
@@ -73,7 +73,7 @@ pub(crate) fn cleaned(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// An entrypoint of one's own does away with the image's command, too. An empty word takes the image's away.
+/// Setting an entrypoint also discards the image's command. A single empty string clears the image's entrypoint.
 fn program(config: &ContainerConfig, image: &ImageConfig) -> (Vec<String>, Vec<String>) {
     let of_image = |words: &Option<Vec<String>>| words.clone().unwrap_or_default();
     if matches!(config.entrypoint.as_slice(), [only] if only.is_empty()) {
@@ -106,8 +106,8 @@ fn declared(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     config.env.iter().chain(of_image).cloned().collect()
 }
 
-/// Defaults first, then the image's, then the user's; a later one takes the place of an earlier one of its name, a
-/// name without a value takes it away.
+/// Merges the defaults, the image's variables and the user's, in that order. A later variable replaces an earlier one
+/// of the same name, and a name without a value unsets it.
 fn environment(config: &ContainerConfig, image: &ImageConfig, hostname: &str) -> Vec<String> {
     let mut env = vec![DEFAULT_PATH.to_owned(), format!("HOSTNAME={hostname}")];
     for variable in image.env.iter().chain(&config.env) {
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn entrypoint_and_command_are_chosen_as_docker_does() {
-        // asked entrypoint, asked command, image's entrypoint, image's command, what runs
+        // requested entrypoint, requested command, image's entrypoint, image's command, result
         let cases = [
             ("", "", "", "sh", "sh"),
             ("", "", "init", "-x", "init -x"),

@@ -1,5 +1,5 @@
-//! Containers on networks. Crate `network` has the networks and does the kernel's part; here is what a container's record says
-//! of them, and what its life means for them. Tasks come with a namespace of their own, and have no part in this.
+//! Networking of standalone containers. The crate `network` owns the networks and configures the kernel. This module
+//! covers a container's network settings and life cycle. Tasks bring their own namespace and are not handled here.
 
 mod connect;
 mod leases;
@@ -10,11 +10,12 @@ mod run;
 pub use leases::{ClusterNetworks, LeaseRequest};
 pub use network::local::{
     AddressPool, Binding, Cidr, ContainerPort, Driver, Endpoint, EndpointConfig, Lease,
-    LocalNetworks, Network, NetworkDefaults, NetworkError, NetworkEvent, Place, Pool, PortConfig,
+    LocalNetworks, Network, NetworkDefaults, NetworkError, NetworkEvent, NetworkSandbox, Pool,
+    PortConfig,
 };
 
 use crate::config::EngineConfig;
-use crate::container::carried_through;
+use crate::container::run_to_completion;
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::record::ContainerRecord;
@@ -24,22 +25,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The annotation with the whole id of the container whose place this one is to take: see [`LocalNetworks::take_over`].
+/// The annotation with the full ID of the container that this one replaces: see [`LocalNetworks::take_over`].
 const SUCCEEDS: &str = "starling.succeeds";
 
-/// What a container wants of networks.
+/// A container's network settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetworkingConfig {
-    /// Its networks, the first one first.
+    /// The container's endpoints, the primary one first.
     pub endpoints: Vec<EndpointConfig>,
-    /// Where it listens. In a record, the image's and those that are published are among them.
+    /// The exposed ports. In a record, they include the image's and the published ones.
     pub exposed: BTreeSet<ContainerPort>,
-    /// What is published.
+    /// The published ports.
     pub ports: Vec<PortConfig>,
-    /// All else that is exposed is published on free ports.
+    /// Publish all other exposed ports on free host ports.
     pub publish_all: bool,
-    /// Containers on the default bridge by name, each with what this one calls it.
+    /// Linked containers on the default bridge, as pairs of name and alias.
     pub links: Vec<(String, String)>,
 }
 
@@ -63,28 +64,28 @@ impl Networks {
 }
 
 impl Engine {
-    /// The networks of this host, and what running containers have on them.
+    /// This host's networks and the endpoints of running containers on them.
     pub fn networks(&self) -> &LocalNetworks {
         &self.0.networks.local
     }
 
-    /// Leads the clients of the container that this one succeeds to this one.
+    /// Redirects the clients of this container's predecessor to this container.
     ///
     /// # Errors
-    /// When it does not run, or cannot have its ports.
+    /// When the container is not running or cannot get its ports.
     pub async fn take_over(&self, reference: &str) -> Result<(), NetworkError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         if !container.record().config.annotations.contains_key(SUCCEEDS) {
             return invalid(format!(
-                "container {reference} succeeds no other: make it with the annotation {SUCCEEDS}=ID"
+                "container {reference} has no predecessor: create it with the annotation {SUCCEEDS}=ID"
             ));
         }
-        carried_through(async move { engine.networks().take_over(&container.id).await }).await
+        run_to_completion(async move { engine.networks().take_over(&container.id).await }).await
     }
 }
 
 impl ContainerRecord {
-    /// What others call it on one of its networks.
+    /// The container's DNS names on one of its networks.
     pub fn names_on(&self, endpoint: &EndpointConfig) -> Vec<String> {
         self.network_request().names(&endpoint.aliases)
     }

@@ -1,4 +1,4 @@
-//! Where a container's files are, and getting rid of them.
+//! The locations of containers' files, and their removal.
 
 use crate::group_sync::GroupSync;
 use crate::{clock, files};
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Debug)]
 pub(crate) struct Paths {
     containers: PathBuf,
-    /// Of the directory of containers.
+    /// Syncs the containers directory.
     group: Arc<GroupSync>,
     rootfs: PathBuf,
     trash: PathBuf,
@@ -22,15 +22,15 @@ pub(crate) struct Paths {
 }
 
 static TRASH_NUMBER: AtomicU64 = AtomicU64::new(0);
-/// What the name of a removed container's directory ends with, until all that was the container's has gone.
+/// The suffix of a removed container's directory until all of its resources are removed.
 const REMOVED: &str = ".removed";
-/// The same for a container whose anonymous volumes stay.
+/// The same suffix for a container whose anonymous volumes are kept.
 const REMOVED_ALONE: &str = ".removed-alone";
-/// Mark of the directory of a container that is being made: its sticky bit, which means nothing else there. A file would
-/// be deleted at once, and ext4 looks at each file that was deleted lately before it makes a new one.
+/// Marks the directory of a container that is being created: the sticky bit, which is otherwise unused there. A marker
+/// file would be deleted immediately, and ext4 scans recently deleted inodes whenever it creates a file.
 const UNFINISHED: u32 = 0o1000;
 
-/// Names of what is in a directory.
+/// The names of a directory's entries.
 fn names(directory: &Path) -> io::Result<Vec<String>> {
     let name = |entry: io::Result<std::fs::DirEntry>| {
         Ok(entry?.file_name().to_string_lossy().into_owned())
@@ -70,8 +70,8 @@ impl Paths {
         ]
     }
 
-    /// Tells ext4 that containers are unrelated, so that it spreads them over its groups of inodes. Within one group it may look
-    /// at each file that was deleted lately before it makes a new one.
+    /// Hints to ext4 that containers are unrelated, so that it spreads them over its inode groups. Within one group it
+    /// may scan every recently deleted inode before it creates a file.
     pub(crate) fn spread(&self) {
         use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
         for directory in [&self.containers, &self.rootfs]
@@ -85,27 +85,27 @@ impl Paths {
         }
     }
 
-    /// Of the volumes.
+    /// The volumes directory.
     pub(crate) fn volumes(&self) -> PathBuf {
         self.volumes.clone()
     }
 
-    /// Where parts of volumes are mounted for a moment. Nothing below it may be deleted but empty mount points.
+    /// Where volume subpaths are temporarily mounted. Only empty mount points may be deleted below it.
     pub(crate) fn mounts(&self) -> PathBuf {
         self.mounts.clone()
     }
 
-    /// A directory in which nothing ever is.
+    /// A directory that is always empty.
     pub(crate) fn empty(&self) -> PathBuf {
         self.empty.clone()
     }
 
-    /// Moves a volume out of the way. What is mounted in it moves along, and keeps it in the trash.
+    /// Moves a volume to the trash. Any mounts inside it move too, and prevent its deletion.
     pub(crate) fn discard_volume(&self, name: &str) -> io::Result<()> {
         std::fs::rename(self.volumes.join(name), self.trash_name("volume"))
     }
 
-    /// A name that no earlier daemon has used either.
+    /// A unique name in the trash, even across daemon restarts.
     fn trash_name(&self, what: &str) -> PathBuf {
         let number = TRASH_NUMBER.fetch_add(1, Ordering::Relaxed);
         self.trash.join(format!("{what}.{}.{number}", clock::now()))
@@ -121,7 +121,7 @@ impl Paths {
         names(&self.rootfs)
     }
 
-    /// record, hostname, hosts, resolv.conf and the log.
+    /// The directory with the record, hostname, hosts, resolv.conf and the log.
     pub(crate) fn container(&self, id: &str) -> PathBuf {
         self.containers.join(id)
     }
@@ -130,12 +130,12 @@ impl Paths {
         self.container(id).join(format!("{id}-json.log"))
     }
 
-    /// upper, work and merged of the overlay.
+    /// The directory with the overlay's upper, work and merged.
     pub(crate) fn rootfs(&self, id: &str) -> PathBuf {
         self.rootfs.join(id)
     }
 
-    /// The id in the name of a removed container's directory, and whether its anonymous volumes go, too.
+    /// Parses a removed container's directory name into its ID and whether its anonymous volumes are removed too.
     pub(crate) fn removed_id(name: &str) -> Option<(&str, bool)> {
         let alone = name.strip_suffix(REMOVED_ALONE).map(|id| (id, false));
         alone.or_else(|| Some((name.strip_suffix(REMOVED)?, true)))
@@ -146,7 +146,7 @@ impl Paths {
         self.containers.join(format!("{id}{mark}"))
     }
 
-    /// Makes the directory of a container. From here on a crash means that it was never there, until [`Paths::finished`].
+    /// Creates a container's directory. Until [`Paths::finished`], a crash discards the container.
     pub(crate) fn begin(&self, id: &str) -> io::Result<()> {
         files::make_directory(&self.container(id), files::PRIVATE | UNFINISHED)
     }
@@ -156,32 +156,34 @@ impl Paths {
         directory.is_ok_and(|directory| directory.mode() & UNFINISHED != 0)
     }
 
-    /// The container's record is on disk. Need not be: the mark counts only where there is no record.
+    /// Clears the unfinished mark once the record is on disk. This needs no sync: the mark only counts without a
+    /// record.
     pub(crate) fn finished(&self, id: &str) -> io::Result<()> {
         unless_missing(files::set_mode(&self.container(id), files::PRIVATE))
     }
 
-    /// Whether its program was ever about to run: the kernel makes this directory when it mounts the root.
+    /// Whether the container's root was ever mounted, which makes the kernel create this directory.
     pub(crate) fn was_mounted(&self, id: &str) -> bool {
         self.rootfs(id).join("work/work").exists()
     }
 
-    /// Returns when all containers that are there now are on disk, as far as their own directories are.
+    /// Syncs the directory entries of all current containers. Their content must be synced separately.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.group.sync()
     }
 
-    /// Removes a container: after a crash, too, the rest of it goes. [`Paths::sync`] and [`Paths::discard`] come next.
+    /// Marks a container as removed, so that its removal resumes after a crash. Call [`Paths::sync`] and
+    /// [`Paths::discard`] next.
     pub(crate) fn remove(&self, id: &str, volumes: bool) -> io::Result<()> {
-        // A directory that somebody has deleted is not in the way of the removal.
+        // A directory that is already missing does not prevent the removal.
         unless_missing(std::fs::rename(
             self.container(id),
             self.removed(id, volumes),
         ))
     }
 
-    /// Moves a container's directories out of the way; [`Paths::empty_trash`] deletes them. The one that says that it
-    /// was removed, or never finished, comes last.
+    /// Moves a container's directories to the trash for [`Paths::empty_trash`]. The one that marks it as removed or
+    /// unfinished is moved last.
     pub(crate) fn discard(&self, id: &str) -> io::Result<()> {
         let (removed, alone) = (self.removed(id, true), self.removed(id, false));
         for directory in [self.rootfs(id), self.container(id), removed, alone] {
@@ -190,7 +192,7 @@ impl Paths {
         Ok(())
     }
 
-    /// Deletes what was discarded. What cannot be deleted stays for the next time.
+    /// Deletes the trash. Entries that cannot be deleted are retried next time.
     pub(crate) fn empty_trash(&self) {
         let Ok(entries) = std::fs::read_dir(&self.trash) else {
             return;

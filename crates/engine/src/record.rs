@@ -1,4 +1,4 @@
-//! A container as it is written down and shown.
+//! A container's persisted record and state.
 
 pub(crate) mod file;
 pub(crate) mod load;
@@ -10,25 +10,25 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Docker's exit code of a container whose end nobody saw.
+/// Docker's exit code for a container whose exit was not observed.
 pub const EXIT_UNKNOWN: i32 = 255;
-/// Docker's exit code of a start that failed for another reason than its program.
+/// Docker's exit code for a start that failed for a reason other than its command.
 pub(crate) const EXIT_NOT_STARTED: i32 = 128;
 
-/// What a container is.
+/// A container's identity and configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ContainerRecord {
     /// 64 hexadecimal digits.
     pub id: String,
-    /// When it was made, nanoseconds since 1970.
+    /// The creation time in nanoseconds since 1970.
     pub created_at: u64,
-    /// As it was asked for.
+    /// The requested configuration.
     pub config: ContainerConfig,
     /// Id of the image, `sha256:…`.
     pub image_id: String,
-    /// What the layers of its root are held by, see `images::LayerHold`.
+    /// The digest by which its root's layers are held; see `images::LayerHold`.
     pub layers: Option<images::Digest>,
-    /// What really runs, after the image has filled the gaps.
+    /// The effective process, with the image's defaults applied.
     pub process: Process,
     /// The current log file.
     pub log_path: PathBuf,
@@ -43,7 +43,7 @@ pub struct Process {
     pub command: Vec<String>,
     /// Environment in effect.
     pub env: Vec<String>,
-    /// What of it the user and the image have said, without the engine's additions; absent in records of 0.1.0.
+    /// The variables set by the user and the image, without the engine's additions. Absent in records of 0.1.0.
     #[serde(default)]
     pub declared_env: Option<Vec<String>>,
     /// Working directory in effect.
@@ -62,31 +62,31 @@ pub struct Process {
 }
 
 impl Process {
-    /// Program and arguments.
+    /// The command and its arguments.
     pub fn args(&self) -> Vec<String> {
         [self.entrypoint.as_slice(), self.command.as_slice()].concat()
     }
 }
 
-/// Where a container is in its life.
+/// A container's life cycle state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     /// Phase.
     pub phase: Phase,
-    /// How often its program was started: the number of the present or last run.
+    /// How often the container was started: the number of the current or last run.
     #[serde(default)]
     pub run: u64,
     /// Process id of its init, as this daemon sees it; 0 unless it runs.
     pub pid: i32,
-    /// When its program was executed, nanoseconds since 1970; 0 before.
+    /// When its command was executed, in nanoseconds since 1970; 0 before.
     pub started_at: u64,
-    /// When it ended, nanoseconds since 1970; 0 before.
+    /// When it exited, in nanoseconds since 1970; 0 before.
     pub finished_at: u64,
-    /// Exit code once it ended, or of a failed start.
+    /// The exit code of the last run or of a failed start.
     pub exit_code: i32,
     /// The kernel killed it for lack of memory.
     pub oom_killed: bool,
-    /// Why it ended or did not start, when it was not the program's own doing.
+    /// Why it exited or did not start, if the cause was not the process itself.
     pub error: String,
     /// Its health as last seen; none without a health check, or before it runs.
     #[serde(default)]
@@ -94,30 +94,30 @@ pub struct State {
     /// Its processes are frozen. Only while it runs.
     #[serde(default)]
     pub paused: bool,
-    /// It has ended, and its restart policy is about to start it again.
+    /// Whether it has exited and its restart policy is about to start it again.
     #[serde(default)]
     pub restarting: bool,
-    /// Starts by its restart policy since the last one by hand.
+    /// Restarts by its restart policy since the last manual start.
     #[serde(default)]
     pub restart_count: u64,
-    /// Somebody has asked for the end of this run: its restart policy rests.
+    /// Whether this run was stopped manually, which suspends the restart policy.
     #[serde(default)]
     pub stopped_by_hand: bool,
-    /// Starts that have failed since this daemon began: who waits for a run sees by it that none comes.
+    /// Failed starts since this daemon started. It lets a waiter detect that no run is coming.
     #[serde(skip)]
     pub failed_starts: u64,
-    /// It should have removed itself, and could not. The next daemon tries again.
+    /// Whether its auto-removal failed. The next daemon tries again.
     #[serde(skip)]
     pub dead: bool,
 }
 
 impl State {
-    /// Whether this run is going on.
+    /// Whether this run is in progress.
     pub fn is_in(&self, run: u64) -> bool {
         self.phase == Phase::Running && self.run == run
     }
 
-    /// A run has begun. Nothing changes unless it is later than all that are known.
+    /// Records the start of a run. Does nothing unless the run is newer than all known ones.
     pub(crate) fn begin(&mut self, run: u64, pid: i32, started_at: u64) -> bool {
         let begins = run > self.run && self.phase != Phase::Removed;
         if begins {
@@ -135,7 +135,7 @@ impl State {
         begins
     }
 
-    /// The present run has ended.
+    /// Records the exit of the current run.
     pub(crate) fn end(&mut self, exit: &sandbox::Exit) {
         self.phase = Phase::Exited;
         self.pid = 0;
@@ -146,7 +146,7 @@ impl State {
         self.error.clone_from(&exit.error);
     }
 
-    /// The word for it in Docker's API.
+    /// The state's name in Docker's API.
     pub fn name(&self) -> &'static str {
         match self.phase {
             _ if self.dead => "dead",
@@ -156,7 +156,7 @@ impl State {
         }
     }
 
-    /// What Docker calls running: paused and restarting, too.
+    /// Whether Docker counts it as running, which includes paused and restarting.
     pub fn is_up(&self) -> bool {
         self.phase == Phase::Running || self.restarting
     }
@@ -165,14 +165,14 @@ impl State {
 /// Phases of a container's life.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// Made, never started.
+    /// Created but never started.
     #[default]
     Created,
-    /// Runs.
+    /// Running.
     Running,
-    /// Ended.
+    /// Exited.
     Exited,
-    /// Removed; nobody finds it any more, but who waits for it is told.
+    /// Removed. Lookups no longer find it, but waiters are notified.
     Removed,
 }
 
@@ -191,8 +191,8 @@ impl Phase {
 /// A container at one moment.
 #[derive(Clone, Debug)]
 pub struct ContainerView {
-    /// What it is.
+    /// The container's record.
     pub record: Arc<ContainerRecord>,
-    /// Where it is in its life.
+    /// The container's state.
     pub state: State,
 }

@@ -1,4 +1,4 @@
-//! Which containers have users of their own, and which of their mounts are theirs.
+//! User namespace remapping: which containers are remapped, and which of their mounts.
 
 use crate::config::ContainerConfig;
 use crate::engine::Engine;
@@ -9,14 +9,14 @@ use sandbox::{ContainerSpec, Remap};
 use std::path::PathBuf;
 
 impl Engine {
-    /// By the daemon's setting of now: nothing on disk depends on it.
+    /// The remapping under the daemon's current setting. Nothing on disk depends on it.
     pub(crate) fn remap(&self, config: &ContainerConfig) -> Option<Remap> {
         let ids = self.defaults().remap.filter(|_| !config.host_userns)?;
         let own_sources = Vec::new();
         Some(Remap { ids, own_sources })
     }
 
-    /// Gives a run its users, if it has its own, with its volumes and the files that the engine writes for it.
+    /// Applies the remapping, if any, to a run, including its volumes and the files that the engine writes for it.
     pub(crate) fn remap_run(
         &self,
         config: &ContainerConfig,
@@ -31,8 +31,8 @@ impl Engine {
             .own_sources
             .extend(written.into_iter().flatten().cloned());
         for (target, mount) in volumes::of(config) {
-            // One with options is a place of the host or of a server, where others come, too: there the container is who it
-            // is on the host, as in a bind mount.
+            // A volume with options is a host directory or a share that others use too. There the container keeps its
+            // host IDs, as in a bind mount.
             if self.volume(&mount.name)?.volume.options.is_empty() {
                 close(self.0.paths.volumes().join(&mount.name))?;
                 close(self.0.paths.mounts())?;
@@ -44,7 +44,7 @@ impl Engine {
     }
 }
 
-/// The container can make setuid programs of the host's root below it.
+/// Restricts access to a directory, because the container can create setuid-root executables below it.
 fn close(directory: PathBuf) -> Result<(), StartError> {
     files::set_mode(&directory, files::PRIVATE).map_err(|error| StartError::Failed {
         message: format!(

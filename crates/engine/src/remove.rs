@@ -1,6 +1,6 @@
 //! Removing containers, with the slow part in the background.
 
-use crate::container::{Container, blocking, carried_through};
+use crate::container::{Container, blocking, run_to_completion};
 use crate::engine::{Engine, Inner};
 use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
@@ -11,35 +11,36 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The trash is looked through again after this time even when nobody says so: something may not have been deletable.
+/// The trash is also emptied at this interval without a notification, to retry failed deletions.
 const TRASH_PERIOD: Duration = Duration::from_secs(60);
 /// Containers that a prune removes at a time: they share a sync, and each takes a thread.
-const PRUNED_AT_ONCE: usize = 16;
+const PRUNE_CONCURRENCY: usize = 16;
 
 /// How a container is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoveOptions {
-    /// One that is up is killed first.
+    /// Kill the container first if it is up.
     pub force: bool,
-    /// Its anonymous volumes go with it.
+    /// Also remove its anonymous volumes.
     pub volumes: bool,
 }
 
 impl Engine {
-    /// Removes a container with its root file system, logs and anonymous volumes. Its files are deleted in the background.
+    /// Removes a container with its root file system, logs and anonymous volumes. Its files are deleted in the
+    /// background.
     ///
     /// # Errors
-    /// When there is none, or it runs and is not to be removed by force.
+    /// When there is no such container, or it is running and `force` is not set.
     pub async fn remove(&self, reference: &str, force: bool) -> Result<(), RemoveError> {
         let volumes = true;
         self.remove_with(reference, RemoveOptions { force, volumes })
             .await
     }
 
-    /// [`Engine::remove`] that may leave the volumes.
+    /// Like [`Engine::remove`], but can keep the volumes.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Engine::remove`].
     pub async fn remove_with(
         &self,
         reference: &str,
@@ -49,7 +50,7 @@ impl Engine {
         if std::mem::replace(&mut container.pending().removal, true) {
             return Err(RemoveError::InProgress(reference.into()));
         }
-        carried_through(async move {
+        run_to_completion(async move {
             let result = engine.end_and_forget(&container, options).await;
             container.pending().removal = false;
             result
@@ -57,8 +58,8 @@ impl Engine {
         .await
     }
 
-    /// Removes those of the wanted containers that are not up, and leaves their volumes. Tells their ids, each with the bytes that
-    /// it had written. A managed one that has not run is about to, and stays.
+    /// Removes the matching containers that are not up, keeping their volumes. Returns their IDs with the sizes of
+    /// their writable layers. A managed container that has not run yet is about to, so it is kept.
     pub async fn prune(&self, wanted: impl Fn(&ContainerRecord) -> bool) -> Vec<(String, u64)> {
         let mut idle = self.list();
         idle.retain(|ContainerView { record, state }| {
@@ -72,14 +73,14 @@ impl Engine {
                 .await
                 .map_or(0, |size| size.writable);
             let removed = self.remove_with(&id, RemoveOptions::default()).await;
-            // Else somebody has started or removed it meanwhile.
+            // Other errors mean that it was started or removed in the meantime.
             if let Err(error @ RemoveError::Record(_)) = &removed {
-                tracing::warn!(container = id, %error, "it is not pruned");
+                tracing::warn!(container = id, %error, "cannot prune the container");
             }
             removed.ok().map(|()| (id, bytes))
         });
         removals
-            .buffered(PRUNED_AT_ONCE)
+            .buffered(PRUNE_CONCURRENCY)
             .filter_map(std::future::ready)
             .collect()
             .await
@@ -112,13 +113,13 @@ impl Engine {
         }
     }
 
-    /// Removes a container that asks for it, unless it runs or is about to. The caller holds `busy`.
+    /// Removes an auto-remove container, unless it is running or about to. The caller holds `busy`.
     pub(crate) async fn remove_if_automatic(&self, container: &Arc<Container>) {
         let is_due = container.record().config.auto_remove
             && matches!(container.phase(), Phase::Created | Phase::Exited)
             && container.pending().restarts == 0;
         if is_due && let Err(error) = self.forget(container, true).await {
-            tracing::error!(container = container.id, %error, "it is not removed");
+            tracing::error!(container = container.id, %error, "cannot auto-remove the container");
             container.state.send_modify(|state| {
                 state.dead = true;
                 state.error = error.to_string();
@@ -146,7 +147,7 @@ impl Engine {
     fn remove_files(&self, container: &Container, volumes: bool) -> std::io::Result<()> {
         let (id, inner) = (&container.id, &*self.0);
         inner.paths.remove(id, volumes)?;
-        // One that removes itself does so again after a power loss.
+        // Auto-removal needs no sync: it is repeated after a power loss.
         if !container.record().config.auto_remove && !crate::step::is_step(id) {
             inner.paths.sync()?;
         }
@@ -164,7 +165,7 @@ impl Engine {
     }
 }
 
-/// Deletes what lies in the trash, until the engine is gone.
+/// Empties the trash until the engine is dropped.
 pub(crate) async fn empty_trash(engine: Weak<Inner>, paths: Paths, full: Arc<Notify>) {
     while engine.strong_count() > 0 {
         let paths = paths.clone();
@@ -172,7 +173,7 @@ pub(crate) async fn empty_trash(engine: Weak<Inner>, paths: Paths, full: Arc<Not
         if let Err(error) = deleted {
             tracing::warn!(%error, "the trash could not be emptied");
         }
-        // Late is no harm: nobody waits for the deletion.
+        // A delay is harmless: nothing waits for the deletion.
         let _ = tokio::time::timeout(TRASH_PERIOD, full.notified()).await;
     }
 }

@@ -1,16 +1,16 @@
-//! Another name for a container.
+//! Renames a container.
 
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::{CreateError, FindError};
 use crate::events::ContainerAction;
 use crate::record::Phase;
 use std::sync::Arc;
 
-/// A container keeps its name.
+/// A container could not be renamed.
 #[derive(Debug, thiserror::Error)]
 pub enum RenameError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
     /// Docker's text.
@@ -19,11 +19,11 @@ pub enum RenameError {
     /// Docker's text.
     #[error("Renaming a container with the same name as its current name")]
     Same,
-    /// No new container could have that name either.
+    /// The name is invalid or in use.
     #[error("Error when allocating new name: {0}")]
     Name(CreateError),
-    /// It could not be written down.
-    #[error("cannot write the new name down: {0}")]
+    /// The new name could not be persisted.
+    #[error("cannot save the new name: {0}")]
     Record(String),
 }
 
@@ -31,7 +31,7 @@ impl Engine {
     /// Renames a container, running or not.
     ///
     /// # Errors
-    /// When the name is none, or taken.
+    /// When the name is invalid or in use.
     pub async fn rename(&self, reference: &str, name: &str) -> Result<(), RenameError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         let name = name.strip_prefix('/').unwrap_or(name).to_owned();
@@ -39,7 +39,7 @@ impl Engine {
             return Err(RenameError::Empty);
         }
         check_name(&name).map_err(RenameError::Name)?;
-        carried_through(async move { engine.give_name(&container, name).await }).await
+        run_to_completion(async move { engine.give_name(&container, name).await }).await
     }
 
     async fn give_name(&self, container: &Arc<Container>, name: String) -> Result<(), RenameError> {
@@ -51,7 +51,7 @@ impl Engine {
         if name == old_name {
             return Err(RenameError::Same);
         }
-        // It has both until the new one is on disk: no crash leaves two containers of one name.
+        // Hold both names until the new one is on disk, so that a crash cannot leave two containers with one name.
         let reservation = match self.0.reserve(&name, &container.id) {
             Ok(reservation) => reservation,
             Err(id) => return Err(RenameError::Name(CreateError::NameInUse { name, id })),

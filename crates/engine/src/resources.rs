@@ -1,20 +1,20 @@
-//! Whether limits of control groups make sense, and on this host. The texts are Docker's.
+//! Validates cgroup limits, including against this host. The messages are Docker's.
 
 use crate::config::{ContainerConfig, ResourceConfig};
 use sandbox::spec::Resources;
 use std::ops::RangeInclusive;
 
-/// Bytes of memory with less than which hardly a program starts.
+/// The minimum memory limit in bytes. Hardly any process starts with less.
 const MIN_MEMORY: u64 = 6 << 20;
-/// Microseconds that the kernel takes as a period of CPU time; the least is that of a quota, too.
+/// The CPU periods that the kernel accepts, in microseconds. The minimum also applies to quotas.
 const CPU_PERIODS: RangeInclusive<u64> = 1_000..=1_000_000;
-/// The least quota of the usual period, in billionths of a CPU.
+/// The minimum quota at the default period, in billionths of a CPU.
 const MIN_NANO_CPUS: u64 = 10_000_000;
 const ONLINE_CPUS: &str = "/sys/devices/system/cpu/online";
 const ONLINE_NODES: &str = "/sys/devices/system/node/online";
 
 impl ContainerConfig {
-    /// Takes out what this host cannot give, as Docker does, and returns warnings.
+    /// Drops the settings that this host does not support, as Docker does, and returns warnings.
     pub fn discard_unsupported(&mut self) -> Vec<String> {
         let mut warnings = self.resources.discard_unsupported();
         warnings.extend(self.selinux.take().map(|label| {
@@ -27,7 +27,7 @@ impl ContainerConfig {
 }
 
 impl ResourceConfig {
-    /// Takes out the limits that this host's control groups do not have, and returns warnings.
+    /// Drops the limits that this host's cgroups do not support, and returns warnings.
     pub(crate) fn discard_unsupported(&mut self) -> Vec<String> {
         let mut limits = self.limits();
         let warnings = sandbox::Support::of_host().discard(&mut limits);
@@ -38,7 +38,7 @@ impl ResourceConfig {
         warnings
     }
 
-    /// In the sandbox's terms.
+    /// Converts the limits to the sandbox's type.
     pub(crate) fn limits(&self) -> Resources {
         let some = |limit: u64| (limit > 0).then_some(limit);
         Resources {
@@ -49,7 +49,7 @@ impl ResourceConfig {
         }
     }
 
-    /// Says what is wrong with them, if anything is.
+    /// Validates the limits.
     pub(crate) fn check(&self) -> Result<(), String> {
         if let Some(fault) = self.memory_fault().or(self.cpu_fault()) {
             return Err(fault.into());
@@ -118,12 +118,12 @@ impl ResourceConfig {
     }
 }
 
-/// A kernel that is built for one of a kind has no list of them.
+/// Reads a list of online CPUs or nodes. A kernel built for only one has no list.
 fn online(file: &str) -> String {
     std::fs::read_to_string(file).map_or("0".into(), |list| list.trim().into())
 }
 
-/// `0-2,5`.
+/// Parses a list such as `0-2,5`.
 fn ranges(list: &str) -> Option<Vec<RangeInclusive<u32>>> {
     let range = |text: &str| {
         let (first, last) = text.split_once('-').unwrap_or((text, text));

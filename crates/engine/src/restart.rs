@@ -1,7 +1,7 @@
-//! Running again: on request, and by a container's restart policy.
+//! Restarts, on request and by a container's restart policy.
 
 use crate::RestartPolicy;
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::RestartError;
 use crate::events::ContainerAction;
@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Pause before the first restart, as in Docker; each further one is twice as long.
+/// Delay before the first restart, as in Docker. It doubles with each further restart.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// Longest pause, as in Docker.
+/// Maximum delay, as in Docker.
 const MAX_DELAY: Duration = Duration::from_secs(60);
-/// A run of this length was no crash at the start: the pauses begin anew.
+/// A run of at least this length was not a crash at startup, and resets the delay.
 const STEADY_RUN: Duration = Duration::from_secs(10);
 
-/// Whether a container that has ended so runs again.
+/// Whether the policy restarts a container that exited with this state.
 fn is_due(policy: &RestartPolicy, state: &State) -> bool {
     match *policy {
         _ if state.stopped_by_hand => false,
@@ -30,7 +30,7 @@ fn is_due(policy: &RestartPolicy, state: &State) -> bool {
     }
 }
 
-/// Whether a daemon that finds a container so starts it.
+/// Whether a starting daemon starts a container that it finds in this state.
 fn is_due_at_open(policy: &RestartPolicy, state: &State) -> bool {
     state.phase == Phase::Exited
         && (state.restarting || *policy == RestartPolicy::Always || is_due(policy, state))
@@ -42,27 +42,27 @@ fn next_delay(last: Option<Duration>, ran: Duration) -> Duration {
 }
 
 impl Engine {
-    /// Stops a container if it is up, and starts it. Once begun it is carried through even when the caller goes away.
+    /// Stops a container if it is up, and starts it. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
     /// When one of the two fails.
     pub async fn restart(&self, reference: &str, options: StopOptions) -> Result<(), RestartError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move {
+        run_to_completion(async move {
             container.pending().restarts += 1;
             let stopped = engine.stop_run(&container, options).await;
             let _busy = container.busy.lock().await;
             container.pending().restarts -= 1;
             stopped?;
-            engine.start_by_hand(&container).await?;
+            engine.start_manually(&container).await?;
             engine.0.emit(&container, ContainerAction::Restart);
             Ok(())
         })
         .await
     }
 
-    /// Decides whether the container, which is about to be in `state` after a run of this length, runs again. The caller holds
-    /// `busy`.
+    /// Schedules a restart if the policy requires one. `state` is the container's next state and `ran` the length of
+    /// the run. The caller holds `busy`.
     pub(crate) fn plan_restart(
         &self,
         container: &Arc<Container>,
@@ -78,14 +78,14 @@ impl Engine {
         }
     }
 
-    /// Takes the place of every restart that was planned before.
+    /// Schedules a restart, superseding any scheduled earlier.
     fn restart_after(&self, container: &Arc<Container>, delay: Duration) {
         let (engine, container) = (Arc::downgrade(&self.0), Arc::clone(container));
         container.pending().plan += 1;
         let plan = container.pending().plan;
         tokio::spawn(async move {
             let mut states = container.state.subscribe();
-            // A removed container holds its layers no longer for this.
+            // Stop waiting on removal, so that this task does not keep the container's layers.
             let removed = states.wait_for(|state| state.phase == Phase::Removed);
             drop(tokio::time::timeout(delay, removed).await);
             let _busy = container.busy.lock().await;
@@ -96,17 +96,17 @@ impl Engine {
         });
     }
 
-    /// A start that fails counts as a run that failed: what is missing may only be late, as a network or a disk at boot.
+    /// A failed start counts as a failed run, because a network or a disk may only be late at boot.
     async fn restart_by_policy(&self, container: &Arc<Container>) {
         if self.0.closing.load(Ordering::Acquire) {
             return;
         }
-        // The policy may have been taken away meanwhile.
+        // The policy may have been removed in the meantime.
         if container.record().config.restart != RestartPolicy::No {
             let Err(error) = self.run(container).await else {
                 return;
             };
-            tracing::warn!(container = container.id, %error, "its restart has failed");
+            tracing::warn!(container = container.id, %error, "cannot restart the container");
         }
         let mut state = container.view().state;
         self.plan_restart(container, &mut state, Duration::ZERO);
@@ -115,7 +115,7 @@ impl Engine {
         container.wake_waiters();
     }
 
-    /// Does what is left to do with containers that do not run when a daemon begins.
+    /// At daemon startup, auto-removes or restarts stopped containers as needed.
     pub(crate) async fn resume(&self) {
         for container in self.0.all() {
             let _busy = container.busy.lock().await;
@@ -132,13 +132,13 @@ impl Engine {
 }
 
 impl Container {
-    /// Whether it was last started or stopped by hand decides what its policy does after a power loss. A full disk is in the
-    /// way of neither.
+    /// Persists a manual start or stop, which determines what the policy does after a power loss. Errors are only
+    /// logged, so that a full disk prevents neither.
     pub(crate) async fn write_for_policy(self: &Arc<Self>) {
         if self.record().config.restart != RestartPolicy::No
             && let Err(error) = self.write().await
         {
-            tracing::error!(container = self.id, %error, "a change of this container is not written down");
+            tracing::error!(container = self.id, %error, "cannot persist a change to this container");
         }
     }
 }

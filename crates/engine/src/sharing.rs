@@ -1,4 +1,4 @@
-//! What a container has of other containers: namespaces and mounts.
+//! Namespaces and mounts that a container shares with other containers.
 
 use crate::config::{ContainerConfig, IpcMode, MountKind, MountOrigin, NamespaceMode};
 use crate::engine::Engine;
@@ -8,7 +8,7 @@ use sandbox::spec::{Namespace, Namespaces};
 use std::sync::Arc;
 
 impl Engine {
-    /// Looks up the containers that a new one names. From then on it knows them by their ids, since names may change.
+    /// Resolves the containers that a new one refers to. References are stored as IDs, since names may change.
     pub(crate) fn resolve_shared(&self, config: &mut ContainerConfig) -> Result<(), CreateError> {
         if let NamespaceMode::Container(name) = &mut config.pid {
             let other = self.named_by("--pid", name)?;
@@ -30,7 +30,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Its absence is a fault of the request: clients would take "not found" for a missing image.
+    /// Reports a missing container as an invalid request, because clients would take "not found" for a missing image.
     fn named_by(&self, option: &str, reference: &str) -> Result<Arc<ContainerRecord>, CreateError> {
         let found = self.0.find(reference).map(|other| other.record());
         found.map_err(|error| CreateError::Invalid(format!("invalid {option}: {error}")))
@@ -55,7 +55,7 @@ impl Engine {
         Ok(())
     }
 
-    /// They give way to mounts with a source of their own, and take the place of others.
+    /// Applies `--volumes-from`. Inherited mounts yield to mounts with an explicit source, and replace others.
     fn inherit_mounts(&self, text: &str, config: &mut ContainerConfig) -> Result<(), CreateError> {
         let (name, mode) = text.split_once(':').unwrap_or((text, "rw"));
         if !mode
@@ -85,7 +85,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Fills in the first processes of the containers whose namespaces are to be joined.
+    /// Fills in the init PIDs of the containers whose namespaces are to be joined.
     pub(crate) fn locate_shared(&self, namespaces: &mut Namespaces) -> Result<(), StartError> {
         for (kind, namespace) in [
             ("PID", &mut namespaces.pid),
@@ -112,8 +112,8 @@ impl Engine {
         }
     }
 
-    /// A container sets itself up in the PID namespace that it joins, with the host's rights. Whoever may trace processes there
-    /// could take these; one that is privileged, or among the host's processes, has them anyway.
+    /// A container's setup runs with host privileges in the PID namespace that it joins, so a container that may trace
+    /// processes there could gain them. Privileged containers and those in the host's PID namespace have them anyway.
     fn refuse_tracers(&self, first: i32) -> Result<(), StartError> {
         let namespace = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
         let traces = |name: &String| {
@@ -130,7 +130,7 @@ impl Engine {
         tracer.map_or(Ok(()), |tracer| {
             Err(StartError::Failed {
                 message: format!(
-                    "failed to join PID namespace: container {} has SYS_PTRACE there, and could take over the start: start that one last, or use exec",
+                    "failed to join PID namespace: container {} has SYS_PTRACE there, and could take over the start: start that container last, or use exec",
                     tracer.record.config.name
                 ),
                 exit_code: EXIT_NOT_STARTED,
@@ -139,7 +139,7 @@ impl Engine {
     }
 }
 
-/// In the sandbox's terms; [`Engine::locate_shared`] follows before a start.
+/// Converts the namespace modes to the sandbox's type. Call [`Engine::locate_shared`] before a start.
 pub(crate) fn namespaces(config: &ContainerConfig) -> Namespaces {
     let of = |id: &str| Namespace::Of {
         id: id.into(),

@@ -1,4 +1,4 @@
-//! Signals by name or number, as Docker takes them.
+//! Parses signal names and numbers as Docker does.
 
 /// Names in the order of Linux's numbers, from 1.
 const NAMES: [&str; 31] = [
@@ -6,9 +6,9 @@ const NAMES: [&str; 31] = [
     "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
     "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
 ];
-/// Other names of some, as Docker takes them.
+/// Aliases that Docker accepts.
 const ALIASES: [(&str, i32); 3] = [("IOT", 6), ("CLD", 17), ("POLL", 29)];
-/// First real-time signal as the C library counts (two are its own).
+/// The first real-time signal as numbered by the C library, which reserves two.
 const RTMIN: i32 = 34;
 /// Last real-time signal.
 const RTMAX: i32 = 64;

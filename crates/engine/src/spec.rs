@@ -1,4 +1,4 @@
-//! From a container's record to what the supervisor is asked for.
+//! Builds the supervisor's spec from a container's record.
 
 use crate::config::{MountConfig, MountKind, NetworkMode, ReadOnlyRecursion, SeccompConfig};
 use crate::error::CreateError;
@@ -33,7 +33,7 @@ pub(crate) fn propagation(name: &str) -> Result<Propagation, CreateError> {
 /// Paths of volumes on the host by their targets in the container.
 pub(crate) type Sources = BTreeMap<PathBuf, PathBuf>;
 
-/// What the supervisor is asked to run; its control group is the caller's to say.
+/// Builds the spec for the supervisor. The caller sets the cgroup parent.
 pub(crate) fn build(
     record: &ContainerRecord,
     paths: &Paths,
@@ -62,7 +62,7 @@ pub(crate) fn build(
     spec.resolv_file = Some(files.join("resolv.conf"));
     spec.network = match &config.network {
         NetworkMode::Host => Network::Host,
-        // The others get theirs when they start.
+        // The latter two get their namespace at start.
         NetworkMode::Loopback | NetworkMode::Connected(_) | NetworkMode::Container(_) => {
             Network::Loopback
         }
@@ -74,7 +74,7 @@ pub(crate) fn build(
     spec.tty = config.tty;
     (spec.terminal_size.height, spec.terminal_size.width) = config.console_size.unwrap_or_default();
     spec.open_stdin = config.open_stdin;
-    give_rights(config, &mut spec);
+    apply_privileges(config, &mut spec);
     spec.sysctls = config.sysctls.clone().into_iter().collect();
     spec.rlimits = config.ulimits.iter().map(rlimit).collect();
     spec.oom_score_adj = config.oom_score_adj;
@@ -88,7 +88,7 @@ pub(crate) fn build(
     Ok(spec)
 }
 
-fn give_rights(config: &crate::ContainerConfig, spec: &mut ContainerSpec) {
+fn apply_privileges(config: &crate::ContainerConfig, spec: &mut ContainerSpec) {
     spec.groups.clone_from(&config.groups);
     spec.devices = config.devices.iter().map(device).collect();
     spec.privileged = config.privileged;
@@ -115,7 +115,7 @@ fn rlimit(ulimit: &crate::config::UlimitConfig) -> Rlimit {
     }
 }
 
-/// A variable that is injected takes the place of one of its name.
+/// An injected variable replaces one of the same name.
 fn environment(env: &[String], injected: Vec<InjectedVariable>) -> Vec<String> {
     let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
     let replaced = |variable: &&String| !injected.iter().any(|i| i.name == name(variable));
@@ -194,7 +194,7 @@ fn mount(mount: &MountConfig, sources: &Sources) -> Result<Mount, CreateError> {
     })
 }
 
-/// Docker's for a tmpfs of a service, then what is asked for.
+/// Docker's default options for a service's tmpfs, followed by the requested ones.
 fn tmpfs_options(read_only: bool, asked: &[String]) -> Vec<String> {
     let mut options = vec!["noexec".to_owned(), "nosuid".into(), "nodev".into()];
     if read_only {

@@ -1,9 +1,9 @@
-//! The beginning of a run.
+//! Starts a run.
 //!
-//! Runs are numbered from 1. A run begins here and ends in `end.rs`, both while the container's `busy` is held: its end is
-//! never seen before its start, nor the next start before its end is done with.
+//! Runs are numbered from 1. The start is handled here and the exit in `end.rs`, both under the container's `busy`
+//! lock. So an exit is never seen before its start, nor the next start before the exit is fully handled.
 
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::{FindError, StartError};
 use crate::events::ContainerAction;
@@ -15,24 +15,27 @@ use sandbox::Started;
 use std::sync::Arc;
 
 impl Engine {
-    /// Starts a container, also one that has run before; returns when its program has been executed. One that is up
-    /// already is no error. Once begun it is carried through even when the caller goes away.
+    /// Starts a container, even one that has run before, and returns once its command has been executed. Succeeds if it
+    /// is already up. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
-    /// When its program cannot be executed, or the supervisor cannot be asked.
+    /// When the command cannot be executed, or the supervisor is unreachable.
     pub async fn start(&self, reference: &str) -> Result<ContainerView, StartError> {
         let engine = self.clone();
         let container = self.0.find(reference)?;
-        carried_through(async move {
+        run_to_completion(async move {
             let _busy = container.busy.lock().await;
-            engine.start_by_hand(&container).await?;
+            engine.start_manually(&container).await?;
             Ok(container.view())
         })
         .await
     }
 
     /// The caller holds `busy`.
-    pub(crate) async fn start_by_hand(&self, container: &Arc<Container>) -> Result<(), StartError> {
+    pub(crate) async fn start_manually(
+        &self,
+        container: &Arc<Container>,
+    ) -> Result<(), StartError> {
         let ContainerView { record, state } = container.view();
         match state.phase {
             Phase::Removed => return Err(FindError::NotFound(record.id.clone()).into()),
@@ -54,7 +57,7 @@ impl Engine {
         result
     }
 
-    /// Begins the next run of a container that does not run. The caller holds `busy`.
+    /// Starts the next run of a stopped container. The caller holds `busy`.
     pub(crate) async fn run(&self, container: &Arc<Container>) -> Result<(), StartError> {
         let result = self.launch(container).await;
         if let Err(error) = &result {
@@ -71,12 +74,12 @@ impl Engine {
         result
     }
 
-    /// Gets what a container has only while it runs. [`Engine::release`] follows, also when this fails.
+    /// Acquires the resources for a run. Call [`Engine::release`] afterwards, even if this fails.
     async fn acquire(&self, container: &Arc<Container>) -> Result<spec::Sources, StartError> {
         self.mount_unless_interrupted(container).await
     }
 
-    /// Gives back what [`Engine::acquire`] got, here or in an earlier daemon, before anybody hears of the end.
+    /// Releases what [`Engine::acquire`] acquired, in this daemon or an earlier one, before the exit is reported.
     pub(crate) async fn release(&self, container: &Arc<Container>) {
         self.leave_networks(&container.id).await;
         if container.has_volumes() {
@@ -89,7 +92,7 @@ impl Engine {
         self.hand_over(container, spec).await
     }
 
-    /// Has the supervisor start it. The caller holds `busy`.
+    /// Starts the container through the supervisor. The caller holds `busy`.
     pub(crate) async fn hand_over(
         &self,
         container: &Arc<Container>,
@@ -102,7 +105,7 @@ impl Engine {
                 Ok(())
             }
             Err(sandbox::StartError::Client(error)) => Err(StartError::Supervisor(error)),
-            // An earlier start whose answer was lost.
+            // The reply to an earlier start was lost.
             Err(sandbox::StartError::AlreadyExists(_)) => self.already_there(container, run).await,
             Err(error) => Err(StartError::Failed {
                 message: error.to_string(),
@@ -123,7 +126,8 @@ impl Engine {
         self.spec_on(container, lower, &sources).await
     }
 
-    /// Its next run on these layers, which has joined its networks. [`Engine::release`] follows, also when this fails.
+    /// Builds the next run's spec on these layers and joins its networks. Call [`Engine::release`] afterwards, even if
+    /// this fails.
     pub(crate) async fn spec_on(
         &self,
         container: &Container,
@@ -142,7 +146,7 @@ impl Engine {
             message: error.to_string(),
             exit_code: crate::record::EXIT_NOT_STARTED,
         })?;
-        // Nobody has done this for a task or a step of a build, and the host may have been booted without a controller since.
+        // Tasks and build steps have not been checked yet, and the host may since have booted without a controller.
         let mut config = record.config.clone();
         let warnings = config.discard_unsupported();
         if config != record.config {
@@ -160,7 +164,7 @@ impl Engine {
         Ok(spec)
     }
 
-    /// Where its volumes are on the host, by their targets.
+    /// Mounts the container's volumes and returns their host paths by target.
     pub(crate) async fn mount_volumes(
         &self,
         container: &Container,
@@ -193,7 +197,7 @@ impl Engine {
         Ok(mounted?)
     }
 
-    /// The container has its mounts; or it has ended, and needs none.
+    /// Releases the temporary mounts of a start and, if the run has `ended`, the volumes' devices.
     pub(crate) async fn volumes_started(&self, container: &Container, ended: bool) {
         let engine = self.clone();
         let id = container.id.clone();
@@ -239,7 +243,7 @@ impl Engine {
         }
     }
 
-    /// The supervisor says that this run has begun, which may be known already.
+    /// Records that the supervisor has started this run, which may already be known.
     pub(crate) fn now_running(&self, container: &Arc<Container>, run: u64, started: Started) {
         let begins = container
             .state
@@ -250,7 +254,7 @@ impl Engine {
             return;
         }
         self.0.emit(container, ContainerAction::Start);
-        // Nobody waits for it: after a crash the supervisor says what runs.
+        // No need to wait: after a crash the supervisor reports what is running.
         if !container.record().config.auto_remove {
             container.write_later();
         }

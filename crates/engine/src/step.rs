@@ -1,7 +1,7 @@
-//! Steps of builds: containers on a chain of layers, which run once and leave one more layer.
+//! Build steps: containers that run once on a chain of layers and produce one more layer.
 //!
-//! A step is in no list and no event, and has no record on disk. Its directory keeps the mark of the unfinished, so the next
-//! daemon ends it and removes what it left.
+//! A step appears in no list or event and has no record on disk. Its directory stays marked as unfinished, so the next
+//! daemon stops it and removes its files.
 
 mod mounts;
 
@@ -25,9 +25,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// What the id of a step ends with: supervisors and networks know no more of it than that.
+/// The suffix of a step's ID. It is all that identifies a step to supervisors and networks.
 const MARK: &str = "b01d57e9b01d57e9";
-/// Digits of an id that make a name of its own.
+/// Digits of an ID that are used for a unique name.
 const NAME_DIGITS: usize = 12;
 
 /// Whether the container with this id is or was a step.
@@ -35,71 +35,71 @@ pub fn is_step(id: &str) -> bool {
     id.ends_with(MARK)
 }
 
-/// A command on some files.
+/// A command to run on a chain of layers.
 #[derive(Clone, Debug, Default)]
 pub struct Step {
-    /// Its files.
+    /// The root file system.
     pub root: Chain,
-    /// How it runs, without name, image, log, and mounts other than tmpfs.
+    /// The container settings, without name, image, log, and mounts other than tmpfs.
     pub config: ContainerConfig,
-    /// Parts of other chains that it sees.
+    /// Subtrees of other chains to mount.
     pub trees: Vec<Tree>,
-    /// Places of the host that it sees.
+    /// Host paths to mount.
     pub lent: Vec<Lent>,
     /// Secrets and scripts.
     pub injected: Injected,
-    /// What it has written is wanted even if it fails.
+    /// Keep the step's files even if it fails.
     pub keeps_failure: bool,
 }
 
-/// A directory or a socket with the owners that the step is to see. Nobody but root may reach it on the host.
+/// A host directory or socket, with the owners that the step should see. On the host, only root may access it.
 #[derive(Clone, Debug)]
 pub struct Lent {
-    /// On the host.
+    /// The path on the host.
     pub source: PathBuf,
-    /// Inside.
+    /// The path in the step.
     pub target: PathBuf,
     /// Read-only inside.
     pub read_only: bool,
 }
 
-/// What became of a step.
+/// The outcome of a step.
 #[derive(Debug)]
 pub enum Ended {
-    /// Its root with one more layer.
+    /// Success: the root with one more layer.
     Well(Chain),
-    /// How it ended or why it did not begin; with [`Step::keeps_failure`] its files, too.
+    /// Failure: how it exited or why it did not start, and with [`Step::keeps_failure`] its files.
     Badly(Box<State>, Option<Result<Chain, StepError>>),
 }
 
-/// A step has failed, and not by its command.
+/// A step failed for a reason other than its command.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// What is asked for cannot be.
+    /// The request is invalid.
     #[error(transparent)]
     Create(#[from] CreateError),
-    /// It has got no network, or no supervisor.
+    /// Its network or the supervisor is unavailable.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// Its output cannot be had.
+    /// Its output cannot be read.
     #[error(transparent)]
     Stream(#[from] StreamError),
-    /// No layer is made of it.
+    /// Its layer could not be created.
     #[error(transparent)]
     Layer(#[from] ChainError),
-    /// This host could not.
+    /// An I/O error on this host.
     #[error(transparent)]
     Host(#[from] io::Error),
-    /// Nobody listens any more.
+    /// The output receiver was closed.
     #[error("the step was cancelled")]
     Cancelled,
 }
 
 impl Engine {
-    /// Runs a step; closing `output` cancels it. This has to be awaited to its end, when nothing is left of the container.
+    /// Runs a step. Closing `output` cancels it. Await this to completion, which removes the container.
     ///
     /// # Errors
-    /// When it fails otherwise than by its command.
+    /// When it fails for a reason other than its command.
     pub async fn run_step(
         &self,
         step: Step,
@@ -117,16 +117,16 @@ impl Engine {
             })
             .await?;
         } else if let Err(error) = self.remove(&id, true).await {
-            tracing::error!(container = id, %error, "a step of a build stays until the next start");
+            tracing::error!(container = id, %error, "cannot remove a build step until the daemon restarts");
         }
         ended
     }
 
-    /// Makes an ordinary container of a step whose root is what it has left; returns its name. It has the step's trees,
-    /// read-only, but nothing that was lent or injected.
+    /// Creates an ordinary container from a step whose root is its result, and returns the name. It has the step's
+    /// trees, read-only, but no host mounts and nothing injected.
     ///
     /// # Errors
-    /// When this host could not.
+    /// When the container cannot be created on this host.
     pub async fn keep_step(&self, step: Step) -> Result<String, StepError> {
         let Step {
             root,
@@ -142,7 +142,7 @@ impl Engine {
         let id = root
             .id()
             .cloned()
-            .ok_or_else(|| io::Error::other("it has no files"))?;
+            .ok_or_else(|| io::Error::other("the step has no files"))?;
         config.image = id.to_string();
         let chains: Vec<Chain> = trees
             .iter()
@@ -180,9 +180,9 @@ impl Engine {
         }
         let state = match started {
             Ok(relay) => {
-                let told = relay.run(tokio::io::empty(), output.clone());
+                let relayed = relay.run(tokio::io::empty(), output.clone());
                 tokio::select! {
-                    ((), state) = futures_util::future::join(told, ended) => state,
+                    ((), state) = futures_util::future::join(relayed, ended) => state,
                     () = output.closed() => return Err(StepError::Cancelled),
                 }
             }
@@ -193,9 +193,9 @@ impl Engine {
             },
             Err(error) => return Err(error),
         };
-        // One that was stopped may say that all is well.
-        let is_well = state.exit_code == 0 && state.error.is_empty() && !state.stopped_by_hand;
-        if !is_well && !step.keeps_failure {
+        // A step that was stopped may still exit with 0.
+        let succeeded = state.exit_code == 0 && state.error.is_empty() && !state.stopped_by_hand;
+        if !succeeded && !step.keeps_failure {
             return Ok(Ended::Badly(Box::new(state), None));
         }
         let (images, record) = (self.0.images.clone(), container.record());
@@ -208,13 +208,13 @@ impl Engine {
             let tar = layer::of_step(&upper, &step.root.lower().directories, &targets, is_wanted)?;
             Ok(images.add_directory(&step.root, &upper, tar)?)
         });
-        Ok(match is_well {
+        Ok(match succeeded {
             true => Ended::Well(files.await?),
             false => Ended::Badly(Box::new(state), Some(files.await)),
         })
     }
 
-    /// Everything but its processes, and the sources of its mounts. Blocks.
+    /// Creates the step's container and returns it with the sources of its mounts. Blocks.
     fn make_step(
         &self,
         id: String,
@@ -267,14 +267,14 @@ impl Engine {
             let pinned = root.lower();
             let mut lower = pinned.directories.clone();
             if lower.is_empty() {
-                // Only through an overlay is a directory written so that it can be a layer.
+                // A directory can only become a layer if it was written through an overlay.
                 lower.push(self.0.paths.empty());
             }
             let mut spec = self
                 .spec_on(container, lower, &spec::Sources::new())
                 .await?;
             spec.volatile = true;
-            // Without a daemon it works for nobody.
+            // A step is useless without a daemon.
             spec.stop.replaced = true;
             if let Some(remap) = &mut spec.remap {
                 remap.own_sources.extend(own_sources);

@@ -1,6 +1,6 @@
 //! Signalling, stopping and pausing.
 
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::end::WaitCondition;
 use crate::engine::Engine;
 use crate::error::{PauseError, StopError};
@@ -12,57 +12,57 @@ use sandbox::ClientError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time that killed processes have to end. They are usually gone in milliseconds; some wait for a disk.
+/// Time for killed processes to exit. That usually takes milliseconds, but some wait for a disk.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a container is stopped, where not in its own way.
+/// Overrides for a container's stop settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StopOptions {
     /// The first signal.
     pub signal: Option<i32>,
-    /// Time until SIGKILL; [`Duration::MAX`] is for ever.
+    /// Time until SIGKILL; [`Duration::MAX`] waits forever.
     pub timeout: Option<Duration>,
 }
 
 impl Engine {
-    /// Sends a signal to a running container's first process. SIGKILL goes to all of its processes, and their end is waited
-    /// for. That and its stop signal count as a stop by hand; a signal that makes it reload does not.
+    /// Sends a signal to a running container's first process. SIGKILL goes to all of its processes and waits for them
+    /// to exit. SIGKILL and the stop signal count as a manual stop; other signals, such as one for reloading, do not.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When the container is not running.
     pub async fn kill(&self, reference: &str, signal: i32) -> Result<(), StopError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move {
+        run_to_completion(async move {
             if signal == signal::KILL {
                 return engine.kill_hard(&container).await;
             }
             let _busy = container.busy.lock().await;
             match signal == container.record().process.stop_signal {
-                true => engine.ask_to_end(&container, signal).await,
+                true => engine.send_stop_signal(&container, signal).await,
                 false => engine.send(&container, signal).await,
             }
         })
         .await
     }
 
-    /// Stop signal, then, after the container's own grace period or `timeout`, SIGKILL. Returns when it has ended; a
-    /// container that does not run is no error. Once begun it is carried through even when the caller goes away.
+    /// Sends the stop signal, then SIGKILL after `timeout` or the container's grace period, and waits for the exit.
+    /// Succeeds if the container is not running. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
-    /// When there is no such container, or its processes do not end.
+    /// When there is no such container, or its processes do not exit.
     pub async fn stop(&self, reference: &str, timeout: Option<Duration>) -> Result<(), StopError> {
         let signal = None;
         self.stop_with(reference, StopOptions { signal, timeout })
             .await
     }
 
-    /// [`Engine::stop`], maybe with another signal.
+    /// Like [`Engine::stop`], optionally with another signal.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Engine::stop`].
     pub async fn stop_with(&self, reference: &str, options: StopOptions) -> Result<(), StopError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move { engine.stop_run(&container, options).await }).await
+        run_to_completion(async move { engine.stop_run(&container, options).await }).await
     }
 
     pub(crate) async fn stop_run(
@@ -79,7 +79,7 @@ impl Engine {
         }
         let mut ended = std::pin::pin!(container.wait(WaitCondition::NextExit));
         let first = options.signal.unwrap_or(record.process.stop_signal);
-        self.ask_to_end(container, first).await?;
+        self.send_stop_signal(container, first).await?;
         if state.restarting {
             self.0.emit(container, ContainerAction::Stop);
             return Ok(());
@@ -91,9 +91,9 @@ impl Engine {
             return Ok(());
         }
         let busy = container.busy.lock().await;
-        // A later run is not this stop's to end.
+        // This stop must not kill a later run.
         if container.state.borrow().is_in(state.run) {
-            self.ask_to_end(container, signal::KILL).await?;
+            self.send_stop_signal(container, signal::KILL).await?;
         }
         drop(busy);
         killed(container, ended).await
@@ -106,13 +106,17 @@ impl Engine {
             return Ok(());
         }
         let ended = container.wait(WaitCondition::NextExit);
-        self.ask_to_end(container, signal::KILL).await?;
+        self.send_stop_signal(container, signal::KILL).await?;
         drop(busy);
         killed(container, ended).await
     }
 
-    /// Sends a signal that is meant to end it for good. The caller holds `busy`.
-    async fn ask_to_end(&self, container: &Arc<Container>, number: i32) -> Result<(), StopError> {
+    /// Sends a signal that stops the container without a restart. The caller holds `busy`.
+    async fn send_stop_signal(
+        &self,
+        container: &Arc<Container>,
+        number: i32,
+    ) -> Result<(), StopError> {
         let before = container.view().state;
         if !before.is_up() {
             return Err(StopError::NotRunning(container.id.clone()));
@@ -129,11 +133,11 @@ impl Engine {
             return Ok(());
         }
         self.send(container, number).await?;
-        // What is frozen takes no signal.
+        // Frozen processes do not handle signals.
         if before.paused
             && let Err(error) = self.freeze(container, false).await
         {
-            tracing::debug!(container = container.id, %error, "not thawed: it may have ended");
+            tracing::debug!(container = container.id, %error, "cannot thaw the container: it may have exited");
         }
         Ok(())
     }
@@ -161,7 +165,7 @@ impl Engine {
         self.set_paused(reference, true).await
     }
 
-    /// Lets them run again.
+    /// Thaws all processes of a container.
     ///
     /// # Errors
     /// When it is not paused.
@@ -171,7 +175,7 @@ impl Engine {
 
     async fn set_paused(&self, reference: &str, paused: bool) -> Result<(), PauseError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move {
+        run_to_completion(async move {
             let _busy = container.busy.lock().await;
             let (id, state) = (container.id.clone(), container.view().state);
             let action = match (paused, state.paused) {
@@ -203,7 +207,7 @@ impl Engine {
     }
 }
 
-/// It may have ended just now; its end is on its way then.
+/// Ignores a missing container: it has just exited, and the exit event will follow.
 fn unless_ended(result: Result<(), ClientError>) -> Result<(), ClientError> {
     match result {
         Err(ClientError::NoSuchContainer(_)) => Ok(()),
@@ -219,7 +223,7 @@ async fn killed(container: &Container, ended: impl Future) -> Result<(), StopErr
     Ok(())
 }
 
-/// Who has stopped a container that removes itself may use its name at once.
+/// Waits for auto-removal, so that the caller can reuse the container's name immediately.
 async fn settled(container: &Container) {
     if container.record().config.auto_remove {
         drop(container.busy.lock().await);

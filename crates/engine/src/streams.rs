@@ -1,7 +1,7 @@
-//! Talking to processes in containers: attach, exec, and the size of terminals.
+//! I/O with processes in containers: attach, exec and terminal resizing.
 //!
-//! The supervisor holds the pipes and terminals; a daemon only passes bytes on. So one that dies takes nothing with it but its
-//! clients' connections.
+//! The supervisor holds the pipes and terminals, and the daemon only relays bytes. If the daemon dies, only its
+//! clients' connections are lost.
 
 mod attach;
 mod exec;
@@ -16,28 +16,28 @@ pub use sandbox::streams::{TerminalSize, Wanted};
 
 use crate::error::{FindError, LogError};
 
-/// Why a process cannot be talked to, or started.
+/// Why a process cannot be attached to or started.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
     /// There is no such container.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// There is no such exec, or no longer.
+    /// The exec does not exist, or no longer does.
     #[error("No such exec instance: {0}")]
     NoSuchExec(String),
-    /// The request cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// Not in the container's present state.
+    /// The container's current state does not allow the request.
     #[error("{0}")]
     Conflict(String),
     /// The exec was started before.
     #[error("{0}")]
     Started(String),
-    /// The exec's program cannot be executed; it has an exit code.
+    /// The exec's command cannot be executed. The exec has an exit code.
     #[error("{0}")]
     NotExecuted(String),
-    /// What was written before cannot be read.
+    /// Earlier output cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The supervisor or the system has failed.

@@ -1,4 +1,4 @@
-//! What the supervisor reports, and how its containers are found again.
+//! Handles the supervisor's reports and adopts its containers.
 
 use crate::DEFAULT_STOP_TIMEOUT;
 use crate::clock;
@@ -16,22 +16,22 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// First pause before a lost supervisor is looked for again.
+/// Initial backoff for reconnecting to a lost supervisor.
 const RECONNECT_MIN: Duration = Duration::from_millis(50);
-/// Longest pause.
+/// Maximum backoff.
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
-/// A start that an earlier daemon asked for is waited for this long; it takes milliseconds.
+/// How long to wait for a start that an earlier daemon requested. A start takes milliseconds.
 const STARTING_PATIENCE: Duration = Duration::from_secs(5);
-/// How often it is looked at meanwhile.
+/// The poll interval during that wait.
 const STARTING_POLL: Duration = Duration::from_millis(20);
-/// How often it is looked whether all containers have ended while the host shuts down.
+/// The poll interval while waiting for containers to exit at host shutdown.
 const END_POLL: Duration = Duration::from_millis(20);
-/// The name under which supervisors hold the socket that they answer on.
+/// The name under which the supervisor holds the presence port's socket.
 const PRESENCE: &str = "presence";
-/// Why a container ended that was running before and that no supervisor knows.
+/// The exit cause of a container that was running but is unknown to the supervisor.
 const HOST_RESTARTED: &str = "the host was restarted, or the supervisor of containers was lost";
 
-/// Listens to the supervisor until the engine is gone; finds a new one when it is lost.
+/// Handles the supervisor's reports until the engine is dropped, and replaces a lost supervisor.
 pub(crate) async fn run(
     engine: Weak<Inner>,
     config: SupervisorConfig,
@@ -46,14 +46,14 @@ pub(crate) async fn run(
         match report {
             Some(Event::Exited { id, exit }) => drop(tokio::spawn(engine.reported(id, exit))),
             Some(Event::SupervisorLost) | None => {
-                tracing::error!("the supervisor of containers is lost; a new one is started");
+                tracing::error!("lost the container supervisor; starting a new one");
                 reports = engine.reconnect(&config).await;
             }
         }
     }
 }
 
-/// How a container is stopped when no daemon does it. A managed one is replaced then.
+/// How the supervisor stops a container without a daemon. A managed container is then replaced.
 pub(crate) fn stop_rule(record: &ContainerRecord) -> StopRule {
     let grace = record.config.stop_timeout.unwrap_or(DEFAULT_STOP_TIMEOUT);
     StopRule {
@@ -63,10 +63,10 @@ pub(crate) fn stop_rule(record: &ContainerRecord) -> StopRule {
     }
 }
 
-/// Takes up what the supervisor holds. Once, before anybody else uses the engine, and after each reconnection.
+/// Adopts the supervisor's containers. Runs once before the engine is used, and after each reconnection.
 pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
     let supervisor = engine.0.supervisor();
-    // Before the list: a run that begins meanwhile is not in it, and is not lost.
+    // Take this before the list, so that a run that starts in between is not considered lost.
     let known: Vec<_> = engine.0.all().iter().map(|it| it.view()).collect();
     let list = settled_list(&supervisor).await?;
     let mut held: BTreeMap<&str, &ContainerState> = list
@@ -82,18 +82,18 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
         }
         work.push(adopt_one(engine, view, held));
     }
-    // Together: each end waits for the disk.
+    // Run concurrently: each exit waits for the disk.
     futures_util::future::join_all(work).await;
-    // What belongs to a container that is new, or is there but cannot be read, is left alone.
+    // Leave alone containers that are new, or that exist but cannot be read.
     held.retain(|id, _| !engine.0.unreadable.contains(*id) && engine.0.get(id).is_none());
     for (id, state) in held {
         tracing::warn!(
             container = id,
-            "the supervisor holds a container without a record: it is ended"
+            "the supervisor holds a container without a record: stopping it"
         );
         match state.status {
             Status::Exited(_) => supervisor.acknowledge(id, state.run).await?,
-            // Its end is reported, and acknowledged then.
+            // Its exit is reported and then acknowledged.
             Status::Running | Status::Starting => supervisor.kill_all(id).await?,
         }
     }
@@ -128,7 +128,7 @@ async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&Containe
     }
 }
 
-/// Takes up a start that outlasts [`STARTING_PATIENCE`]: its answer goes to a daemon that is gone.
+/// Adopts a start that outlasts [`STARTING_PATIENCE`], since its reply goes to a daemon that is gone.
 async fn adopt_late(engine: Weak<Inner>, container: Arc<Container>) -> Option<()> {
     loop {
         let supervisor = engine.upgrade()?.supervisor();
@@ -146,7 +146,7 @@ async fn adopt_late(engine: Weak<Inner>, container: Arc<Container>) -> Option<()
     }
 }
 
-/// The supervisor's list, once starts that an earlier daemon asked for are over.
+/// The supervisor's list, after waiting for starts that an earlier daemon requested.
 async fn settled_list(
     supervisor: &Supervisor,
 ) -> Result<Vec<ContainerState>, sandbox::ClientError> {
@@ -161,7 +161,7 @@ async fn settled_list(
     }
 }
 
-/// Brings a container to the state in which the supervisor has it. The caller holds `busy`.
+/// Updates a container to match the supervisor's state. The caller holds `busy`.
 pub(crate) async fn take(engine: &Engine, container: &Arc<Container>, held: &ContainerState) {
     let started = Started {
         pid: held.pid,
@@ -190,7 +190,7 @@ impl Engine {
     async fn reported(self, id: String, exit: Exit) {
         let Some(container) = self.0.get(&id) else {
             if crate::step::is_step(&id) {
-                // An earlier daemon's, which may have written to its files until now.
+                // An earlier daemon's step, which may have written to its files until now.
                 self.leave_networks(&id).await;
                 self.0.trash.notify_one();
             }
@@ -205,9 +205,9 @@ impl Engine {
         loop {
             match Supervisor::connect_or_start(config).await {
                 Ok((supervisor, reports)) => {
-                    // Before it runs anything.
+                    // Do this before it runs any container.
                     if let Err(error) = self.answer(&supervisor).await {
-                        tracing::error!(%error, "the new supervisor does not show that it is there");
+                        tracing::error!(%error, "the new supervisor cannot listen on the presence port");
                     }
                     if let Err(error) = self.hand_over_listeners(&supervisor).await {
                         tracing::error!(%error, "the new supervisor does not keep the API's sockets");
@@ -222,25 +222,27 @@ impl Engine {
                         Err(error) => tracing::error!(%error, "the new supervisor is lost, too"),
                     }
                 }
-                Err(error) => tracing::error!(%error, "no supervisor of containers"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot connect to or start the container supervisor")
+                }
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RECONNECT_MAX);
         }
     }
 
-    /// The socket on which an earlier daemon had the supervisor answer.
+    /// The presence port's socket that an earlier daemon gave to the supervisor.
     pub async fn presence(&self) -> Option<TcpListener> {
         let kept = self.0.supervisor().kept().await.ok()?;
         let ours = kept.into_iter().find(|(name, _)| name == PRESENCE);
         ours.map(|(_, socket)| socket.into())
     }
 
-    /// From now on whoever connects there sees that a supervisor lives, also when this daemon is gone: the connection is
-    /// taken, and closed. Without one nothing runs.
+    /// Sets the presence port's socket. The supervisor accepts and closes connections on it, even without a daemon, to
+    /// show that it is alive. Without a supervisor no container runs.
     ///
     /// # Errors
-    /// When the supervisor is lost, or takes no socket.
+    /// When the supervisor is lost or rejects the socket.
     pub async fn set_presence(&self, at: Option<TcpListener>) -> Result<(), sandbox::ClientError> {
         let given_up = at.is_none();
         *self.held_presence() = at.map(Arc::new);
@@ -264,8 +266,8 @@ impl Engine {
         held.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long containers of services run on without a daemon. Who replaces them then expects them to have Docker's
-    /// grace; where this host gives more, that is added here.
+    /// How long service containers keep running without a daemon. The leader that replaces them assumes Docker's
+    /// default grace period, so any longer grace period of this host is added.
     pub fn absence_limit(&self) -> Duration {
         let grace = self.defaults().stop_timeout;
         let more = grace.map_or(Duration::ZERO, |grace| {
@@ -274,18 +276,18 @@ impl Engine {
         self.0.config.absence_limit + more
     }
 
-    /// This daemon ends, and containers run on. Those of services are stopped unless a daemon is back within
-    /// [`Engine::absence_limit`] from now.
+    /// Announces the daemon's shutdown. Containers keep running; those of services are stopped unless a daemon is back
+    /// within [`Engine::absence_limit`] from now.
     pub async fn leave(&self) {
         self.0.closing.store(true, Ordering::Release);
         if let Err(error) = self.0.supervisor().leave().await {
-            // It sees the end of the connection, too.
-            tracing::debug!(%error, "the supervisor does not hear that this daemon ends");
+            // The supervisor also notices the closed connection.
+            tracing::debug!(%error, "cannot notify the supervisor of the daemon's shutdown");
         }
     }
 
-    /// The host shuts down: stops all containers at once, each with its stop signal and grace, and returns when they
-    /// have ended and that is written down.
+    /// For host shutdown: stops all containers concurrently, each with its stop signal and grace period, and returns
+    /// when their exits are persisted.
     pub async fn stop_with_host(&self) {
         self.0.closing.store(true, Ordering::Release);
         let all = self.0.all().into_iter();
@@ -293,10 +295,10 @@ impl Engine {
         let graces = running.map(|c| stop_rule(&c.record()).grace_ms);
         let grace = Duration::from_millis(graces.max().unwrap_or(0));
         if let Err(error) = self.0.supervisor().stop_all().await {
-            tracing::error!(%error, "the supervisor cannot be asked to stop containers");
+            tracing::error!(%error, "cannot send the stop request to the supervisor");
             return;
         }
-        // What has ended is acknowledged, and forgotten there, once it is written down.
+        // The supervisor drops each container once its exit is persisted and acknowledged.
         let ended = async {
             while self
                 .0
@@ -312,11 +314,11 @@ impl Engine {
             .await
             .is_err()
         {
-            tracing::error!("some containers do not end, and go with the host");
+            tracing::error!("some containers did not exit before the host shuts down");
         }
     }
 
-    /// Ends the supervisor, for a daemon that stops for good.
+    /// Shuts down the supervisor, for a daemon that stops permanently.
     ///
     /// # Errors
     /// When containers run, or it is lost already.

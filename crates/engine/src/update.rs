@@ -1,35 +1,35 @@
-//! Other limits, or another restart policy, for a container that is there.
+//! Updates the limits or the restart policy of an existing container.
 
 use crate::config::{ContainerConfig, ResourceConfig, RestartPolicy};
-use crate::container::{Container, blocking, carried_through};
+use crate::container::{Container, blocking, run_to_completion};
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::events::ContainerAction;
 use crate::record::Phase;
 use std::sync::Arc;
 
-/// A container stays as it is.
+/// A container could not be updated.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateError {
-    /// There is none.
+    /// The container was not found.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// No container could have these limits.
+    /// The limits are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// It does not go with what the container is.
+    /// The update conflicts with the container's configuration.
     #[error("{0}")]
     Conflict(&'static str),
-    /// The kernel or the disk did not take it.
+    /// The kernel rejected the update, or it could not be persisted.
     #[error("{0}")]
     Failed(String),
 }
 
 impl Engine {
-    /// Changes a container's limits, at once if it runs, and its restart policy where one is given. Returns warnings.
+    /// Updates a container's limits, immediately if it is running, and optionally its restart policy. Returns warnings.
     ///
     /// # Errors
-    /// When `edit` fails, or what comes of it cannot be.
+    /// When `edit` fails or its result is invalid.
     pub async fn update(
         &self,
         reference: &str,
@@ -37,7 +37,7 @@ impl Engine {
         edit: impl FnOnce(&mut ResourceConfig) -> Result<(), String> + Send + 'static,
     ) -> Result<Vec<String>, UpdateError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move {
+        run_to_completion(async move {
             let _busy = container.busy.lock().await;
             if container.phase() == Phase::Removed {
                 return Err(FindError::NotFound(container.id.clone()).into());
@@ -55,7 +55,7 @@ impl Engine {
         .await
     }
 
-    /// The kernel first: it may refuse, for less memory than is in use.
+    /// Applies the limits to the kernel first, since it may reject a memory limit below the current usage.
     async fn replace_limits(
         &self,
         container: &Arc<Container>,
@@ -93,7 +93,7 @@ impl Engine {
             tracing::warn!(
                 container = container.id,
                 error,
-                "some limits of a refused update hold until the container ends"
+                "some limits of a failed update stay in effect until the container exits"
             );
         }
         changed
@@ -112,7 +112,7 @@ fn check(
     let conflict = if restart != RestartPolicy::No && old.auto_remove {
         "Restart policy cannot be updated because AutoRemove is enabled for the container"
     } else if restart != RestartPolicy::No && old.managed {
-        "the swarm restarts it: use 'service update --restart-condition'"
+        "the swarm manages this container's restarts: use 'service update --restart-condition'"
     } else if outgrows_swap {
         "Memory limit should be smaller than already set memoryswap limit, update the memoryswap at the same time"
     } else {

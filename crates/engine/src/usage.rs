@@ -1,4 +1,4 @@
-//! What containers use: `stats` and `top`.
+//! Resource usage of containers: `stats` and `top`.
 
 mod process;
 mod top;
@@ -20,10 +20,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two samples, as in Docker: clients take differences for rates.
+/// Time between samples, as in Docker. Clients treat the differences as rates.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// What a container uses cannot be said.
+/// A container's usage cannot be determined.
 #[derive(Debug, thiserror::Error)]
 pub enum UsageError {
     /// There is no such container.
@@ -32,11 +32,11 @@ pub enum UsageError {
     /// It has no processes.
     #[error("container {0} is not running")]
     NotRunning(String),
-    /// Options of `ps` that are not known.
+    /// Unsupported `ps` options.
     #[error("{0}")]
     Invalid(String),
-    /// The kernel does not say.
-    #[error("cannot read the container's control groups: {0}")]
+    /// The cgroups cannot be read.
+    #[error("cannot read the container's cgroups: {0}")]
     Host(#[from] io::Error),
 }
 
@@ -45,13 +45,13 @@ pub enum UsageError {
 pub struct Sample {
     /// Nanoseconds since 1970.
     pub time: u64,
-    /// Its limit of memory is at most what the host has.
+    /// The cgroup counters. The memory limit is capped at the host's memory.
     pub usage: Usage,
-    /// Nanoseconds of all of the host's processors, idle ones included.
+    /// Nanoseconds of CPU time on all of the host's CPUs, including idle time.
     pub host_cpu: u64,
-    /// The host's processors.
+    /// The number of the host's CPUs.
     pub cpus: u32,
-    /// What it has received and sent, by its devices; none on the host's network.
+    /// Received and sent traffic by device. Empty on the host network.
     pub networks: BTreeMap<String, [Traffic; 2]>,
 }
 
@@ -64,12 +64,12 @@ pub struct Traffic {
     pub packets: u64,
     /// Damaged packets.
     pub errors: u64,
-    /// Packets that there was no room or use for.
+    /// Dropped packets.
     pub dropped: u64,
 }
 
 impl Engine {
-    /// A sample at once and then one each second, until the container is removed.
+    /// Yields a sample immediately and then one each second, until the container is removed.
     ///
     /// # Errors
     /// When there is no such container.
@@ -150,15 +150,15 @@ fn sample(container: &Container, meter: &Meter) -> Sample {
     }
 }
 
-/// What is not there, as of a process that has ended, is empty.
+/// Reads a file. A missing one, such as that of an exited process, counts as empty.
 fn read(path: &str) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }
 
-/// Their time and their number, from `/proc/stat`.
+/// The total CPU time and the number of CPUs, from `/proc/stat`.
 fn processors(text: &str) -> (u64, u32) {
     let mut lines = text.lines().take_while(|line| line.starts_with("cpu"));
-    // As Docker: without what was stolen, and what is counted twice for guests.
+    // As in Docker, exclude steal time and the time of virtual machines, which is counted twice.
     let sum = lines
         .next()
         .unwrap_or_default()

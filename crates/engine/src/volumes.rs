@@ -1,13 +1,13 @@
 //! Volumes: directories of this host that outlive containers. Docker's `local` driver is the only one.
 //!
 //! ```text
-//! <data root>/volumes/<name>/volume.json   what it is; only root reads it, since options may hold passwords
+//! <data root>/volumes/<name>/volume.json   its record; only root reads it, since options may hold passwords
 //! <data root>/volumes/<name>/_data         its content, or where its device is mounted while a container uses it
-//! <data root>/mounts/<container>.<n>       a part of a volume while a container with a subpath is being started
+//! <data root>/mounts/<container>.<n>       a volume's subpath while a container that uses it is being started
 //! ```
-//! What a volume is lies beside its content and not in the table of containers: it survives the loss of the latter.
-//! Who uses it follows from the containers' records. A volume that belongs to one container (it was asked for without
-//! a name, or by the image) goes with it; named ones stay until somebody removes them.
+//! A volume's record is stored next to its content, so it survives the loss of the containers' records. Its users are
+//! derived from those records. An anonymous volume (requested without a name, or by the image) is removed with its
+//! container. Named volumes stay until they are removed explicitly.
 
 pub(crate) mod copy;
 mod device;
@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 
 /// The only driver.
 pub const LOCAL_DRIVER: &str = "local";
-/// Docker's label of volumes without a name of their own.
+/// Docker's label for anonymous volumes.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 
 /// A volume.
@@ -42,30 +42,30 @@ pub struct Volume {
     pub labels: BTreeMap<String, String>,
     /// Options of the `local` driver: `type`, `o`, `device`.
     pub options: BTreeMap<String, String>,
-    /// When it was made, nanoseconds since 1970.
+    /// The creation time in nanoseconds since 1970.
     pub created_at: u64,
-    /// The container that it goes with.
+    /// The container that it is removed with.
     pub owner: Option<String>,
-    /// Where its content is.
+    /// The directory with its content.
     #[serde(skip)]
     pub mountpoint: PathBuf,
 }
 
-/// A volume and who uses it.
+/// A volume and the containers that use it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeView {
-    /// What it is.
+    /// The volume.
     pub volume: Volume,
-    /// Ids of containers that have it, running or not.
+    /// IDs of the containers that use it, running or not.
     pub users: BTreeSet<String>,
 }
 
-/// What a volume is asked to be.
+/// A request to create a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeRequest {
-    /// A random one when empty.
+    /// The name; a random one when empty.
     pub name: String,
-    /// `local` when empty.
+    /// The driver; `local` when empty.
     pub driver: String,
     /// Options of the driver.
     pub options: BTreeMap<String, String>,
@@ -82,18 +82,18 @@ pub struct VolumeEvent {
     pub action: &'static str,
     /// Container that it was mounted for.
     pub container: Option<String>,
-    /// Of a mount: where in the container, and whether it may write there.
+    /// For a mount, the target in the container and whether it is writable.
     pub place: Option<(PathBuf, bool)>,
-    /// When, nanoseconds since 1970.
+    /// The time in nanoseconds since 1970.
     pub time: u64,
 }
 
-/// What a clean-up did.
+/// The result of a prune.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pruned {
-    /// Names of what is gone.
+    /// Names of the removed volumes.
     pub names: Vec<String>,
-    /// Bytes that its files had.
+    /// Bytes reclaimed.
     pub bytes: u64,
 }
 
@@ -106,15 +106,15 @@ impl Engine {
     /// The volume of this name.
     ///
     /// # Errors
-    /// When there is none.
+    /// When there is no such volume.
     pub fn volume(&self, name: &str) -> Result<VolumeView, VolumeError> {
         self.0.volumes.get(name)
     }
 
-    /// Makes a volume. One that is there already is returned as it is, as Docker does.
+    /// Creates a volume. An existing one is returned unchanged, as in Docker.
     ///
     /// # Errors
-    /// When the name or the options are not right, or this host could not.
+    /// When the name or the options are invalid, or on an I/O error.
     pub async fn create_volume(&self, request: VolumeRequest) -> Result<VolumeView, VolumeError> {
         let engine = self.clone();
         blocking(move || engine.0.volumes.create(request)).await
@@ -123,7 +123,7 @@ impl Engine {
     /// Removes a volume with its content.
     ///
     /// # Errors
-    /// When it is in use, or there is none and that is not to be overlooked.
+    /// When the volume is in use, or does not exist and `force` is not set.
     pub async fn remove_volume(&self, name: &str, force: bool) -> Result<(), VolumeError> {
         let (engine, name) = (self.clone(), name.to_owned());
         let removed = blocking(move || engine.0.volumes.remove(&name)).await;
@@ -134,18 +134,18 @@ impl Engine {
         }
     }
 
-    /// Removes volumes that no container has: those for which `wanted` says yes.
+    /// Removes the unused volumes for which `wanted` returns true.
     pub async fn prune_volumes(&self, wanted: impl Fn(&Volume) -> bool + Send + 'static) -> Pruned {
         let engine = self.clone();
         let pruned = blocking(move || Ok(engine.0.volumes.prune(wanted))).await;
         self.0.trash.notify_one();
         pruned.unwrap_or_else(|error| {
-            tracing::error!(%error, "volumes are not cleaned up");
+            tracing::error!(%error, "cannot prune volumes");
             Pruned::default()
         })
     }
 
-    /// What happens to volumes from now on.
+    /// Subscribes to volume events.
     pub fn volume_events(&self) -> tokio::sync::broadcast::Receiver<VolumeEvent> {
         self.0.volumes.subscribe()
     }
@@ -166,7 +166,7 @@ pub(crate) fn of(config: &ContainerConfig) -> impl Iterator<Item = (&Path, &Volu
     })
 }
 
-/// Gives volumes without a name one, and adds those that the image asks for.
+/// Adds the image's volumes and generates names for anonymous ones.
 pub(crate) fn resolve<'a>(
     config: &mut ContainerConfig,
     of_image: impl Iterator<Item = &'a str>,

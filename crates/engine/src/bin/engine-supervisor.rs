@@ -1,4 +1,4 @@
-//! A program that is only a supervisor, for the tests of this crate: the real one is `starling supervisor`.
+//! A standalone supervisor binary for this crate's tests. The real one is `starling supervisor`.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! What is mounted in a container.
+//! Mount configuration of a container.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -13,22 +13,22 @@ pub struct MountConfig {
     pub read_only: bool,
     /// What is mounted.
     pub kind: MountKind,
-    /// How it was asked for.
+    /// How the mount was specified.
     #[serde(default)]
     pub origin: MountOrigin,
 }
 
-/// How a mount was asked for: clients expect to find it there again.
+/// How a mount was specified. Clients expect it to be reported in the same form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountOrigin {
-    /// Option by option: `--mount`.
+    /// The long syntax: `--mount`.
     #[default]
     Long,
-    /// By this text: all of `-v source:target:options`, or the options of `--tmpfs`.
+    /// The short syntax, with all of `-v source:target:options` or the options of `--tmpfs`.
     Short(String),
     /// By its target alone: `-v target`, or the image's `VOLUME`.
     Declared,
-    /// It is another container's: `--volumes-from`.
+    /// Inherited from another container: `--volumes-from`.
     Inherited,
 }
 
@@ -41,9 +41,9 @@ pub enum MountKind {
         source: PathBuf,
         /// `rprivate` when empty.
         propagation: String,
-        /// Mounts below the source come along.
+        /// Include the mounts below the source.
         recursive: bool,
-        /// Make the source directory when it is missing.
+        /// Create the source directory if it is missing.
         create_source: bool,
         /// What read-only means for the mounts below the source.
         #[serde(default)]
@@ -66,7 +66,7 @@ pub enum MountKind {
 }
 
 impl MountKind {
-    /// The word for it in Docker's API.
+    /// The mount type's name in Docker's API.
     pub fn name(&self) -> &'static str {
         match self {
             MountKind::Bind { .. } => "bind",
@@ -80,7 +80,7 @@ impl MountKind {
 /// What read-only means for the mounts below the source of a bind mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadOnlyRecursion {
-    /// They are read-only, too, where the kernel can do it.
+    /// They are read-only too, if the kernel supports it.
     #[default]
     IfPossible,
     /// They stay as they are.
@@ -93,31 +93,31 @@ pub enum ReadOnlyRecursion {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeMount {
-    /// Its name; empty asks for a new one that is removed with the container.
+    /// The volume's name. Empty requests an anonymous volume.
     pub name: String,
     /// It is removed with the container.
     pub anonymous: bool,
-    /// Do not fill it, when it is empty, with what the image has there.
+    /// Do not populate an empty volume with the image's files at the target.
     pub no_copy: bool,
-    /// Its labels, when it has to be made.
+    /// The labels to use if the volume is created.
     pub labels: BTreeMap<String, String>,
-    /// Its driver, when it has to be made: `local` when empty.
+    /// The driver to use if the volume is created; `local` when empty.
     pub driver: String,
-    /// Its driver's options, when it has to be made.
+    /// The driver options to use if the volume is created.
     pub options: BTreeMap<String, String>,
     /// Mount only this directory or file of it.
     pub subpath: String,
 }
 
-/// An image in a container, beside the one that is its root.
+/// An image mounted in a container, in addition to its root image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageMount {
-    /// As it was asked for.
+    /// The image reference as requested.
     pub reference: String,
     /// Mount only this directory or file of it.
     pub subpath: String,
-    /// Its id; found out when the container is made.
+    /// The image's ID, resolved when the container is created.
     pub id: String,
-    /// What its layers are held by; likewise.
+    /// The digest by which its layers are held, also resolved at creation.
     pub layers: Option<images::Digest>,
 }

@@ -4,7 +4,7 @@ use super::FilesError;
 use super::extract::Extraction;
 use super::pack::{Member, Tar};
 use super::view::Scope;
-use super::walk::{Node, Walk, is_of_the_kernel};
+use super::walk::{Node, Walk, is_kernel_fs};
 use crate::container::Container;
 use crate::engine::Engine;
 use crate::events::ContainerAction;
@@ -21,52 +21,55 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Bytes of a tar that are made at once: enough that the change of threads does not count.
+/// Bytes per tar chunk: large enough to amortize the switch between threads.
 const PIECE: usize = 512 << 10;
-/// As Docker: its command line fails where it cannot set an attribute.
+/// The same set as in Docker, whose CLI fails when it cannot set an attribute.
 const COPIED_ATTRIBUTES: [&[u8]; 1] = [b"security.capability"];
 
-/// A tar, piece by piece. After an error it is not whole.
+/// A tar stream in chunks. After an error it is incomplete.
 pub type TarStream = BoxStream<'static, io::Result<Vec<u8>>>;
 
-/// What a path in a container is.
+/// Metadata of a path in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathStat {
-    /// Its last part, `.` or `/`.
+    /// The last path component, `.` or `/`.
     pub name: String,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Kind and permissions, as the kernel has them.
+    /// The file type and permissions, as in `st_mode`.
     pub mode: u32,
     /// Seconds and nanoseconds since 1970.
     pub modified: (i64, u32),
-    /// Of a link: the absolute path at which all links end. Nothing need be there.
+    /// For a symlink, the fully resolved absolute path, which need not exist.
     pub link_target: String,
 }
 
 /// How a tar is copied into a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyIn {
-    /// No directory takes the place of something else, nor the other way round.
+    /// Refuse to replace a directory with a non-directory, or the reverse.
     pub keep_kinds: bool,
     /// The files belong to the container's user, if it names one.
     pub for_its_user: bool,
 }
 
 impl Engine {
-    /// What is at a path. A link at its end is followed only when a slash comes behind it.
+    /// Returns a path's metadata. A final symlink is followed only if the path ends with a slash.
     ///
     /// # Errors
-    /// When the container or the path is not there.
+    /// When the container or the path does not exist.
     pub async fn stat_path(&self, reference: &str, path: &str) -> Result<PathStat, FilesError> {
-        let (container, asked) = (self.0.find(reference)?, Asked::new(reference, path)?);
+        let (container, requested) = (
+            self.0.find(reference)?,
+            RequestedPath::new(reference, path)?,
+        );
         self.with_view(&container, Scope::WithMounts, move |view| {
-            Ok(asked.find(view.root())?.1)
+            Ok(requested.find(view.root())?.1)
         })
         .await
     }
 
-    /// A tar of what is at a path, under the path's last part.
+    /// Returns a tar of a path, rooted at the path's last component.
     ///
     /// # Errors
     /// As [`Engine::stat_path`].
@@ -75,10 +78,13 @@ impl Engine {
         reference: &str,
         path: &str,
     ) -> Result<(PathStat, TarStream), FilesError> {
-        let (container, asked) = (self.0.find(reference)?, Asked::new(reference, path)?);
+        let (container, requested) = (
+            self.0.find(reference)?,
+            RequestedPath::new(reference, path)?,
+        );
         let (stat, tar, view) = self
             .with_view(&container, Scope::WithMounts, move |view| {
-                let (node, stat) = asked.find(view.root())?;
+                let (node, stat) = requested.find(view.root())?;
                 let members = tree(stat.name.trim_end_matches('/').as_bytes(), node)?;
                 Ok((
                     stat,
@@ -110,10 +116,11 @@ impl Engine {
         Ok(stream(tar, view, container))
     }
 
-    /// Unpacks a tar, compressed or not, into a directory of a container. One that does not run is not started meanwhile.
+    /// Unpacks a tar, compressed or not, into a container's directory. A stopped container cannot start during the
+    /// copy.
     ///
     /// # Errors
-    /// When the directory is not there or read-only, or the tar is damaged. What was unpacked until then stays.
+    /// When the directory is missing or read-only, or the tar is damaged. Files unpacked before the error remain.
     pub async fn copy_in(
         &self,
         reference: &str,
@@ -121,14 +128,17 @@ impl Engine {
         how: CopyIn,
         tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
-        let (container, asked) = (self.0.find(reference)?, Asked::new(reference, path)?);
+        let (container, requested) = (
+            self.0.find(reference)?,
+            RequestedPath::new(reference, path)?,
+        );
         let user = Some(container.record().process.user.clone());
         let user = user.filter(|user| how.for_its_user && !user.is_empty());
         self.with_view(&container, Scope::WithMounts, move |view| {
             let owner = user.map(|user| view.user(&user)).transpose();
             let extraction = Extraction {
                 root: view.root(),
-                into: asked.directory(view.root())?,
+                into: requested.directory(view.root())?,
                 owners: view.owners(),
                 owner: owner.map_err(FilesError::Invalid)?,
                 keep_kinds: how.keep_kinds,
@@ -141,7 +151,7 @@ impl Engine {
     }
 }
 
-/// A file with all below it, under this name.
+/// The tar members for a file and everything below it, under `name`.
 pub(super) fn tree(
     name: &[u8],
     node: Node,
@@ -153,7 +163,7 @@ pub(super) fn tree(
     Ok(top.chain(below.map(move |step| step.map(&named))))
 }
 
-/// The next piece is made while the last one is being sent.
+/// Streams a tar, producing the next chunk while the previous one is being sent.
 fn stream(mut tar: Tar, view: View, container: Arc<Container>) -> TarStream {
     let (pieces, queue) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -162,8 +172,10 @@ fn stream(mut tar: Tar, view: View, container: Arc<Container>) -> TarStream {
                 tokio::task::spawn_blocking(move || piece(&mut tar).map(|piece| (piece, tar)))
                     .await;
             let made = match container.phase() {
-                // Files would be missing, and nothing would show it.
-                Phase::Removed => Err(io::Error::other("the container was removed meanwhile")),
+                // Otherwise files would be silently missing.
+                Phase::Removed => Err(io::Error::other(
+                    "the container was removed during the copy",
+                )),
                 _ => made.unwrap_or_else(|error| Err(error.into())),
             };
             match made {
@@ -175,13 +187,13 @@ fn stream(mut tar: Tar, view: View, container: Arc<Container>) -> TarStream {
                     tar = rest;
                 }
                 Err(error) => {
-                    tracing::warn!(container = container.id, %error, "a copy of its files breaks off");
+                    tracing::warn!(container = container.id, %error, "copying the container's files failed");
                     let _ = pieces.send(Err(error)).await;
                     break;
                 }
             }
         }
-        // Unmounting waits for the kernel.
+        // Unmounting blocks.
         tokio::task::spawn_blocking(move || drop((view, pieces)));
     });
     ReceiverStream::new(queue).boxed()
@@ -196,20 +208,20 @@ fn piece(tar: &mut Tar) -> io::Result<Vec<u8>> {
     Ok(piece)
 }
 
-/// A path in a container, as a client has named both.
-pub(super) struct Asked {
+/// A container and a path in it, as the client specified them.
+pub(super) struct RequestedPath {
     container: String,
     path: String,
 }
 
-impl Asked {
-    pub(super) fn new(container: &str, path: &str) -> Result<Asked, FilesError> {
+impl RequestedPath {
+    pub(super) fn new(container: &str, path: &str) -> Result<RequestedPath, FilesError> {
         if path.is_empty() || path.contains('\0') {
             return Err(FilesError::Invalid(
-                "bad parameter: path cannot be empty or hold a NUL".into(),
+                "bad parameter: path cannot be empty or contain a NUL".into(),
             ));
         }
-        Ok(Asked {
+        Ok(RequestedPath {
             container: container.into(),
             path: path.into(),
         })
@@ -234,8 +246,8 @@ impl Asked {
         };
         let fd = rooted::open(root, format!("{clean}{slash}"), Node::FLAGS, Links::InRoot);
         let node = Node::new(fd.map_err(|errno| self.failure(errno))?)?;
-        if is_of_the_kernel(&node.fd)? {
-            return Err(FilesError::of_the_kernel());
+        if is_kernel_fs(&node.fd)? {
+            return Err(FilesError::kernel_files());
         }
         let stat = PathStat {
             name: name.into(),
@@ -272,27 +284,27 @@ impl Asked {
     }
 }
 
-/// The path without links, as far as they lead; for a client to read, never to open.
+/// Resolves the symlinks in a path as far as possible. The result is for display only and must never be opened.
 fn resolve(root: &OwnedFd, path: &str) -> String {
     let mut left: Vec<String> = path.rsplit('/').map(Into::into).collect();
-    let (mut way, mut links) = (Vec::new(), 0);
+    let (mut stack, mut links) = (Vec::new(), 0);
     while let Some(part) = left.pop() {
         match part.as_str() {
             "" | "." => {}
-            ".." => drop(way.pop()),
-            _ => way.push(part),
+            ".." => drop(stack.pop()),
+            _ => stack.push(part),
         }
-        let link = rooted::open_real(root, way.join("/").as_bytes(), Node::FLAGS);
+        let link = rooted::open_real(root, stack.join("/").as_bytes(), Node::FLAGS);
         let target = link.and_then(|link| rustix::fs::readlinkat(link, "", Vec::new()));
         if let Some(target) = target.ok().filter(|_| links < rooted::MAX_LINKS) {
             let target = target.to_string_lossy();
             links += 1;
-            way.pop();
+            stack.pop();
             if target.starts_with('/') {
-                way.clear();
+                stack.clear();
             }
             left.extend(target.rsplit('/').map(Into::into));
         }
     }
-    format!("/{}", way.join("/"))
+    format!("/{}", stack.join("/"))
 }

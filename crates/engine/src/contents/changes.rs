@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// What the engine mounts something on in each container.
+/// The engine's mount points in every container.
 pub(super) const MOUNT_POINTS: [&str; 6] = [
     "dev",
     "proc",
@@ -21,56 +21,56 @@ pub(super) const MOUNT_POINTS: [&str; 6] = [
     "etc/hosts",
     "etc/resolv.conf",
 ];
-/// The beginning of the name by which a layer says that a file is gone.
+/// The name prefix with which a layer marks a deleted file.
 const WHITEOUT: &[u8] = b".wh.";
 
-/// What the engine puts into each container, and `more`.
-pub(super) fn of_the_engine(more: &[&'static str]) -> Vec<&'static str> {
+/// The paths that the engine adds to every container, plus `more`.
+pub(super) fn engine_paths(more: &[&'static str]) -> Vec<&'static str> {
     [&[crate::create::IN_CONTAINER][..], &MOUNT_POINTS, more].concat()
 }
 
 /// A path that differs from the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Without the leading slash.
+    /// The path, without the leading slash.
     pub path: Vec<u8>,
-    /// How.
+    /// The kind of change.
     pub kind: ChangeKind,
 }
 
 /// How a path differs from the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It, or something in it.
+    /// The path, or something below it, was modified.
     Changed,
-    /// The image has none.
+    /// The path is not in the image.
     Added,
-    /// Only the image has it.
+    /// The path is only in the image.
     Deleted,
 }
 
 /// A container's file system on disk.
 pub(super) struct Layers {
     pub(super) upper: PathBuf,
-    /// The top one first.
+    /// The image's layers, topmost first.
     pub(super) lower: Vec<PathBuf>,
-    /// Paths that are none of the container's doing, with all below them.
+    /// Paths that the container did not create. They and everything below them are ignored.
     pub(super) hidden: Vec<&'static str>,
 }
 
-/// A directory of the writable layer, and what the image has there.
+/// A directory of the writable layer, with the image's directories at the same path.
 struct Level {
-    /// The directories that the image's is merged of, the top one first.
+    /// The layer directories that are merged into the image's directory, topmost first.
     lower: Vec<PathBuf>,
-    /// Nothing of them shines through.
+    /// Whether the lower directories are hidden.
     is_opaque: bool,
 }
 
 impl Layers {
-    /// Each directory comes before what is in it. Of a directory that was removed and made again, each name that it had is
-    /// deleted.
+    /// Lists the changes, each directory before its content. If a directory was removed and recreated, each of its
+    /// former entries is listed as deleted.
     pub(super) fn changes(&self) -> io::Result<Vec<Change>> {
-        let mut way = vec![Level {
+        let mut stack = vec![Level {
             lower: self.lower.clone(),
             is_opaque: false,
         }];
@@ -80,8 +80,8 @@ impl Layers {
             if self.own().any(|own| as_path(&path).starts_with(own)) {
                 continue;
             }
-            way.truncate(as_path(&path).components().count());
-            let (Some(above), Some((_, name))) = (way.last(), rooted::split(&path)) else {
+            stack.truncate(as_path(&path).components().count());
+            let (Some(above), Some((_, name))) = (stack.last(), rooted::split(&path)) else {
                 continue;
             };
             let (before, lower) = look_up(&above.lower, name)?;
@@ -106,10 +106,10 @@ impl Layers {
                 if is_opaque {
                     changes.extend(gone(&path, &node, &lower)?);
                 }
-                way.push(Level { lower, is_opaque });
+                stack.push(Level { lower, is_opaque });
             }
         }
-        // A directory that is only there for the engine's files is no change.
+        // A directory that exists only for the engine's files is not a change.
         for at in doubtful.into_iter().rev() {
             let next = changes.get(at + 1);
             if !next.is_some_and(|next| as_path(&next.path).starts_with(as_path(&changes[at].path)))
@@ -152,11 +152,11 @@ fn member(upper: &Node, Change { path, kind }: Change) -> io::Result<Option<Memb
         ))));
     }
     let node = match rooted::open_real(&upper.fd, &path, Node::FLAGS) {
-        // A container that is not paused has removed it.
+        // A container that is not paused may have removed the file.
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
         fd => Node::new(fd?)?,
     };
-    // Some kernels make these unless the mount forbids it, which those of version 0.1.0 do not.
+    // Some kernels create these unless the mount forbids it, which the mounts of version 0.1.0 do not.
     let has = |key| rustix::fs::getxattr(node.handle(), key, &mut [0_u8; 0]).is_ok();
     if has("trusted.overlay.redirect") || has("trusted.overlay.metacopy") {
         return refuse(
@@ -166,8 +166,8 @@ fn member(upper: &Node, Change { path, kind }: Change) -> io::Result<Option<Memb
     Ok(Some(Member::File(path, node)))
 }
 
-/// What the image has of this name in a directory, and if that is a directory, what it is merged of. Layers never change,
-/// and only real directories are entered, so paths are safe here.
+/// Looks up `name` in the image's layer directories. For a directory, also returns the layer directories merged into
+/// it. Layers never change and only real directories are entered, so using paths is safe here.
 pub(super) fn look_up(
     directories: &[PathBuf],
     name: &[u8],
@@ -192,7 +192,7 @@ pub(super) fn look_up(
     Ok((top, merged))
 }
 
-/// What the image has in a directory that the container has made anew.
+/// Lists as deleted the image's entries that are missing from a directory that the container recreated.
 fn gone(path: &[u8], directory: &Node, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     let mut names = BTreeSet::new();
     for layer in lower {

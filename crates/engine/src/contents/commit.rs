@@ -1,8 +1,8 @@
-//! An image of what a container has changed.
+//! Creates an image from a container's changes.
 
 use super::pack::Tar;
 use super::{FilesError, blocking};
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::PauseError;
 use crate::events::ContainerAction;
@@ -13,16 +13,16 @@ use sandbox::Owners;
 use std::io;
 use std::sync::Arc;
 
-/// An empty file in the directory of a container that is paused for a commit: the next daemon lets it run if this one dies.
-/// It need not be on disk, since no pause outlives the host.
+/// An empty marker file in the directory of a container that is paused for a commit. If this daemon dies, the next one
+/// unpauses the container. The marker needs no sync, since no pause survives a reboot.
 const PAUSED: &str = "committing";
 
 impl Engine {
-    /// Makes an image of a container's own with one more layer; parent and history are filled in here. Volumes, secrets and
-    /// the engine's files are not in it. Once begun it is carried through even when the caller goes away.
+    /// Creates an image from the container's image plus one layer, and fills in the parent and history. Volumes,
+    /// secrets and the engine's files are excluded. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
-    /// When its name or a change is wrong, or this host could not; nothing is left then.
+    /// When the name or a change is invalid, or on an I/O error. Nothing is left behind.
     pub async fn commit(
         &self,
         reference: &str,
@@ -34,11 +34,11 @@ impl Engine {
         let record = container.record();
         let parent = self.0.images.inspect(&record.image_id).map_err(|error| {
             FilesError::Invalid(format!(
-                "the container's image is gone ({error}): get it again, or use export and import"
+                "the container's image is missing ({error}): pull it again, or use export and import"
             ))
         })?;
         commit.parent = Some(parent.id.clone());
-        // Also those in whose place the container has a mount of its own.
+        // Include the volumes that the container overrides with its own mounts.
         commit
             .config
             .volumes
@@ -49,7 +49,7 @@ impl Engine {
             commit.comment.clone(),
             commit.reference.clone().unwrap_or_default(),
         );
-        carried_through(async move {
+        run_to_completion(async move {
             let _alone = container.committing.lock().await;
             if pause {
                 engine.pause_for_commit(&container).await?;
@@ -77,10 +77,13 @@ impl Engine {
         commit: Commit,
     ) -> Result<ImageId, FilesError> {
         let (layers, images) = (self.layers(&container)?, self.0.images.clone());
-        // Files would be missing, and nothing would show it.
+        // Otherwise files would be silently missing.
         let removed = std::iter::from_fn(move || {
-            (container.phase() == Phase::Removed)
-                .then(|| Err(io::Error::other("the container was removed meanwhile")))
+            (container.phase() == Phase::Removed).then(|| {
+                Err(io::Error::other(
+                    "the container was removed during the commit",
+                ))
+            })
         });
         blocking(move || {
             let tar = Tar::new(
@@ -115,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// Lets a container run that was paused for a commit, by this daemon or by an earlier one.
+    /// Unpauses a container that this daemon or an earlier one paused for a commit.
     pub(crate) async fn end_commit(&self, container: &Container) {
         let mark = self.0.paths.container(&container.id).join(PAUSED);
         if !mark.exists() {
@@ -123,9 +126,9 @@ impl Engine {
         }
         match self.unpause(&container.id).await {
             Err(error) if container.state.borrow().paused => {
-                tracing::error!(container = container.id, %error, "it stays paused after a commit");
+                tracing::error!(container = container.id, %error, "cannot unpause the container after a commit");
             }
-            // The mark may have gone with the container.
+            // The marker may have been removed with the container.
             _ => drop(std::fs::remove_file(mark)),
         }
     }

@@ -1,8 +1,8 @@
-//! Unpacking a client's tar into a container that may be running, and swapping what is written to for links. Unlike a
-//! layer, which nobody else touches, nothing is changed by its name here: only by a descriptor whose kind was checked.
+//! Unpacks a client's tar into a container, which may be running and may swap the destinations for symlinks. So unlike
+//! when unpacking a layer, files are never modified by name, only through a descriptor whose file type was checked.
 
 use super::FilesError;
-use super::walk::{MAX_DEPTH, Node, is_of_the_kernel, too_deep};
+use super::walk::{MAX_DEPTH, Node, is_kernel_fs, too_deep};
 use crate::volumes::KEPT_ATTRIBUTES;
 use images::tarball::{Chunk, Entry, EntryKind};
 use rooted::Directory;
@@ -17,7 +17,7 @@ use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 
-/// Bytes that are written at once: they stay in the processor's cache.
+/// Bytes per write, small enough to stay in the CPU cache.
 const BUFFER: usize = 256 << 10;
 
 /// Where and how a tar is unpacked.
@@ -25,9 +25,9 @@ pub(super) struct Extraction<'a> {
     pub(super) root: &'a OwnedFd,
     pub(super) into: Directory,
     pub(super) owners: Owners,
-    /// Gets all files, whatever the tar says.
+    /// The owner of all files, overriding the tar.
     pub(super) owner: Option<(u32, u32)>,
-    /// No directory takes the place of something else, nor the other way round.
+    /// Refuse to replace a directory with a non-directory, or the reverse.
     pub(super) keep_kinds: bool,
 }
 
@@ -58,7 +58,7 @@ impl Extraction<'_> {
             last = Some((above.to_vec(), parent));
         }
         for (path, times) in directories {
-            // One that has gone meanwhile needs no time.
+            // Skip a directory that has since been removed.
             if let Ok(directory) = rooted::open_real(self.root, &path, OFlags::DIRECTORY) {
                 rustix::fs::futimens(directory, &times)?;
             }
@@ -67,8 +67,8 @@ impl Extraction<'_> {
     }
 
     fn check_writable(&self, place: &OwnedFd) -> Result<(), FilesError> {
-        if is_of_the_kernel(place)? {
-            return Err(FilesError::of_the_kernel());
+        if is_kernel_fs(place)? {
+            return Err(FilesError::kernel_files());
         }
         if !rustix::fs::fstatvfs(place)?
             .f_flag
@@ -83,7 +83,7 @@ impl Extraction<'_> {
         Err(FilesError::Invalid(format!("{what} is marked read-only")))
     }
 
-    /// The directory at `path` below the target; it is made when it is missing.
+    /// Opens the directory at `path` below the target, creating it if it is missing.
     fn parent(&self, path: &[u8]) -> Result<Directory, FilesError> {
         let mut refusal = Ok(());
         let entered = rooted::enter(self.root, &self.into.join(path), |here, name, _| {
@@ -112,7 +112,7 @@ impl Extraction<'_> {
                     self.check_writable(&old.fd)?;
                     return self.set_attributes(&old, entry);
                 }
-                // A file that is mounted by itself, as `/etc/hosts` is, can only get another content.
+                // A file that is a mount point, such as `/etc/hosts`, can only be overwritten in place.
                 (FileType::RegularFile, EntryKind::File) if !is_same_mount(&old.fd, parent)? => {
                     self.check_writable(&old.fd)?;
                     return fill(&File::create(old.handle())?);
@@ -151,7 +151,7 @@ impl Extraction<'_> {
         )?)
     }
 
-    /// The owner comes first: its change clears setuid and capabilities.
+    /// Sets the owner first, because changing it clears setuid and capabilities.
     fn set_attributes(&self, node: &Node, entry: &Entry) -> Result<(), FilesError> {
         let (uid, gid) = self.owner.map_or((entry.uid, entry.gid), |(uid, gid)| {
             (uid.into(), gid.into())
@@ -172,7 +172,7 @@ impl Extraction<'_> {
                 }
             }
         }
-        // The handle of a link leads to the link, and no further.
+        // A symlink's handle resolves to the symlink itself, not to its target.
         Ok(rustix::fs::utimensat(
             CWD,
             &handle,
@@ -195,14 +195,14 @@ fn make_file(
         Mode::from_raw_mode(0o600),
     )?);
     if let Err(error) = fill(&file) {
-        // Half a file would pass for a whole one. The first error is the one to tell.
+        // A partial file would look complete. Report the original error, not the unlink's.
         let _ = rustix::fs::unlinkat(parent, name, AtFlags::empty());
         return Err(error);
     }
     Ok(Node::new(file.into())?)
 }
 
-/// Makes what cannot be opened in the same step.
+/// Creates a file of a type that cannot be opened in the same call.
 fn make(parent: &OwnedFd, name: &[u8], kind: FileType, entry: &Entry) -> io::Result<Node> {
     let device = rustix::fs::makedev(entry.device.0, entry.device.1);
     match kind {
@@ -211,10 +211,10 @@ fn make(parent: &OwnedFd, name: &[u8], kind: FileType, entry: &Entry) -> io::Res
         _ => rustix::fs::mknodat(parent, name, kind, Mode::empty(), device)?,
     }
     let node = Node::at(parent, name)?.filter(|node| node.kind() == kind);
-    node.ok_or_else(|| io::Error::other("the container has replaced it meanwhile"))
+    node.ok_or_else(|| io::Error::other("the container replaced it during the copy"))
 }
 
-/// Another copy may be making the same one.
+/// Succeeds if the directory exists: another copy may be creating it too.
 fn make_directory(parent: &OwnedFd, name: &[u8], mode: u32) -> rustix::io::Result<()> {
     match rustix::fs::mkdirat(parent, name, Mode::from_raw_mode(mode)) {
         Err(Errno::EXIST) => Ok(()),
@@ -249,7 +249,7 @@ fn fill(
     Ok(())
 }
 
-/// Stops at mount points. The kernel would not: it lets us remove those of another namespace, and unmounts what is there.
+/// Removes a tree, but fails at mount points. The kernel would remove those of another namespace and unmount them.
 fn remove(parent: &OwnedFd, name: &[u8], node: &Node, depth: usize) -> io::Result<()> {
     if !is_same_mount(&node.fd, parent)? {
         return Err(Errno::BUSY.into());
@@ -273,12 +273,12 @@ fn is_same_mount(one: &OwnedFd, other: &OwnedFd) -> io::Result<bool> {
     Ok(stat(one)?.stx_mnt_id == stat(other)?.stx_mnt_id)
 }
 
-/// A name of the tar as a path below the target.
+/// Converts a name in the tar to a path below the target.
 fn below(name: &[u8]) -> Result<Vec<u8>, FilesError> {
     rooted::clean(name).ok_or_else(|| {
         let name = String::from_utf8_lossy(name);
         FilesError::Invalid(format!(
-            "{name:?} of the archive is outside of the directory that it is copied to"
+            "{name:?} in the archive is outside of the destination directory"
         ))
     })
 }

@@ -1,5 +1,5 @@
-//! The writable layer of a step that has ended becomes a layer itself, so it has to say the same as its tar: what was only
-//! made to mount something on is removed, not just left out.
+//! A finished build step's writable layer becomes an image layer itself, so it must match its tar. Files that were
+//! created only as mount points are therefore removed, not just omitted.
 
 use super::changes::{Layers, MOUNT_POINTS, is_opaque, is_untouched, look_up};
 use super::pack::{Member, Tar};
@@ -15,11 +15,11 @@ use std::io::{self, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-/// A path without links, and what some layers have there.
+/// A path without symlinks, and its metadata in the layers.
 pub(crate) type Stop = (Vec<u8>, Option<Metadata>);
 
-/// Takes the mount points for `targets` and the engine's own out of `upper`, and gives the tar of the rest, which fails once
-/// it is not wanted. The tar needs neither path any more.
+/// Removes the engine's mount points and those for `targets` from `upper`, and returns a tar of the rest. Reads fail
+/// once `is_wanted` returns false. The tar does not borrow the paths.
 pub(crate) fn of_step<F: Fn() -> bool>(
     upper: &Path,
     lower: &[PathBuf],
@@ -35,7 +35,7 @@ pub(crate) fn of_step<F: Fn() -> bool>(
     {
         suspects.extend(resolve(lower, target.as_os_str().as_bytes())?);
     }
-    // What is in a directory comes before it.
+    // Visit a directory's content before the directory.
     for (path, before) in suspects.iter().rev() {
         remove_stub(&root, path, before.as_ref())?;
     }
@@ -70,7 +70,7 @@ impl<F: Fn() -> bool> Read for WhileWanted<F> {
     }
 }
 
-/// Removes what is at `path` unless the step has done something with it.
+/// Removes the file at `path` unless the step modified it.
 fn remove_stub(root: &Node, path: &[u8], before: Option<&Metadata>) -> io::Result<()> {
     let node = match rooted::open_real(&root.fd, path, Node::FLAGS) {
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
@@ -93,7 +93,7 @@ fn remove_stub(root: &Node, path: &[u8], before: Option<&Metadata>) -> io::Resul
     }
 }
 
-/// Whether this directory, or one above it, was made anew.
+/// Whether this directory, or one above it, was recreated.
 fn hides(root: &Node, mut path: &[u8]) -> io::Result<bool> {
     while let Some((above, _)) = rooted::split(path) {
         let directory = rooted::open_real(&root.fd, path, Node::FLAGS)?;
@@ -114,7 +114,7 @@ fn unlink(root: &Node, path: &[u8], flags: AtFlags) -> rustix::io::Result<()> {
     )
 }
 
-/// The way from the root to where `path` leads in layers that are not mounted, also through what is missing.
+/// Resolves `path` in unmounted layers. Returns each component from the root, including missing ones.
 pub(crate) fn resolve(lower: &[PathBuf], path: &[u8]) -> io::Result<Vec<Stop>> {
     let parts = |path: &[u8]| -> Vec<Vec<u8>> {
         path.rsplit(|byte| *byte == b'/')
@@ -122,21 +122,21 @@ pub(crate) fn resolve(lower: &[PathBuf], path: &[u8]) -> io::Result<Vec<Stop>> {
             .collect()
     };
     let (mut left, mut links) = (parts(path), 0);
-    let mut way: Vec<(Stop, Vec<PathBuf>)> = Vec::new();
+    let mut stack: Vec<(Stop, Vec<PathBuf>)> = Vec::new();
     while let Some(name) = left.pop() {
         if name == b".." {
-            way.pop();
+            stack.pop();
         }
         if matches!(name.as_slice(), b"" | b"." | b"..") {
             continue;
         }
-        let (here, directories) = match way.last() {
+        let (here, directories) = match stack.last() {
             Some(((path, _), directories)) => (path.as_slice(), directories.as_slice()),
             None => (&b""[..], lower),
         };
         let (found, below) = look_up(directories, &name)?;
         if !found.as_ref().is_some_and(Metadata::is_symlink) {
-            way.push(((rooted::join(here, &name), found), below));
+            stack.push(((rooted::join(here, &name), found), below));
             continue;
         }
         links += 1;
@@ -146,9 +146,9 @@ pub(crate) fn resolve(lower: &[PathBuf], path: &[u8]) -> io::Result<Vec<Stop>> {
             .filter(|_| links <= rooted::MAX_LINKS)
             .ok_or(Errno::LOOP)?;
         if target.is_absolute() {
-            way.clear();
+            stack.clear();
         }
         left.extend(parts(&target.into_os_string().into_vec()));
     }
-    Ok(way.into_iter().map(|(stop, _)| stop).collect())
+    Ok(stack.into_iter().map(|(stop, _)| stop).collect())
 }

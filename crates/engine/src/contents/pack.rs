@@ -1,6 +1,6 @@
-//! Files as a tar that is made while it is read: a slow reader holds no thread, and contents go straight into its buffer.
+//! Generates a tar lazily as it is read. A slow reader holds no thread, and file contents go straight into its buffer.
 
-use super::walk::{Node, is_of_the_kernel};
+use super::walk::{Node, is_kernel_fs};
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use sandbox::Owners;
@@ -11,13 +11,13 @@ use tar::{EntryType, Header};
 
 /// Tars are made of blocks of this many bytes.
 const BLOCK: u64 = 512;
-/// The kernel's bound of an attribute's value, and of the list of their names, in bytes.
+/// The kernel's limit in bytes on an extended attribute's value, and on the list of attribute names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
 
-/// What goes into a tar, by its name there.
+/// A tar member, with its name in the archive.
 pub(super) enum Member {
     File(Vec<u8>, Node),
-    /// An empty file that is nowhere: a whiteout.
+    /// A whiteout: an empty file that does not exist on disk.
     Mark(Vec<u8>),
 }
 
@@ -25,14 +25,14 @@ type Record = (Vec<u8>, Vec<u8>);
 
 /// A tar of some members.
 pub(super) struct Tar {
-    /// None behind the last.
+    /// `None` after the last member.
     members: Option<Box<dyn Iterator<Item = io::Result<Member>> + Send>>,
     owners: Owners,
-    /// Beginnings of the names of extended attributes that are packed.
+    /// Name prefixes of the extended attributes to include.
     attributes: &'static [&'static [u8]],
-    /// The first name of each file that has several.
+    /// The first name of each file that has hard links.
     first_names: BTreeMap<(u64, u64), Vec<u8>>,
-    /// What comes next, in this order: headers, a file, zeros.
+    /// Pending output, in this order: headers, file content, zeros.
     headers: VecDeque<u8>,
     content: Option<io::Take<File>>,
     zeros: u64,
@@ -59,14 +59,14 @@ impl Tar {
 
     fn begin(&mut self, mut name: Vec<u8>, node: &Node) -> io::Result<()> {
         let mut header = blank(match node.kind() {
-            FileType::RegularFile if is_of_the_kernel(&node.fd)? => return Ok(()),
+            FileType::RegularFile if is_kernel_fs(&node.fd)? => return Ok(()),
             FileType::RegularFile => EntryType::Regular,
             FileType::Directory => EntryType::Directory,
             FileType::Symlink => EntryType::Symlink,
             FileType::Fifo => EntryType::Fifo,
             FileType::CharacterDevice => EntryType::Char,
             FileType::BlockDevice => EntryType::Block,
-            // Tars have none, and without its program a socket is nothing.
+            // Tar has no socket type, and a socket is useless without its process.
             FileType::Socket | FileType::Unknown => return Ok(()),
         });
         let stat = &node.stat;
@@ -128,7 +128,7 @@ impl Tar {
         Ok(records)
     }
 
-    /// Names are written as they are: the library would take `./` and `/` away, by which clients know what was meant.
+    /// Writes names verbatim. The library would strip `./` and `/`, which are meaningful to clients.
     fn push(&mut self, mut header: Header, name: &[u8], link: &[u8], mut records: Vec<Record>) {
         let fields = header.as_old_mut();
         for (field, key, value) in [
@@ -162,7 +162,7 @@ impl Read for Tar {
             }
             if let Some(content) = &mut self.content {
                 match content.read(buffer)? {
-                    // A file that has shrunk since its header is filled up.
+                    // A file that has shrunk since its header was written is padded with zeros.
                     0 => self.zeros += content.limit(),
                     count => return Ok(count),
                 }

@@ -1,4 +1,4 @@
-use super::archive::{Asked, tree};
+use super::archive::{RequestedPath, tree};
 use super::changes::Layers;
 use super::extract::Extraction;
 use super::pack::Tar;
@@ -13,7 +13,10 @@ use std::path::Path;
 
 fn pack(root: &Path, path: &str) -> Tar {
     let root = Node::of_host(root).unwrap();
-    let (node, stat) = Asked::new("c", path).unwrap().find(&root.fd).unwrap();
+    let (node, stat) = RequestedPath::new("c", path)
+        .unwrap()
+        .find(&root.fd)
+        .unwrap();
     Tar::new(
         tree(stat.name.as_bytes(), node).unwrap(),
         Owners::default(),
@@ -23,7 +26,7 @@ fn pack(root: &Path, path: &str) -> Tar {
 
 fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
     let root = &Node::of_host(root)?.fd;
-    let into = Asked::new("c", "/")?.directory(root)?;
+    let into = RequestedPath::new("c", "/")?.directory(root)?;
     Extraction {
         root,
         into,
@@ -53,7 +56,7 @@ fn attributes_of_any_length_and_long_links_survive() {
     let layers = Layers {
         upper: from.path().into(),
         lower: Vec::new(),
-        hidden: super::changes::of_the_engine(&[]),
+        hidden: super::changes::engine_paths(&[]),
     };
     unpack(
         to.path(),
@@ -115,7 +118,10 @@ fn paths_are_named_and_followed_as_in_docker() {
         ("/l/dangling", "dangling", "/d/new"),
         ("loop", "loop", "/loop"),
     ] {
-        let (_, stat) = Asked::new("c", path).unwrap().find(&root.fd).unwrap();
+        let (_, stat) = RequestedPath::new("c", path)
+            .unwrap()
+            .find(&root.fd)
+            .unwrap();
         assert_eq!((&*stat.name, &*stat.link_target), (name, target), "{path}");
     }
 }

@@ -1,7 +1,7 @@
-//! Getting at a container's root: through its own mounts while it runs, through new ones otherwise.
+//! Access to a container's root: through its own mounts while it runs, and through new mounts otherwise.
 
 use super::{FilesError, blocking};
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::inject::Injected;
@@ -12,21 +12,21 @@ use sandbox::spec::Rootfs;
 use std::io;
 use std::sync::Arc;
 
-/// The overlay's work directory for these mounts. Each mount empties its own, and the container's tells whether it has run.
+/// The overlay work directory for these mounts. Mounting empties it, and the container's own shows whether it has run.
 const WORK: &str = "view";
 
-/// What is seen of a container.
+/// Which of a container's files are visible.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// Its image and what it has written.
+    /// The image and the writable layer.
     Bare,
-    /// Also its volumes and binds; and while it runs, its file systems in memory.
+    /// Also volumes and bind mounts, and tmpfs mounts while the container runs.
     WithMounts,
 }
 
 impl Engine {
-    /// Runs `work` on a thread that may wait. A container that does not run is not started meanwhile, since one layer
-    /// takes no writes through two overlays; reading may go on afterwards.
+    /// Runs `work` on a blocking thread. A stopped container cannot start during that time, because a layer must not be
+    /// written through two overlays. Reads may continue afterwards.
     pub(super) async fn with_view<T: Send + 'static>(
         &self,
         container: &Arc<Container>,
@@ -34,7 +34,7 @@ impl Engine {
         work: impl FnOnce(View) -> Result<T, FilesError> + Send + 'static,
     ) -> Result<T, FilesError> {
         let (engine, container) = (self.clone(), Arc::clone(container));
-        carried_through(async move {
+        run_to_completion(async move {
             let (mut view, mut busy) = (enter(&container, scope).await?, None);
             if view.is_none() {
                 busy = Some(container.busy.lock().await);
@@ -72,7 +72,7 @@ impl Engine {
         let view = blocking(move || {
             let mut spec = spec::build(&record, &paths, lower, &sources, Injected::default())
                 .map_err(FilesError::host)?;
-            // Otherwise its unmounting would wait until all that anybody has written to this disk is there.
+            // Otherwise unmounting would wait for a sync of the entire file system.
             spec.volatile = true;
             let Rootfs::Overlay { work, .. } = &mut spec.rootfs;
             *work = paths.rootfs(&record.id).join(WORK);

@@ -1,5 +1,5 @@
-//! Going through a tree that somebody else may be changing. Each name is opened once, without following a link and without
-//! any effect, and all else is asked of that descriptor: what was looked at is what is used.
+//! Walks a tree that another process may be changing. Each name is opened once, without following symlinks and without
+//! side effects. All further operations use that descriptor, so the file that was checked is the file that is used.
 
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
@@ -9,10 +9,10 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Directories within directories: each takes a descriptor, and no program's tree comes near it.
+/// Maximum directory depth. Each level holds a descriptor, and real trees are far shallower.
 pub(super) const MAX_DEPTH: usize = 512;
 
-/// File systems whose files are the kernel's switches, which would take the daemon's rights for the container's: proc,
+/// Kernel file systems, whose files would be accessed with the daemon's privileges instead of the container's: proc,
 /// sysfs, cgroup, cgroup2, devpts, mqueue, debugfs, tracefs, securityfs, bpf.
 const OF_THE_KERNEL: [u32; 10] = [
     0x9fa0,
@@ -28,7 +28,7 @@ const OF_THE_KERNEL: [u32; 10] = [
 ];
 
 /// Whether this is in `/proc`, `/sys` or the like.
-pub(super) fn is_of_the_kernel(fd: impl AsFd) -> io::Result<bool> {
+pub(super) fn is_kernel_fs(fd: impl AsFd) -> io::Result<bool> {
     let kind = u32::try_from(rustix::fs::fstatfs(fd)?.f_type);
     Ok(kind.is_ok_and(|kind| OF_THE_KERNEL.contains(&kind)))
 }
@@ -40,7 +40,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// How one is opened.
+    /// The flags for opening a node.
     pub(super) const FLAGS: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
     pub(super) fn new(fd: OwnedFd) -> io::Result<Node> {
@@ -48,13 +48,13 @@ impl Node {
         Ok(Node { fd, stat })
     }
 
-    /// A directory of the engine's own.
+    /// Opens one of the engine's own directories.
     pub(super) fn of_host(path: &Path) -> io::Result<Node> {
         let flags = rooted::DIRECTORY | OFlags::CLOEXEC;
         Node::new(rustix::fs::open(path, flags, Mode::empty())?)
     }
 
-    /// What has this name in a directory, if anything has.
+    /// Opens `name` in a directory, if it exists.
     pub(super) fn at(directory: impl AsFd, name: &[u8]) -> io::Result<Option<Node>> {
         match rustix::fs::openat(directory, name, Node::FLAGS, Mode::empty()) {
             Err(Errno::NOENT) => Ok(None),
@@ -70,17 +70,17 @@ impl Node {
         self.stat.st_size.unsigned_abs()
     }
 
-    /// The same for all names of one file.
+    /// The device and inode, which all hard links of a file share.
     pub(super) fn identity(&self) -> (u64, u64) {
         (self.stat.st_dev, self.stat.st_ino)
     }
 
-    /// Leads to this very file, wherever it is by now.
+    /// A path to this exact file, even if it has been moved.
     pub(super) fn handle(&self) -> PathBuf {
         rooted::proc_path(&self.fd, b"")
     }
 
-    /// What is in a directory, in order.
+    /// The directory's entry names, sorted.
     pub(super) fn names(&self) -> io::Result<Vec<Vec<u8>>> {
         let mut names = Vec::new();
         for entry in Dir::new(File::open(self.handle())?)? {
@@ -94,8 +94,8 @@ impl Node {
     }
 }
 
-/// All below a directory with its path from there, parents first. What vanishes meanwhile is left out, and so is what the
-/// kernel's file systems have.
+/// Iterates over everything below a directory with relative paths, parents first. Skips files that vanish during the
+/// walk and the content of kernel file systems.
 pub(super) struct Walk(Vec<Level>);
 
 struct Level {
@@ -112,7 +112,7 @@ impl Walk {
     }
 
     fn descend(&mut self, path: &[u8], node: &Node) -> io::Result<()> {
-        if !node.kind().is_dir() || is_of_the_kernel(&node.fd)? {
+        if !node.kind().is_dir() || is_kernel_fs(&node.fd)? {
             return Ok(());
         }
         if self.0.len() == MAX_DEPTH {
@@ -154,7 +154,7 @@ pub(super) fn too_deep() -> io::Error {
     io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep"))
 }
 
-/// Bytes of the files below a directory, as far as they can be read; one with several names counts once.
+/// The total bytes of the readable files below a directory. Hard links count once.
 pub fn size_below(directory: &Path) -> u64 {
     let walk = Node::of_host(directory).and_then(|top| Walk::below(&top));
     let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! The monitor of one container: runs its probe for as long as it runs. Containers without a check have none.
+//! Runs a container's health probe for as long as the container runs. Containers without a check have no monitor.
 
 use super::{Health, HealthStatus, MAX_OUTPUT, PROBE_FAILED, Probe, ProbeResult};
 use crate::clock;
@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A killed probe ends in milliseconds; one that the kernel holds is left to it.
+/// How long to wait for a killed probe. It exits in milliseconds unless it is stuck in the kernel.
 const KILL_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A container that has just been started, or was found running, is watched from now on if it has a check, once.
+/// Starts monitoring a container that was just started or adopted, if it has a check. At most one monitor per run.
 pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
     let Some(probe) = container.record().process.probe.clone() else {
         return;
@@ -34,11 +34,11 @@ pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
     }
 }
 
-/// Runs until this run has ended, or the engine is gone.
+/// Probes until this run exits or the engine is dropped.
 async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, probe: Probe) {
     let mut states = container.state.subscribe();
     let ended = async {
-        // An error means that the container is forgotten, which is an end, too.
+        // An error means that the container was dropped, which also ends the run.
         let _ = states.wait_for(|state| !state.is_in(number)).await;
     };
     let probes = async {
@@ -52,7 +52,7 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             let Some(engine) = engine.upgrade().map(Engine) else {
                 return;
             };
-            // What is frozen cannot answer, and is none the worse for it.
+            // A paused container cannot respond, and that must not count against it.
             let mut states = container.state.subscribe();
             let result = tokio::select! {
                 biased;
@@ -74,8 +74,8 @@ fn running_for(started_at: u64) -> Duration {
     Duration::from_nanos(clock::now().saturating_sub(started_at))
 }
 
-/// One probe. None when nothing can be said: the supervisor is lost, or the container has just ended. When it is
-/// given up (the container ends), so is the program.
+/// Runs one probe. Returns `None` if the supervisor is lost or the container has just exited. Dropping the future, as
+/// happens when the container exits, also stops the probe's process.
 async fn run(engine: &Engine, container: &Container, probe: &Probe) -> Option<ProbeResult> {
     let start = clock::now();
     let spec = ExecSpec {
@@ -110,7 +110,7 @@ fn text(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
-/// Kills the program; Docker's text, with what it has written.
+/// Kills a probe that timed out. Returns Docker's text with the probe's output.
 async fn too_slow(timeout: Duration, program: Option<ExecHandle>) -> String {
     let words = format!("Health check exceeded timeout ({})", go_duration(timeout));
     let Some(mut program) = program else {
@@ -152,7 +152,7 @@ fn judge(
     engine
         .0
         .emit(container, ContainerAction::Health { healthy });
-    // Nobody waits for it: after a crash the next probes find it out again.
+    // No need to wait: after a crash the next probes determine the status again.
     container.write_later();
 }
 

@@ -1,4 +1,4 @@
-//! Log drivers. With each but `none` the supervisor writes the same file; they differ in what the daemon does with it.
+//! Log drivers. The supervisor writes the same file for all but `none`; they differ in what the daemon does with it.
 
 use super::parts::Log;
 use super::{Watched, attributes, check_marks, forward};
@@ -13,7 +13,7 @@ use std::io;
 use std::sync::Arc;
 
 impl LogConfig {
-    /// Of its driver. The default is that of Docker: some clients read the logs of no other.
+    /// The driver's name. The default is Docker's, because some clients can read no other driver's logs.
     pub fn name(&self) -> &str {
         match self.driver.as_str() {
             "" => "json-file",
@@ -21,10 +21,10 @@ impl LogConfig {
         }
     }
 
-    /// What a container gets that asks for `driver` where this is the default, whose options count for its own driver only.
+    /// Applies a container's requested `driver` to this default. The default options apply only to the default driver.
     ///
     /// # Errors
-    /// In words, what is wrong with the driver or an option.
+    /// Returns a message if the driver or an option is invalid.
     pub fn with(&self, mut driver: Driver) -> Result<LogConfig, String> {
         if driver.name.is_empty() {
             driver.name = self.name().into();
@@ -53,7 +53,7 @@ impl LogConfig {
         })
     }
 
-    /// Its driver with the options.
+    /// The driver with its options.
     pub fn asked(&self) -> Driver {
         Driver {
             name: self.driver.clone(),
@@ -61,13 +61,13 @@ impl LogConfig {
         }
     }
 
-    /// They were checked when the container was made.
+    /// The parsed options, which were validated when the container was created.
     pub(super) fn settings(&self) -> LogSettings {
         log_settings(&self.asked()).unwrap_or_default()
     }
 }
 
-/// What the supervisor writes.
+/// The log file that the supervisor writes.
 pub(crate) fn file(record: &ContainerRecord) -> Result<LogFile, String> {
     let log = &record.config.log;
     let (path, max_size) = match log.name() {
@@ -83,14 +83,15 @@ pub(crate) fn file(record: &ContainerRecord) -> Result<LogFile, String> {
 }
 
 impl Engine {
-    /// Does the daemon's part for a container's log from now until it is removed. With the default there is none.
-    pub(crate) fn attend_log(&self, container: &Arc<Container>) {
-        if let Err(error) = self.try_attend_log(container) {
-            tracing::error!(container = container.id, %error, "its log is neither passed on nor compressed until the daemon starts again");
+    /// Forwards and compresses a container's log, as configured, until it is removed. By default there is nothing to
+    /// do.
+    pub(crate) fn manage_log(&self, container: &Arc<Container>) {
+        if let Err(error) = self.try_manage_log(container) {
+            tracing::error!(container = container.id, %error, "the container's log will not be forwarded or compressed until the daemon restarts");
         }
     }
 
-    fn try_attend_log(&self, container: &Arc<Container>) -> io::Result<()> {
+    fn try_manage_log(&self, container: &Arc<Container>) -> io::Result<()> {
         let record = container.record();
         let settings = record.config.log.settings();
         let open = || Log::open(&record.log_path, record.config.log.max_files).map(Arc::new);
@@ -116,7 +117,7 @@ impl Engine {
             loop {
                 let log = Arc::clone(&log);
                 if let Ok(Err(error)) = tokio::task::spawn_blocking(move || log.compress()).await {
-                    tracing::warn!(container = id, %error, "a file of its log stays uncompressed until the next rotation");
+                    tracing::warn!(container = id, %error, "a log file stays uncompressed until the next rotation");
                 }
                 rotations.next().await;
             }

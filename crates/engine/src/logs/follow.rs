@@ -1,4 +1,4 @@
-//! Reads a log from its start position on, through rotations, until it ends. A file that was cut short (by logrotate's
+//! Reads a log from a start position to its end, across rotations. A file that was truncated (by logrotate's
 //! copytruncate) is read from its beginning.
 
 use super::Watched;
@@ -15,14 +15,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Bytes that are read at once.
+/// Bytes per read.
 const CHUNK: usize = 64 << 10;
-/// Bytes before the reader's position by which it knows that the file is still the same: a line's time is among them.
+/// Bytes before the read position that are compared to detect truncation. They include a line's timestamp.
 const REMEMBERED: u64 = 128;
-/// Batches that may wait for a slow reader; then the reading of the file waits.
+/// Batches queued for a slow consumer before reading the file pauses.
 const QUEUE: usize = 2;
 
-/// Lines that were read at once.
+/// The lines from one read.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) lines: Vec<LogLine>,
@@ -36,13 +36,13 @@ struct Reader {
     log: Arc<Log>,
     options: LogOptions,
     batches: mpsc::Sender<Batch>,
-    /// Files to read, the oldest first. The last one may still grow, and stays.
+    /// Files to read, oldest first. The last one may still grow and is never dropped.
     parts: VecDeque<Part>,
-    /// What the first one has before the position up to which it was read; none before the first read.
+    /// The bytes before the read position in the first file. `None` before the first read.
     remembered: Option<Vec<u8>>,
     /// Beginning of a line whose end is not written yet.
     partial: Vec<u8>,
-    /// None unless it follows.
+    /// `None` unless following.
     notices: Option<Subscription>,
 }
 
@@ -53,8 +53,8 @@ enum Flow {
     Enough,
 }
 
-/// Reads until the receiver is dropped. The subscription must be older than the start: what is written in between is
-/// noticed needlessly rather than never.
+/// Reads until the receiver is dropped. The subscription must be created before `start`, so that a write in between
+/// causes a spurious wakeup rather than a missed one.
 pub(super) fn spawn(
     log: Arc<Log>,
     start: Start,
@@ -85,7 +85,7 @@ impl Reader {
         let log = Arc::clone(&self.log);
         self.parts = tokio::task::spawn_blocking(move || start.finish(&log)).await??;
         loop {
-            // Both before reading: a file is whole when there is a newer one, or when the container has ended.
+            // Check both before reading: a file is complete once a newer one exists or the container has exited.
             let over = container.is_over();
             self.open_newer()?;
             let is_whole = self.parts.len() > 1;
@@ -113,7 +113,7 @@ impl Reader {
         }
     }
 
-    /// Reads the oldest file to its present end.
+    /// Reads the oldest file to its current end.
     async fn read_first(&mut self) -> io::Result<Flow> {
         let Some(mut part) = self.parts.pop_front() else {
             return Ok(Flow::More);
@@ -133,7 +133,7 @@ impl Reader {
             let position = file.stream_position()?;
             // From the page cache mostly.
             let size = file.read(&mut chunk)?;
-            // Nothing when it is being cut right now: the next look starts it again.
+            // Empty if the file is being truncated right now. The next check then rewinds it.
             self.remembered = Some(before_position(file)?.unwrap_or_default());
             if size == 0 {
                 return Ok(Flow::More);
@@ -145,7 +145,7 @@ impl Reader {
         }
     }
 
-    /// The wanted lines of what was read at this position.
+    /// Splits a chunk read at `position` into the lines that match the options.
     fn split(&mut self, chunk: &[u8], mut position: u64) -> (Batch, Flow) {
         let mut batch = Batch {
             part: self.parts[0].id.clone(),
@@ -171,7 +171,7 @@ impl Reader {
         (batch, Flow::More)
     }
 
-    /// A follower that is behind opens new files as they come: they may be deleted before it gets there.
+    /// Sends a batch. While blocked, a follower opens new files as they appear, before rotation can delete them.
     async fn send(&mut self, batch: Batch) -> io::Result<Flow> {
         if let Some(mut notices) = self.notices.take() {
             let batches = self.batches.clone();
@@ -195,7 +195,7 @@ impl Reader {
         Ok(Flow::More)
     }
 
-    /// There are newer files after a rotation. Who is far behind gets none: open files take room on the disk.
+    /// Opens the newer files after a rotation, unless the reader is far behind: open files use disk space.
     fn open_newer(&mut self) -> io::Result<()> {
         if self.parts.len() <= self.log.max_files as usize {
             let newest = self.parts.back().map(|part| part.id.clone());
@@ -207,7 +207,7 @@ impl Reader {
     }
 }
 
-/// Says that what was there is through: a real line has its newline at least.
+/// The marker for the end of the backlog. It is empty, whereas a real line has at least its newline.
 fn mark() -> Batch {
     let line = LogLine {
         stream: LogStream::Stdout,
@@ -220,7 +220,7 @@ fn mark() -> Batch {
     }
 }
 
-/// The bytes before the position in a file; none when it does not reach so far.
+/// The bytes before a file's position, or `None` if the file is now shorter than that.
 fn before_position(file: &mut File) -> io::Result<Option<Vec<u8>>> {
     let position = file.stream_position()?;
     let length = position.min(REMEMBERED);

@@ -1,5 +1,5 @@
-//! Passing a container's log on to syslog or the journal. The file is the buffer: the container waits for nobody, and what
-//! it writes while the daemon or the receiver is away comes later, unless it was rotated away by then.
+//! Forwards a container's log to syslog or journald. The log file is the buffer, so the container never blocks. Lines
+//! written while the daemon or the receiver is down are sent later, unless rotation has deleted them.
 
 use super::Watched;
 use super::follow::{self, Batch};
@@ -19,18 +19,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Between two tries to reach a receiver. One that takes no line for so long is stalled.
+/// Delay between attempts to reach a receiver. A receiver that accepts no line for this long is stalled.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a stalled receiver is waited for when the container is removed: its files take room until then.
+/// How long to wait for a stalled receiver after the container is removed. Its files use disk space until then.
 const LAST_PATIENCE: Duration = Duration::from_secs(30);
-/// Ending of the file that says how far the log has been passed on: `FILE OFFSET`. It is not synchronised, since its loss
-/// only repeats lines.
+/// Suffix of the file that stores the forwarded position as `FILE OFFSET`. It is not synced, since losing it only
+/// repeats lines.
 const CURSOR: &str = ".sent";
-/// Its bytes: always the same, so that one write replaces it.
+/// The cursor's length in bytes. It is fixed so that one write replaces it.
 const CURSOR_LENGTH: usize = 64;
 
 struct Forwarder {
-    /// Not kept: it holds its image's layers.
+    /// Weak, because the container holds its image's layers.
     container: Weak<Container>,
     life: Watched,
     sender: Sender,
@@ -42,13 +42,13 @@ struct Forwarder {
 /// Lines that have yet to be sent.
 struct Backlog {
     reader: mpsc::Receiver<Batch>,
-    /// Were read while the receiver was stalled.
+    /// Batches read while the receiver was stalled.
     kept: VecDeque<Batch>,
     /// Bytes that may still be kept, with `mode=non-blocking`.
     room: Option<u64>,
 }
 
-/// Goes on where the last daemon was, until the container is removed and all is sent.
+/// Forwards from where the last daemon stopped, until the container is removed and everything is sent.
 pub(super) fn spawn(
     container: &Arc<Container>,
     log: Arc<Log>,
@@ -56,12 +56,12 @@ pub(super) fn spawn(
     (address, format): (LogAddress, LogFormat),
     room: Option<u64>,
 ) -> io::Result<()> {
-    // It is open before the container writes to it, which may be removed a moment later.
+    // Open the log before the container writes to it, since the container may be removed a moment later.
     log.beside("")?;
-    let (mut cursor, mut place) = (log.beside(CURSOR)?, Vec::new());
-    cursor.read_to_end(&mut place)?;
-    let place = String::from_utf8_lossy(&place);
-    let (part, offset) = place.trim().split_once(' ').unwrap_or_default();
+    let (mut cursor, mut position) = (log.beside(CURSOR)?, Vec::new());
+    cursor.read_to_end(&mut position)?;
+    let position = String::from_utf8_lossy(&position);
+    let (part, offset) = position.trim().split_once(' ').unwrap_or_default();
     let notices = notices.subscribe(&log.directory)?;
     let start = Start::at(&log, &part.into(), offset.parse().unwrap_or(0))?;
     let all = LogOptions {
@@ -98,26 +98,26 @@ impl Forwarder {
                 {
                     tracing::warn!(
                         container = self.sender.id(),
-                        "the rest of a removed container's log is not passed on"
+                        "the rest of a removed container's log was not forwarded"
                     );
                     return;
                 }
-                let place = format!("{:CURSOR_LENGTH$}", format!("{} {end}", batch.part));
-                // A full disk is no reason to stop.
-                let _ = self.cursor.write_all_at(place.as_bytes(), 0);
+                let position = format!("{:CURSOR_LENGTH$}", format!("{} {end}", batch.part));
+                // Keep forwarding even if the disk is full.
+                let _ = self.cursor.write_all_at(position.as_bytes(), 0);
             }
         }
     }
 
-    /// False when it is given up.
+    /// Sends a message, with retries. Returns false if it gives up.
     async fn deliver(&mut self, message: &[u8]) -> bool {
         let container = self.sender.id();
         let sent = async {
-            let mut is_told = false;
+            let mut is_logged = false;
             while let Err(error) = self.link.send(message).await {
-                if !std::mem::replace(&mut is_told, true) {
+                if !std::mem::replace(&mut is_logged, true) {
                     let receiver = &self.link;
-                    tracing::warn!(container, %receiver, %error, "its log is passed on when the receiver can be reached");
+                    tracing::warn!(container, %receiver, %error, "the container's log will be forwarded once the receiver is reachable");
                 }
                 tokio::time::sleep(PAUSE).await;
             }
@@ -153,7 +153,7 @@ impl Backlog {
 
     /// With `mode=non-blocking`: keeps what there is room for and drops the newer lines, as Docker does.
     async fn overflow(&mut self, container: &str) {
-        let mut is_told = false;
+        let mut is_logged = false;
         while let Some(room) = &mut self.room
             && let Some(mut batch) = self.reader.recv().await
         {
@@ -162,11 +162,8 @@ impl Backlog {
                     .map(|left| *room = left)
             });
             let fitting = fitting.count();
-            if fitting < batch.lines.len() && !std::mem::replace(&mut is_told, true) {
-                tracing::warn!(
-                    container,
-                    "max-buffer-size is reached: lines of its log are not passed on"
-                );
+            if fitting < batch.lines.len() && !std::mem::replace(&mut is_logged, true) {
+                tracing::warn!(container, "max-buffer-size is reached: dropping log lines");
             }
             batch.lines.truncate(fitting);
             self.kept.extend((fitting > 0).then_some(batch));

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 /// One line of output, or a part of a long one, with its newline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// Where it was written.
+    /// The stream that the line was written to.
     pub stream: LogStream,
-    /// When.
+    /// When the line was written.
     pub time: Timestamp,
     /// The bytes.
     pub data: Vec<u8>,
@@ -27,7 +27,7 @@ struct Entry<'a> {
     time: Cow<'a, str>,
 }
 
-/// Reads a line of the file; a damaged one (the host lost its power while it was written) is none.
+/// Parses a line of the file. Returns `None` for a damaged line, such as one torn by a power loss.
 pub(super) fn parse(line: &[u8]) -> Option<LogLine> {
     let entry: Entry<'_> = serde_json::from_slice(line).ok()?;
     let stream = match entry.stream.as_ref() {
@@ -42,7 +42,7 @@ pub(super) fn parse(line: &[u8]) -> Option<LogLine> {
     })
 }
 
-/// Whether a reader wants the line.
+/// Whether the line matches the options.
 pub(super) fn wanted(line: &LogLine, options: &LogOptions) -> bool {
     let stream = match line.stream {
         LogStream::Stdout => options.stdout,
@@ -52,7 +52,7 @@ pub(super) fn wanted(line: &LogLine, options: &LogOptions) -> bool {
     stream && !early && !too_late(line, options)
 }
 
-/// The line, and all that follow it, come after what the reader wants.
+/// Whether the line, and so every later one, is past the requested time range.
 pub(super) fn too_late(line: &LogLine, options: &LogOptions) -> bool {
     options.until.is_some_and(|until| line.time >= until)
 }

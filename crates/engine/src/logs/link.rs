@@ -1,4 +1,4 @@
-//! The connection to a receiver of logs: made when there is something to say, and again after a failure.
+//! The connection to a log receiver. It is opened for the first message, and again after a failure.
 
 use model::validate::LogAddress;
 use rustix::io::Errno;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket, UnixDatagram, UnixStream};
 
-/// For a name to be found and a host to answer; the kernel would try for minutes, ever more rarely.
+/// Timeout for name resolution and connecting. The kernel would retry for minutes, with growing delays.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Link {
@@ -45,7 +45,7 @@ impl Link {
             tokio::time::timeout(CONNECT_TIMEOUT, Socket::connect(&self.address)).await??;
         match self.socket.insert(socket).send(message).await {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) => {
-                tracing::warn!(receiver = %self, "a line of a log is too long with its tag, labels and variables, and is left out");
+                tracing::warn!(receiver = %self, "dropping a log line that is too long with its tag, labels and variables");
                 Ok(())
             }
             sent => sent,
@@ -55,19 +55,19 @@ impl Link {
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (LogAddress::Tcp(place) | LogAddress::Udp(place) | LogAddress::Unix(place)) =
+        let (LogAddress::Tcp(target) | LogAddress::Udp(target) | LogAddress::Unix(target)) =
             &self.address;
-        f.write_str(place)
+        f.write_str(target)
     }
 }
 
 impl Socket {
     async fn connect(address: &LogAddress) -> io::Result<Socket> {
         match address {
-            LogAddress::Tcp(place) => TcpStream::connect(place).await.map(Socket::Tcp),
-            LogAddress::Udp(place) => {
-                // Nothing tells which of a name's addresses listens: IPv4 is the likelier.
-                let found = tokio::net::lookup_host(place)
+            LogAddress::Tcp(target) => TcpStream::connect(target).await.map(Socket::Tcp),
+            LogAddress::Udp(target) => {
+                // UDP does not reveal which of a name's addresses is listening. IPv4 is more likely.
+                let found = tokio::net::lookup_host(target)
                     .await?
                     .min_by_key(|found| found.is_ipv6());
                 let found = found.ok_or(io::ErrorKind::AddrNotAvailable)?;

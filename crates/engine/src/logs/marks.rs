@@ -1,4 +1,4 @@
-//! What tells a container's lines from those of others: the options `tag`, `labels` and `env`.
+//! The log options that identify a container's lines: `tag`, `labels` and `env`.
 
 use crate::host;
 use crate::record::ContainerRecord;
@@ -14,7 +14,7 @@ const SHORT: usize = 12;
 
 #[derive(Default)]
 pub(super) struct Marks {
-    /// None unless one was asked for.
+    /// `None` unless a tag was requested.
     pub(super) tag: Option<String>,
     /// Labels and variables. Secrets are never among them: a record has none.
     pub(super) chosen: Map,
@@ -37,7 +37,7 @@ impl Marks {
         chosen.extend(choose(options, "env", variables)?);
         let tag = template(options)?.map(|tag| tag.render(&facts(record), &docker::call));
         let tag = tag.transpose().map_err(|why| wrong("tag", why))?;
-        // A line feed would begin another message of syslog.
+        // A line feed would start another syslog message.
         let tag = tag.map(|tag| tag.replace(char::is_control, " "));
         Ok(Marks {
             tag: tag.filter(|tag| !tag.is_empty()),
@@ -46,20 +46,20 @@ impl Marks {
     }
 }
 
-/// What the file has beside each line, and `logs --details` shows.
+/// The attributes that are stored with each line and shown by `logs --details`.
 ///
 /// # Errors
-/// In words, when a template or a regular expression is none.
+/// Returns a message if a template or a regular expression is invalid.
 pub fn attributes(record: &ContainerRecord) -> Result<Map, String> {
     let Marks { tag, mut chosen } = Marks::of(record)?;
     chosen.extend(tag.map(|tag| ("tag".into(), tag)));
     Ok(chosen)
 }
 
-/// Reads the template and the regular expressions among a driver's options.
+/// Validates the template and the regular expressions in a driver's options.
 ///
 /// # Errors
-/// As [`attributes`], as far as it can be said without a container.
+/// As [`attributes`], for the errors that do not depend on a container.
 pub fn check_marks(options: &Map) -> Result<(), String> {
     for kind in ["labels", "env"] {
         choose(options, kind, std::iter::empty())?;
@@ -101,7 +101,7 @@ fn wrong(option: &str, why: impl std::fmt::Display) -> String {
     format!("invalid value of log opt '{option}': {why}")
 }
 
-/// What Docker's templates of tags know.
+/// The fields available to Docker's tag templates.
 fn facts(record: &ContainerRecord) -> Value {
     let (config, words) = (&record.config, record.process.args());
     json!({

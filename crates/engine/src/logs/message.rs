@@ -1,4 +1,4 @@
-//! A line as syslog or the journal takes it, with Docker's fields.
+//! Formats a line for syslog or journald, with Docker's fields.
 
 use super::LogLine;
 use super::marks::{Marks, short};
@@ -14,10 +14,10 @@ const ERROR: u8 = 3;
 /// Characters of an RFC 3339 time up to its seconds, and up to its microseconds.
 const TO_SECONDS: usize = 19;
 const TO_MICROS: usize = 26;
-/// In a second.
+/// Nanoseconds per second.
 const NANOS: i64 = 1_000_000_000;
 
-/// Whose lines they are.
+/// Formats the messages of one container.
 pub(super) struct Sender {
     record: Arc<ContainerRecord>,
     format: LogFormat,
@@ -28,7 +28,7 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn new(record: Arc<ContainerRecord>, format: LogFormat) -> Sender {
         Sender {
-            // They were checked when the container was made.
+            // The options were validated when the container was created.
             marks: Marks::of(&record).unwrap_or_default(),
             host: host::hostname(),
             record,
@@ -36,7 +36,7 @@ impl Sender {
         }
     }
 
-    /// The container may have another name by now.
+    /// Updates the record, since the container may have been renamed.
     pub(super) fn update(&mut self, record: Arc<ContainerRecord>) {
         if !Arc::ptr_eq(&record, &self.record) {
             *self = Sender::new(record, self.format);
@@ -51,7 +51,7 @@ impl Sender {
         self.marks.tag.as_deref().unwrap_or(short(self.id()))
     }
 
-    /// None for what the receiver has no use for.
+    /// Formats a line. Returns `None` for an empty line to syslog.
     pub(super) fn message(&self, line: &LogLine) -> Option<Vec<u8>> {
         let severity = match line.stream {
             LogStream::Stdout => INFO,
@@ -73,7 +73,7 @@ impl Sender {
 
     fn head(&self, format: SyslogFormat, time: i64) -> String {
         let (host, tag, pid) = (&self.host, self.tag(), std::process::id());
-        // These formats name no zone, and receivers take them for local time (RFC 3164, 4.1.2).
+        // These formats have no zone, and receivers interpret them as local time (RFC 3164, 4.1.2).
         let stamp = || clock::stamp(time / NANOS + clock::zone_offset(time / NANOS));
         let modern = |length| format!("1 {}Z {host} {tag} {pid} {tag} - ", &fixed(time)[..length]);
         match format {
@@ -84,7 +84,7 @@ impl Sender {
         }
     }
 
-    /// In systemd's native protocol.
+    /// Encodes an entry in journald's native protocol.
     fn entry(&self, severity: u8, time: i64, text: &[u8], is_partial: bool) -> Vec<u8> {
         let mut entry = Vec::new();
         field(&mut entry, "MESSAGE", text);
@@ -161,7 +161,7 @@ mod tests {
     /// Five hours behind UTC in January.
     const ZONE: &str = "EST5EDT,M3.2.0,M11.1.0";
 
-    /// The zone belongs to the process, so the test runs itself again in one that it knows.
+    /// The time zone is per process, so the test reruns itself with a known zone.
     #[test]
     fn syslog_has_four_formats_and_the_old_ones_local_time() {
         if std::env::var("TZ").as_deref() != Ok(ZONE) {

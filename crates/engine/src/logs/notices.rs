@@ -1,4 +1,4 @@
-//! The kernel's notices about the directories of logs. All readers share one inotify instance: a user has only 128.
+//! inotify events for log directories. All readers share one inotify instance, because a user gets only 128.
 
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use std::collections::BTreeMap;
@@ -10,23 +10,23 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-/// Bytes of notices that are read at once; one has at most 272.
+/// Bytes of events per read. One event has at most 272.
 const BUFFER: usize = 4096;
 
-/// Notices of one kind; the instance is made for the first who wants some.
+/// Events of one kind. The inotify instance is created for the first subscriber.
 pub(super) struct Notices {
     kind: WatchFlags,
     running: Mutex<Option<(Arc<Shared>, AbortHandle)>>,
 }
 
 struct Shared {
-    /// To read it is like a pipe: bytes come when something has happened.
+    /// Read like a pipe: it becomes readable when an event occurs.
     instance: Receiver,
-    /// By the kernel's number of the watch, which is the same for all who watch one directory; and how many these are.
+    /// The sender and the subscriber count for each watch descriptor. All watchers of a directory share a descriptor.
     watches: Mutex<BTreeMap<i32, (watch::Sender<()>, usize)>>,
 }
 
-/// Notices about one directory.
+/// A subscription to the events of one directory.
 pub(super) struct Subscription {
     shared: Arc<Shared>,
     number: i32,
@@ -85,13 +85,13 @@ impl Drop for Notices {
 impl Shared {
     async fn run(self: Arc<Self>) {
         while self.instance.readable().await.is_ok() {
-            // It fails when there are none.
+            // This fails when there are no events.
             let _ = self.instance.try_io(|| self.hand_out());
             tokio::task::yield_now().await;
         }
     }
 
-    /// Those of one read.
+    /// Dispatches the events from one read.
     fn hand_out(&self) -> io::Result<()> {
         let mut buffer = [MaybeUninit::uninit(); BUFFER];
         let mut reader = inotify::Reader::new(&self.instance, &mut buffer);
@@ -111,13 +111,13 @@ impl Shared {
 }
 
 impl Subscription {
-    /// Returns when something has happened since it last did.
+    /// Waits until an event has occurred since the previous call.
     pub(super) async fn next(&mut self) {
         // The sender lives as long as this does.
         let _ = self.changes.changed().await;
     }
 
-    /// Lets [`Subscription::next`] return at once.
+    /// Makes [`Subscription::next`] return immediately.
     pub(super) fn repeat(&mut self) {
         self.changes.mark_changed();
     }
@@ -130,7 +130,7 @@ impl Drop for Subscription {
             Some((_, count)) if *count > 1 => *count -= 1,
             _ => {
                 watches.remove(&self.number);
-                // That of a deleted directory is gone already.
+                // The watch of a deleted directory is already gone.
                 let _ = inotify::remove_watch(&self.shared.instance, self.number);
             }
         }

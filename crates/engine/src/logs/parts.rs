@@ -1,5 +1,5 @@
-//! The files of a log. The supervisor writes `NAME` and rotates it to `NAME.1`, `NAME.2`; the daemon may compress those to
-//! `NAME.1.gz`. Each renames only while it has the directory locked, and the supervisor never waits for that.
+//! The files of a log. The supervisor writes `NAME` and rotates it to `NAME.1`, `NAME.2`; the daemon may compress those
+//! to `NAME.1.gz`. Each renames only while it has the directory locked, and the supervisor never waits for that.
 
 use flate2::read::GzDecoder;
 use flate2::{Compression, GzBuilder};
@@ -10,17 +10,17 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// As the supervisor's files.
+/// The same mode as the supervisor's files.
 const MODE: u32 = 0o640;
-/// So often the files are listed again when they were rotated meanwhile, which takes a log of tiny files.
+/// Attempts to list the files while they are being rotated. Only a log with tiny files needs many.
 const LISTINGS: usize = 16;
 
-/// Names one file of a log through rotations and compression: its inode and its birth, since inodes are used again.
+/// Identifies a log file across rotation and compression by its inode and birth time, since inodes are reused.
 pub(super) type PartId = String;
 
 /// One log.
 pub(super) struct Log {
-    /// Open, because it is moved away when its container is removed, and readers may not be through by then.
+    /// Kept open, because the directory is moved when its container is removed, possibly while it is being read.
     pub(super) directory: File,
     name: String,
     pub(super) max_files: u32,
@@ -54,7 +54,7 @@ impl Log {
         rooted::proc_path(&self.directory, name.as_bytes())
     }
 
-    /// Opens, or makes, the file whose name is the log's with this ending.
+    /// Opens or creates the file named after the log with this suffix.
     pub(super) fn beside(&self, ending: &str) -> io::Result<File> {
         let mut how = OpenOptions::new();
         how.read(true)
@@ -66,7 +66,7 @@ impl Log {
     }
 
     fn part(&self, number: u32) -> io::Result<Option<Part>> {
-        // In this order: the compressed one is there before the other goes.
+        // The order matters: the compressed file is created before the plain one is removed.
         for (ending, is_compressed) in [("", false), (".gz", true)] {
             let file = match File::open(self.path(number, ending)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -83,7 +83,7 @@ impl Log {
         Ok(None)
     }
 
-    /// Its files back to `oldest`, or all when that one is gone; the newest first.
+    /// The log's files back to `oldest`, or all of them if that one is gone. Newest first.
     pub(super) fn back_to(&self, oldest: Option<&PartId>) -> io::Result<Vec<Part>> {
         let mut parts: Vec<Part> = Vec::new();
         for _ in 0..LISTINGS {
@@ -103,18 +103,18 @@ impl Log {
         Ok(parts)
     }
 
-    /// A part as a plain file, in which one can go back and forth. Takes a while where it is compressed.
+    /// Returns the part as a plain, seekable file. This is slow if the part is compressed.
     pub(super) fn inflate(&self, mut part: Part) -> io::Result<Part> {
         if part.is_compressed {
             let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
             let nameless = rustix::fs::openat(&self.directory, ".", flags, Mode::RUSR);
-            // The directory of a container that is removed takes no more files.
+            // No files can be created in the directory of a removed container.
             let nameless = nameless
                 .or_else(|_| rustix::fs::memfd_create("log", rustix::fs::MemfdFlags::CLOEXEC));
             let mut plain = File::from(nameless?);
             part.file.rewind()?;
             if let Err(error) = io::copy(&mut GzDecoder::new(&part.file), &mut plain) {
-                tracing::warn!(log = self.name, %error, "a compressed file of a log is read only in part");
+                tracing::warn!(log = self.name, %error, "a compressed log file could only be read in part");
             }
             plain.rewind()?;
             (part.file, part.is_compressed) = (plain, false);
@@ -127,7 +127,7 @@ impl Log {
         for number in 1..self.max_files {
             if let Some(part) = self.part(number)?.filter(|part| !part.is_compressed) {
                 let replaced = self.replace(part);
-                // It is left after a failure, or when the part has gone meanwhile.
+                // The temporary file remains after a failure, or if the part was removed in the meantime.
                 let _ = std::fs::remove_file(self.path(0, ".new"));
                 replaced?;
             }

@@ -1,23 +1,23 @@
-//! Where to begin reading: so many lines before the end of a log, or where an earlier reader was. That may lie in rotated
-//! files.
+//! Finds where to start reading: a number of lines before the end of a log, or an earlier reader's position. That may
+//! be in a rotated file.
 
 use super::parts::{Log, Part, PartId};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
-/// Bytes that are read at once, going backwards.
+/// Bytes per read when scanning backwards.
 const BLOCK: usize = 64 << 10;
 
-/// The files of a log as they were when it was asked for, the newest first. Finding the place in them may take a while.
+/// A log's files at the time of the request, newest first. Finding the start position in them may be slow.
 pub(super) struct Start {
     parts: Vec<Part>,
-    place: Place,
+    position: LogPosition,
 }
 
-enum Place {
+enum LogPosition {
     Beginning,
-    /// So many lines before the end, which was at this byte of the newest file.
+    /// This many lines before the end, which was at byte `end` of the newest file.
     Tail {
         lines: u64,
         end: Option<u64>,
@@ -27,30 +27,33 @@ enum Place {
 }
 
 impl Start {
-    /// At the last `tail` lines; at the beginning without.
+    /// Starts at the last `tail` lines, or at the beginning if `None`.
     pub(super) fn tail(log: &Log, tail: Option<u64>) -> io::Result<Start> {
         let parts = log.back_to(None)?;
         let newest = parts.first().filter(|part| !part.is_compressed);
         let newest = newest.map(|part| part.file.metadata()).transpose()?;
         let end = newest.map(|newest| newest.len());
-        let place = tail.map_or(Place::Beginning, |lines| Place::Tail { lines, end });
-        Ok(Start { parts, place })
+        let position = tail.map_or(LogPosition::Beginning, |lines| LogPosition::Tail {
+            lines,
+            end,
+        });
+        Ok(Start { parts, position })
     }
 
-    /// At a byte of a file. When that has been rotated away, all that is left comes after it.
+    /// Starts at an offset in a file. If rotation has deleted that file, starts at the oldest remaining one.
     pub(super) fn at(log: &Log, part: &PartId, offset: u64) -> io::Result<Start> {
         let parts = log.back_to(Some(part))?;
-        let place = match parts.last() {
-            Some(oldest) if oldest.id == *part => Place::Offset(offset),
-            _ => Place::Beginning,
+        let position = match parts.last() {
+            Some(oldest) if oldest.id == *part => LogPosition::Offset(offset),
+            _ => LogPosition::Beginning,
         };
-        Ok(Start { parts, place })
+        Ok(Start { parts, position })
     }
 
-    /// The files to read from their positions on, the oldest first.
+    /// Returns the files to read, oldest first, each positioned at its start.
     pub(super) fn finish(mut self, log: &Log) -> io::Result<VecDeque<Part>> {
         let mut found = VecDeque::new();
-        if let Place::Tail { mut lines, mut end } = self.place {
+        if let LogPosition::Tail { mut lines, mut end } = self.position {
             for part in self.parts {
                 let mut part = log.inflate(part)?;
                 lines -= seek_back(&mut part.file, lines, end.take())?;
@@ -61,11 +64,11 @@ impl Start {
             }
             return Ok(found);
         }
-        if let Place::Offset(offset) = self.place
+        if let LogPosition::Offset(offset) = self.position
             && let Some(oldest) = self.parts.pop()
         {
             let mut oldest = log.inflate(oldest)?;
-            // Otherwise it was cut short.
+            // Otherwise the file was truncated.
             if offset <= oldest.file.metadata()?.len() {
                 oldest.file.seek(SeekFrom::Start(offset))?;
             }
@@ -79,16 +82,16 @@ impl Start {
 /// Moves to the beginning of the last `wanted` lines before `end`; returns how many there are at most.
 fn seek_back(file: &mut File, wanted: u64, end: Option<u64>) -> io::Result<u64> {
     let length = file.metadata()?.len();
-    // All in a file that was cut short since then is new.
+    // If the file was truncated since then, all of its content is new.
     let mut end = end.map_or(length, |end| if end > length { 0 } else { end });
     file.seek(SeekFrom::Start(end))?;
     if wanted == 0 {
         return Ok(0);
     }
     let mut block = vec![0; BLOCK];
-    // A line without its newline at the end is one, too.
+    // A final line without a newline counts too.
     let mut lines = u64::from(end > 0 && last_byte(file, end)? != b'\n');
-    // The newline that ends the last line begins none.
+    // The newline that ends the last line does not start another.
     let mut newlines = 0;
     let goal = wanted + 1 - lines;
     while end > 0 {

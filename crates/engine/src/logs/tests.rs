@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use test_support::DEADLINE;
 
-struct Bench {
+struct Fixture {
     watches: Watches,
     dir: tempfile::TempDir,
     state: watch::Sender<State>,
@@ -42,15 +42,15 @@ fn following() -> LogOptions {
     LogOptions { follow, ..all() }
 }
 
-impl Bench {
-    fn new() -> Bench {
+impl Fixture {
+    fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let running = State {
             phase: Phase::Running,
             ..State::default()
         };
         let state = watch::Sender::new(running);
-        Bench {
+        Fixture {
             watches: Watches::new(),
             dir,
             state,
@@ -125,95 +125,95 @@ async fn next(stream: &mut BoxStream<'static, LogLine>) -> u64 {
 
 #[tokio::test]
 async fn all_files_are_read_oldest_first() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     for lines in [0..3, 3..5, 5..6] {
-        bench.lines(lines);
-        if !bench.rotated(2).exists() {
-            bench.rotate();
+        fixture.lines(lines);
+        if !fixture.rotated(2).exists() {
+            fixture.rotate();
         }
     }
-    assert!(bench.rotated(2).exists());
-    assert_eq!(bench.read(all()).await, [0, 1, 2, 3, 4, 5]);
+    assert!(fixture.rotated(2).exists());
+    assert_eq!(fixture.read(all()).await, [0, 1, 2, 3, 4, 5]);
 }
 
 #[tokio::test]
 async fn tail_counts_back_through_rotated_files() {
-    let bench = Bench::new();
-    bench.lines(0..3);
-    bench.rotate();
-    bench.lines(3..5);
-    bench.rotate();
-    bench.lines(5..6);
+    let fixture = Fixture::new();
+    fixture.lines(0..3);
+    fixture.rotate();
+    fixture.lines(3..5);
+    fixture.rotate();
+    fixture.lines(5..6);
     for tail in 0..8 {
         let options = LogOptions {
             tail: Some(tail),
             ..all()
         };
         let expected: Vec<u64> = (6u64.saturating_sub(tail)..6).collect();
-        assert_eq!(bench.read(options).await, expected, "tail {tail}");
+        assert_eq!(fixture.read(options).await, expected, "tail {tail}");
     }
 }
 
 #[tokio::test]
 async fn tail_looks_through_more_than_one_block() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     let mut text = String::new();
     for second in 0..5000 {
         text.push_str(&entry(second % 60));
     }
-    bench.append(&text);
+    fixture.append(&text);
     let options = LogOptions {
         tail: Some(4000),
         ..all()
     };
     let expected: Vec<u64> = (1000..5000).map(|second| second % 60).collect();
-    assert_eq!(bench.read(options).await, expected);
+    assert_eq!(fixture.read(options).await, expected);
 }
 
 #[tokio::test]
 async fn since_until_and_streams_choose_lines() {
-    let bench = Bench::new();
-    bench.lines(0..9);
+    let fixture = Fixture::new();
+    fixture.lines(0..9);
     let since = LogOptions {
         since: at(7),
         ..all()
     };
-    assert_eq!(bench.read(since).await, [7, 8]);
+    assert_eq!(fixture.read(since).await, [7, 8]);
     let until = LogOptions {
         until: at(2),
         ..all()
     };
-    assert_eq!(bench.read(until).await, [0, 1]);
+    assert_eq!(fixture.read(until).await, [0, 1]);
     let stderr = LogOptions {
         stdout: false,
         ..all()
     };
-    assert_eq!(bench.read(stderr).await, [1, 3, 5, 7]);
-    // As in Docker: so many lines of the log, of which those of one stream.
+    assert_eq!(fixture.read(stderr).await, [1, 3, 5, 7]);
+    // As in Docker, `tail` counts lines of both streams before the stream filter applies.
     let tail = LogOptions {
         stdout: false,
         tail: Some(3),
         ..all()
     };
-    assert_eq!(bench.read(tail).await, [7]);
+    assert_eq!(fixture.read(tail).await, [7]);
 }
 
 #[tokio::test]
 async fn damaged_and_unfinished_lines_are_left_out() {
-    let bench = Bench::new();
-    bench.append(&entry(1));
-    bench.append("\0\0\0\0{\"log\":\"half\n");
-    bench.append(&entry(2));
-    bench.append("{\"log\":\"unfinished");
-    assert_eq!(bench.read(all()).await, [1, 2]);
-    assert_eq!(Bench::new().read(all()).await, [] as [u64; 0]);
+    let fixture = Fixture::new();
+    fixture.append(&entry(1));
+    fixture.append("\0\0\0\0{\"log\":\"half\n");
+    fixture.append(&entry(2));
+    fixture.append("{\"log\":\"unfinished");
+    assert_eq!(fixture.read(all()).await, [1, 2]);
+    assert_eq!(Fixture::new().read(all()).await, [] as [u64; 0]);
 }
 
 #[tokio::test]
 async fn bytes_and_streams_arrive_as_written() {
-    let bench = Bench::new();
-    bench.append("{\"log\":\"a \\\"b\\\" ä\\u0000\",\"stream\":\"stderr\",\"time\":\"2026-11-21T10:16:34.5Z\"}\n");
-    let line = bench.open(all()).next().await.unwrap();
+    let fixture = Fixture::new();
+    fixture.append("{\"log\":\"a \\\"b\\\" ä\\u0000\",\"stream\":\"stderr\",\"time\":\"2026-11-21T10:16:34.5Z\"}\n");
+    let line = fixture.open(all()).next().await.unwrap();
     assert_eq!(line.data, "a \"b\" ä\0".as_bytes());
     assert_eq!(line.stream, LogStream::Stderr);
     assert_eq!(line.time, Timestamp(1_795_256_194_500_000_000));
@@ -221,124 +221,124 @@ async fn bytes_and_streams_arrive_as_written() {
 
 #[tokio::test]
 async fn a_follower_sees_new_lines_and_ends_with_the_container() {
-    let bench = Bench::new();
-    bench.lines(0..2);
-    let mut stream = bench.open(following());
+    let fixture = Fixture::new();
+    fixture.lines(0..2);
+    let mut stream = fixture.open(following());
     assert_eq!(next(&mut stream).await, 0);
     assert_eq!(next(&mut stream).await, 1);
     let text = entry(2);
     let (begin, end) = text.split_at(20);
-    bench.append(begin);
-    bench.append(end);
+    fixture.append(begin);
+    fixture.append(end);
     assert_eq!(next(&mut stream).await, 2);
-    bench.lines(3..5);
-    bench.ends();
+    fixture.lines(3..5);
+    fixture.ends();
     assert_eq!(collect(stream).await, [3, 4]);
 }
 
 #[tokio::test]
 async fn a_follower_may_come_before_the_log() {
-    let bench = Bench::new();
-    let mut stream = bench.open(following());
-    bench.lines(0..1);
+    let fixture = Fixture::new();
+    let mut stream = fixture.open(following());
+    fixture.lines(0..1);
     assert_eq!(next(&mut stream).await, 0);
 }
 
 #[tokio::test]
 async fn a_follower_goes_through_rotations() {
-    let bench = Bench::new();
-    bench.lines(0..2);
-    let mut stream = bench.open(LogOptions {
+    let fixture = Fixture::new();
+    fixture.lines(0..2);
+    let mut stream = fixture.open(LogOptions {
         tail: Some(1),
         ..following()
     });
     assert_eq!(next(&mut stream).await, 1);
-    bench.lines(2..4);
-    bench.rotate();
-    bench.lines(4..6);
+    fixture.lines(2..4);
+    fixture.rotate();
+    fixture.lines(4..6);
     for expected in 2..6 {
         assert_eq!(next(&mut stream).await, expected);
     }
-    // Twice before the reader looks again.
-    bench.lines(6..7);
-    bench.rotate();
-    bench.lines(7..8);
-    bench.rotate();
-    bench.lines(8..9);
-    bench.ends();
+    // Rotate twice before the reader checks again.
+    fixture.lines(6..7);
+    fixture.rotate();
+    fixture.lines(7..8);
+    fixture.rotate();
+    fixture.lines(8..9);
+    fixture.ends();
     assert_eq!(collect(stream).await, [6, 7, 8]);
 }
 
 #[tokio::test]
 async fn until_ends_a_follower() {
-    let bench = Bench::new();
-    let stream = bench.open(LogOptions {
+    let fixture = Fixture::new();
+    let stream = fixture.open(LogOptions {
         until: at(3),
         ..following()
     });
-    bench.lines(0..9);
+    fixture.lines(0..9);
     assert_eq!(collect(stream).await, [0, 1, 2]);
 }
 
 #[tokio::test]
 async fn a_follower_goes_on_when_the_file_was_cut() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     let cut = |lines| {
-        std::fs::write(bench.path(), "").unwrap();
-        bench.lines(lines);
+        std::fs::write(fixture.path(), "").unwrap();
+        fixture.lines(lines);
     };
-    bench.lines(0..5);
-    let mut stream = bench.open(LogOptions {
+    fixture.lines(0..5);
+    let mut stream = fixture.open(LogOptions {
         tail: Some(0),
         ..following()
     });
-    // To less than it had, to as much, and to more; each time before the reader has looked, or after.
+    // Refill it to a smaller, equal and larger size, both before and after the reader has checked.
     for lines in [5..7, 7..9, 10..14, 14..19] {
         cut(lines.clone());
         for expected in lines {
             assert_eq!(next(&mut stream).await, expected);
         }
     }
-    bench.append("{\"log\":\"half a line");
+    fixture.append("{\"log\":\"half a line");
     cut(19..20);
-    bench.ends();
+    fixture.ends();
     assert_eq!(collect(stream).await, [19]);
 }
 
 #[tokio::test]
 async fn a_follower_can_be_told_where_the_past_ends() {
-    let bench = Bench::new();
-    bench.lines(0..2);
+    let fixture = Fixture::new();
+    fixture.lines(0..2);
     let options = LogOptions {
         mark: true,
         ..following()
     };
-    let mut stream = bench.open(options);
+    let mut stream = fixture.open(options);
     assert_eq!(next(&mut stream).await, 0);
     assert_eq!(next(&mut stream).await, 1);
     let mark = tokio::time::timeout(DEADLINE, stream.next()).await.unwrap();
     assert_eq!(mark.unwrap().data, b"");
-    bench.lines(2..3);
-    bench.ends();
+    fixture.lines(2..3);
+    fixture.ends();
     assert_eq!(collect(stream).await, [2]);
 }
 
 #[tokio::test]
-async fn a_place_is_found_again_after_rotation_and_compression() {
-    let bench = Bench::new();
-    bench.lines(0..2);
-    bench.rotate();
-    bench.lines(2..5);
-    let part = bench.log().back_to(None).unwrap().remove(0).id;
-    bench.rotate();
-    bench.lines(5..6);
-    bench.log().compress().unwrap();
-    assert!(!bench.rotated(1).exists() && !bench.rotated(2).exists());
+async fn a_position_survives_rotation_and_compression() {
+    let fixture = Fixture::new();
+    fixture.lines(0..2);
+    fixture.rotate();
+    fixture.lines(2..5);
+    let part = fixture.log().back_to(None).unwrap().remove(0).id;
+    fixture.rotate();
+    fixture.lines(5..6);
+    fixture.log().compress().unwrap();
+    assert!(!fixture.rotated(1).exists() && !fixture.rotated(2).exists());
     for (part, first) in [(part, 3), ("rotated away".into(), 0)] {
-        let start = Start::at(&bench.log(), &part, entry(2).len() as u64).unwrap();
-        let run = Watched::run(bench.state.subscribe());
+        let start = Start::at(&fixture.log(), &part, entry(2).len() as u64).unwrap();
+        let run = Watched::run(fixture.state.subscribe());
         let batches =
-            ReceiverStream::new(follow::spawn(bench.log().into(), start, all(), None, run));
+            ReceiverStream::new(follow::spawn(fixture.log().into(), start, all(), None, run));
         let lines = batches.flat_map(|batch| futures_util::stream::iter(batch.lines));
         assert_eq!(collect(lines.boxed()).await, Vec::from_iter(first..6));
     }
@@ -346,10 +346,10 @@ async fn a_place_is_found_again_after_rotation_and_compression() {
 
 #[tokio::test]
 async fn there_can_be_more_followers_than_inotify_instances() {
-    let bench = Bench::new();
-    let mut followers = Vec::from_iter((0..200).map(|_| bench.open(following())));
+    let fixture = Fixture::new();
+    let mut followers = Vec::from_iter((0..200).map(|_| fixture.open(following())));
     for number in 0..3 {
-        bench.lines(number..number + 1);
+        fixture.lines(number..number + 1);
         for follower in &mut followers {
             assert_eq!(next(follower).await, number);
         }

@@ -1,10 +1,12 @@
-//! One network more or less, for a container that runs or does not. Its record never has one that its run lacks: after a crash
-//! the run loses what it has too many.
+//! Connects and disconnects running or stopped containers. The record never lists a network that the run lacks, so
+//! after a crash the run is disconnected from any extra ones.
 
 use super::run::own_lines;
-use super::{Driver, Endpoint, EndpointConfig, NetworkError, PRIVATE, Place, SHARED, invalid};
+use super::{
+    Driver, Endpoint, EndpointConfig, NetworkError, NetworkSandbox, PRIVATE, SHARED, invalid,
+};
 use crate::config::NetworkMode;
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::files;
 use crate::record::{ContainerRecord, Phase};
@@ -12,32 +14,32 @@ use model::task::BRIDGE_NETWORK;
 use std::sync::Arc;
 
 impl Engine {
-    /// Brings a container to a network, now and at each later start.
+    /// Connects a container to a network, now and at each later start.
     ///
     /// # Errors
-    /// When it cannot be there; nothing has changed then.
+    /// When the container cannot be connected. Nothing is changed in that case.
     pub async fn connect(
         &self,
         reference: &str,
         endpoint: EndpointConfig,
     ) -> Result<(), NetworkError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
-        carried_through(async move {
+        run_to_completion(async move {
             let _busy = container.busy.lock().await;
             engine.add_endpoint(&container, endpoint).await
         })
         .await
     }
 
-    /// Takes a container off a network, also off one that was removed.
+    /// Disconnects a container from a network, even one that was removed.
     ///
     /// # Errors
-    /// When it is not on it.
+    /// When the container is not connected to the network.
     pub async fn disconnect(&self, reference: &str, network: &str) -> Result<(), NetworkError> {
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         let found = self.networks().find(network);
         let network = found.map_or(network.to_owned(), |found| found.name.clone());
-        carried_through(async move {
+        run_to_completion(async move {
             let _busy = container.busy.lock().await;
             engine.remove_endpoint(&container, &network).await
         })
@@ -68,7 +70,7 @@ impl Engine {
         }
         let network = config.network.clone();
         let place = match self.networks().place(&record.id) {
-            Some(old) => Some(self.plug(&record, &old, config.clone()).await?),
+            Some(old) => Some(self.connect_endpoint(&record, &old, config.clone()).await?),
             None => None,
         };
         let changed = container.change(|record| {
@@ -83,17 +85,17 @@ impl Engine {
             && let Some(place) = &place
             && let Some(endpoint) = place.on(&network)
         {
-            self.unplug(&record, place, endpoint).await?;
+            self.disconnect_endpoint(&record, place, endpoint).await?;
         }
         changed
     }
 
-    async fn plug(
+    async fn connect_endpoint(
         &self,
         record: &ContainerRecord,
-        old: &Place,
+        old: &NetworkSandbox,
         config: EndpointConfig,
-    ) -> Result<Arc<Place>, NetworkError> {
+    ) -> Result<Arc<NetworkSandbox>, NetworkError> {
         if let Some(endpoint) = old.on(&config.network) {
             return Err(NetworkError::Forbidden(format!(
                 "endpoint with name {} already exists in network {}",
@@ -104,9 +106,9 @@ impl Engine {
         let lease = joining.lease.clone();
         let new = self.networks().connect(&record.id, joining).await;
         if let Some(lease) = lease {
-            self.give_up_lease(&record.id, &lease.id).await;
+            self.release_lease(&record.id, &lease.id).await;
         }
-        new.inspect(|new| self.follow_place(record, old, new))
+        new.inspect(|new| self.update_network_files(record, old, new))
     }
 
     async fn remove_endpoint(
@@ -123,7 +125,8 @@ impl Engine {
             }
             (NetworkMode::Loopback, "none") if container.phase() == Phase::Running => {
                 return Err(NetworkError::NotBuilt(
-                    "taking a running container off the network none (stop it first)".into(),
+                    "disconnecting a running container from the network none (stop it first)"
+                        .into(),
                 ));
             }
             (NetworkMode::Loopback, "none") => {
@@ -150,27 +153,32 @@ impl Engine {
         let changed = container.change(|record| record.config.networking.endpoints.retain(stays));
         changed.await.map_err(NetworkError::Failed)?;
         match place.as_ref().zip(endpoint) {
-            Some((place, endpoint)) => self.unplug(&record, place, endpoint).await,
+            Some((place, endpoint)) => self.disconnect_endpoint(&record, place, endpoint).await,
             None => Ok(()),
         }
     }
 
-    pub(super) async fn unplug(
+    pub(super) async fn disconnect_endpoint(
         &self,
         record: &ContainerRecord,
-        old: &Place,
+        old: &NetworkSandbox,
         endpoint: &Endpoint,
     ) -> Result<(), NetworkError> {
         let new = self.networks().disconnect(&record.id, endpoint).await?;
-        self.follow_place(record, old, &new);
+        self.update_network_files(record, old, &new);
         if endpoint.driver == Driver::Overlay {
-            self.give_up_lease(&record.id, &endpoint.network_id).await;
+            self.release_lease(&record.id, &endpoint.network_id).await;
         }
         Ok(())
     }
 
-    /// Changes no more of a running container's files than it has to: it may have written into them.
-    fn follow_place(&self, record: &ContainerRecord, old: &Place, new: &Place) {
+    /// Updates a running container's network files with minimal changes, since it may have written to them.
+    fn update_network_files(
+        &self,
+        record: &ContainerRecord,
+        old: &NetworkSandbox,
+        new: &NetworkSandbox,
+    ) {
         let (dir, before) = (self.0.paths.container(&record.id), own_lines(record, old));
         let mut done = files::edit_hosts(
             &dir,
@@ -181,7 +189,7 @@ impl Engine {
             done = done.and(files::use_resolver(&dir, &record.config.dns));
         }
         if let Err(error) = done {
-            tracing::warn!(container = record.id, %error, "its hosts and resolv.conf do not follow its networks");
+            tracing::warn!(container = record.id, %error, "cannot update the container's hosts and resolv.conf");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Networks that are not this host's: somebody else finds them, and gives containers their addresses there.
+//! Cluster networks, which the layer above the engine resolves and leases addresses on.
 
 use super::{Driver, EndpointConfig, Lease, Network, NetworkError};
 use crate::engine::Engine;
@@ -12,36 +12,36 @@ use std::sync::Arc;
 
 /// The networks of the cluster that this host is in.
 pub trait ClusterNetworks: Send + Sync {
-    /// Returns when this host carries the network, with the container as a member.
-    fn join(&self, wish: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>>;
-    /// The container has left the network of this id. Whoever waits for the container's end waits for this.
+    /// Returns once the network is set up on this host, with the container as a member.
+    fn join(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>>;
+    /// Releases the container's lease on a network. Waiters for the container's exit also wait for this.
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()>;
-    /// Those that this host carries now.
+    /// The cluster networks that are currently set up on this host.
     fn carried(&self) -> Vec<Arc<model::Network>>;
-    /// What is known to be wrong with them on this host.
+    /// Their known problems on this host.
     fn problems(&self) -> BoxFuture<'_, Vec<Problem>>;
 }
 
-/// A container that wants to be on one of them.
+/// A container's request to join a cluster network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
     /// The container's id.
     pub container: String,
     /// The network's name or id, as it was typed.
     pub network: String,
-    /// What others there call the container.
+    /// The container's DNS names on the network.
     pub names: Vec<String>,
-    /// Addresses that it asks for.
+    /// The requested addresses.
     pub addresses: Vec<IpAddr>,
 }
 
 impl Engine {
-    /// Who is asked from now on for networks that this host does not have.
+    /// Sets the provider of networks that are not local to this host.
     pub fn set_cluster_networks(&self, cluster: Option<Arc<dyn ClusterNetworks>>) {
         self.0.networks.cluster.send_replace(cluster);
     }
 
-    /// Ids of running containers, each with the id of a network of the cluster that it is on.
+    /// The current leases, as pairs of running container ID and cluster network ID.
     pub fn leases(&self) -> Vec<(String, String)> {
         let mut leases = Vec::new();
         for place in self.networks().places() {
@@ -51,13 +51,13 @@ impl Engine {
         leases
     }
 
-    /// The cluster's networks that this host carries now; a worker knows no others.
+    /// The cluster networks that are currently set up on this host. A worker knows no others.
     pub fn carried_networks(&self) -> Vec<Arc<model::Network>> {
         let cluster = self.cluster_networks();
         cluster.map(|cluster| cluster.carried()).unwrap_or_default()
     }
 
-    /// What is known to be wrong with networks on this host, the cluster's and its own.
+    /// The known problems of cluster and local networks on this host.
     pub async fn network_problems(&self) -> Vec<Problem> {
         let mut problems = match self.cluster_networks() {
             Some(cluster) => cluster.problems().await,
@@ -67,10 +67,10 @@ impl Engine {
         problems
     }
 
-    /// The addresses that containers ask for on a network of this host, whether they run or not.
+    /// The static addresses that running or stopped containers request on a local network.
     fn fixed_addresses(&self, network: &Network) -> BTreeSet<IpAddr> {
         let mut fixed = BTreeSet::new();
-        // Nobody may ask for one on the default bridge.
+        // The default bridge allows no static addresses.
         if !network.is_predefined() {
             for container in self.list() {
                 let endpoints = container.record.config.networking.endpoints.iter();
@@ -97,13 +97,13 @@ impl Engine {
             self.cluster_networks(),
         ) {
             (Err(NetworkError::NotFound(_)), Some(cluster)) => {
-                let wish = LeaseRequest {
+                let request = LeaseRequest {
                     container: record.id.clone(),
                     network: config.network.clone(),
                     names: record.names_on(&config),
                     addresses: config.addresses.clone(),
                 };
-                (Some(cluster.join(wish).await?), BTreeSet::new())
+                (Some(cluster.join(request).await?), BTreeSet::new())
             }
             (found, _) => (None, self.fixed_addresses(&*found?)),
         };
@@ -114,8 +114,8 @@ impl Engine {
         })
     }
 
-    /// Gives a lease back, unless the container sits on it.
-    pub(super) async fn give_up_lease(&self, container: &str, network_id: &str) {
+    /// Releases a lease unless the container is using it.
+    pub(super) async fn release_lease(&self, container: &str, network_id: &str) {
         let place = self.networks().place(container);
         if place.is_none_or(|place| place.on(network_id).is_none())
             && let Some(cluster) = self.cluster_networks()

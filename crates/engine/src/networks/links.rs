@@ -1,5 +1,5 @@
-//! Links. On the default bridge they are lines of `/etc/hosts` and variables; on other networks, names that only one container
-//! knows.
+//! Container links. On the default bridge they are `/etc/hosts` lines and environment variables. On other networks they
+//! are DNS aliases visible to only one container.
 
 use super::{NetworkError, invalid};
 use crate::config::{ContainerConfig, NetworkMode};
@@ -9,7 +9,7 @@ use crate::record::ContainerRecord;
 use model::task::BRIDGE_NETWORK;
 use std::net::IpAddr;
 
-/// What a container is told of those that it is linked to.
+/// The `hosts` lines and variables that a container gets for its links.
 #[derive(Default)]
 pub(super) struct Linked {
     pub(super) hosts: Vec<String>,
@@ -63,7 +63,7 @@ impl Engine {
     pub(super) fn linked(&self, record: &ContainerRecord) -> Result<Linked, NetworkError> {
         let mut linked = Linked::default();
         for (name, alias) in &record.config.networking.links {
-            // A link ends with its container.
+            // A link to a removed container is ignored.
             let Ok(target) = self.0.find(name).map(|target| target.record()) else {
                 continue;
             };
@@ -91,7 +91,7 @@ impl Engine {
         )
     }
 
-    /// Tells those that are linked to a container its new address.
+    /// Updates a container's address in the `hosts` files of the containers that link to it.
     pub(super) fn renew_links_to(&self, target: &ContainerRecord) {
         let Some(address) = self.address_on_bridge(&target.id) else {
             return;
@@ -114,7 +114,7 @@ impl Engine {
         }
     }
 
-    /// A container has another name: others find it by that, and stay linked to it.
+    /// Updates DNS names and links after a container is renamed.
     pub(crate) async fn rename_on_networks(&self, id: &str, old: &str, new: &str) {
         self.networks().rename(id, new).await;
         for container in self.0.all() {
@@ -141,7 +141,7 @@ impl Engine {
     }
 }
 
-/// Clients send the same link in both places.
+/// Moves links without duplicating them: clients send the same link in both fields.
 fn move_links(from: &mut Vec<(String, String)>, to: &mut Vec<(String, String)>) {
     from.retain(|link| !to.contains(link));
     to.append(from);
@@ -171,7 +171,7 @@ fn variables(alias: &str, path: &str, address: IpAddr, target: &ContainerRecord)
             format!("{name}_PROTO={protocol}"),
         ]);
     }
-    let is_told = |variable: &&String| {
+    let is_exported = |variable: &&String| {
         !["HOME=", "PATH=", "HOSTNAME="]
             .iter()
             .any(|own| variable.starts_with(own))
@@ -181,7 +181,7 @@ fn variables(alias: &str, path: &str, address: IpAddr, target: &ContainerRecord)
             .process
             .env
             .iter()
-            .filter(is_told)
+            .filter(is_exported)
             .map(|variable| format!("ENV_{variable}")),
     );
     let prefix = alias.to_uppercase().replace('-', "_");

@@ -1,5 +1,5 @@
-//! What a new container asks of networks is checked and completed. A network that is not there is missed at the start, as in
-//! Docker: it may be the cluster's, or be made until then.
+//! Validates and completes a new container's network settings. As in Docker, a missing network is an error only at
+//! start: it may be a cluster network, or be created before then.
 
 use super::{ContainerPort, Driver, EndpointConfig, NetworkError, PRIVATE, SHARED, invalid};
 use crate::config::{ContainerConfig, NetworkMode};
@@ -61,7 +61,7 @@ impl Engine {
         endpoints
             .sort_by_key(|endpoint| (endpoint.network != own.network, endpoint.network.clone()));
         endpoints.dedup_by(|one, other| one.network == other.network);
-        // Clients that name networks but no mode mean those alone.
+        // A client that lists networks but sets no mode means only those networks.
         let is_missing =
             |first: &EndpointConfig| first.network != own.network && own.network != BRIDGE_NETWORK;
         if endpoints.first().is_none_or(is_missing) {
@@ -76,7 +76,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Checks it and names its network by name; returns the driver, which is that of the cluster for one that is not here.
+    /// Validates an endpoint and normalizes its network to a name. Returns the driver: overlay if the network is not
+    /// local.
     pub(super) fn prepare_endpoint(
         &self,
         endpoint: &mut EndpointConfig,

@@ -1,20 +1,20 @@
-//! A run of a container comes to its networks, and leaves them.
+//! Connects each run of a container to its networks, and disconnects it afterwards.
 
-use super::{Driver, NetworkError, Place, invalid};
+use super::{Driver, NetworkError, NetworkSandbox, invalid};
 use crate::config::NetworkMode;
 use crate::engine::Engine;
-use crate::files::{self, HOST_GATEWAY, Surroundings};
+use crate::files::{self, HOST_GATEWAY, NetworkFileInputs};
 use crate::record::{ContainerRecord, ContainerView, Phase};
 use network::local::Request;
 use sandbox::spec::{ContainerSpec, Network};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Containers that may lie between one and the owner of its network. Names can be changed so that they form a ring.
+/// Maximum length of a chain of containers that share a network namespace. Renames can turn a chain into a cycle.
 const LONGEST_CHAIN: usize = 16;
 
 impl Engine {
-    /// Gives the next run its namespace and its files. [`Engine::leave_networks`] follows, also when this fails.
+    /// Sets up the next run's namespace and files. Call [`Engine::leave_networks`] afterwards, even if this fails.
     pub(crate) async fn join_networks(
         &self,
         record: &ContainerRecord,
@@ -33,7 +33,7 @@ impl Engine {
             _ if names_host => {}
             _ => return Ok(()),
         }
-        let mut around = Surroundings::of(config);
+        let mut around = NetworkFileInputs::of(config);
         if names_host {
             around.host_gateway = self.networks().host_gateway().await?;
         }
@@ -41,7 +41,7 @@ impl Engine {
             let mut linked = self.linked(record)?;
             let needs_resolver = config.dns.nameservers.is_empty() && !around.has_nameserver();
             let place = self
-                .take_place(
+                .join_sandbox(
                     record,
                     Request {
                         needs_resolver,
@@ -65,15 +65,17 @@ impl Engine {
         }
         let dir = self.0.paths.container(&record.id);
         files::renew(&dir, config, &record.process.hostname, &around).map_err(|error| {
-            NetworkError::Failed(format!("cannot write its hosts and resolv.conf: {error}"))
+            NetworkError::Failed(format!(
+                "cannot write the container's hosts and resolv.conf: {error}"
+            ))
         })
     }
 
-    async fn take_place(
+    async fn join_sandbox(
         &self,
         record: &ContainerRecord,
         request: Request,
-    ) -> Result<Arc<Place>, NetworkError> {
+    ) -> Result<Arc<NetworkSandbox>, NetworkError> {
         let mut networks = Vec::new();
         let place = async {
             for endpoint in &record.config.networking.endpoints {
@@ -84,13 +86,13 @@ impl Engine {
         let place = place.await;
         for joining in networks {
             if let Some(lease) = joining.lease {
-                self.give_up_lease(&record.id, &lease.id).await;
+                self.release_lease(&record.id, &lease.id).await;
             }
         }
         place
     }
 
-    /// The namespace, the host name and the files of another container.
+    /// Makes `spec` share another container's network namespace, host name and network files.
     fn share_network(&self, other: &str, spec: &mut ContainerSpec) -> Result<(), NetworkError> {
         let mut other = other.to_owned();
         for _ in 0..LONGEST_CHAIN {
@@ -121,22 +123,25 @@ impl Engine {
             spec.resolv_file = Some(dir.join("resolv.conf"));
             return Ok(());
         }
-        invalid("too many containers join the network of one another: name the one that has it")
+        invalid(
+            "the chain of containers sharing a network namespace is too long: name the container that owns it",
+        )
     }
 
-    /// Its addresses, names and ports are free when this returns.
+    /// Disconnects a container. Its addresses, names and ports are free on return.
     pub(crate) async fn leave_networks(&self, container: &str) {
         let Some(place) = self.networks().leave(container).await else {
             return;
         };
         for endpoint in place.endpoints() {
             if endpoint.driver == Driver::Overlay {
-                self.give_up_lease(container, &endpoint.network_id).await;
+                self.release_lease(container, &endpoint.network_id).await;
             }
         }
     }
 
-    /// Takes away what an earlier daemon made for a start or a connection that it did not finish. The supervisor has `held`.
+    /// Cleans up after starts and connections that an earlier daemon did not finish. `held` lists the supervisor's
+    /// containers.
     pub(crate) async fn tidy_networks(&self, held: &BTreeSet<&str>) {
         for place in self.networks().places() {
             let id = &place.request.container;
@@ -155,9 +160,9 @@ impl Engine {
             for endpoint in place.endpoints() {
                 let mut wanted = record.config.networking.endpoints.iter();
                 if !wanted.any(|wanted| place.on(&wanted.network) == Some(endpoint))
-                    && let Err(error) = self.unplug(&record, &place, endpoint).await
+                    && let Err(error) = self.disconnect_endpoint(&record, &place, endpoint).await
                 {
-                    tracing::warn!(container = id, %error, "it stays on a network until it ends");
+                    tracing::warn!(container = id, %error, "the container stays connected to a network until it exits");
                 }
             }
         }
@@ -165,7 +170,7 @@ impl Engine {
 }
 
 /// A container's lines about itself in its `/etc/hosts`.
-pub(super) fn own_lines(record: &ContainerRecord, place: &Place) -> Vec<String> {
+pub(super) fn own_lines(record: &ContainerRecord, place: &NetworkSandbox) -> Vec<String> {
     let hostname = &record.process.hostname;
     let whole = match record.config.domain_name.as_str() {
         "" => hostname.clone(),

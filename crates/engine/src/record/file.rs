@@ -1,11 +1,11 @@
-//! The file that says what a container is: the truth about it.
+//! The record file, which is the source of truth for a container.
 //!
-//! `containers/<id>/record` has a line for each change, with the whole container on it: the CRC-32C of the rest as eight
-//! hexadecimal digits, a space, and JSON that begins with the number of its format. The last whole line counts.
+//! `containers/<id>/record` has one line per change, each with the entire container: the CRC-32C of the rest as eight
+//! hexadecimal digits, a space, and JSON that starts with its format number. The last intact line is current.
 //!
-//! Lines are added rather than the file replaced: one sync makes a change durable, a change that nobody waits for needs
-//! none, and whatever a crash does to the last line, those before it stay. Many containers are written at once, each by
-//! a thread of its own: the kernel then syncs them together.
+//! Lines are appended instead of replacing the file. One sync makes a change durable, a background change needs none,
+//! and a crash can only damage the last line. Containers are written concurrently, each by its own thread, so that the
+//! kernel syncs them together.
 //!
 //! `rootfs/<id>/record` is a copy of the first line, for when the file is lost.
 
@@ -17,17 +17,16 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Version of a line. Format 1 were rows of a database, see [`super::released`]. Fields may be added to a format;
-/// a line of a later one is not read, and its container is left alone.
+/// The format version of a line. Format 1 was database rows; see [`super::released`]. Fields may be added to a format.
+/// A line of a newer format is not read, and its container is left untouched.
 const FORMAT: u32 = 2;
 /// Name of the file.
 pub(crate) const NAME: &str = "record";
-/// Bytes at which the lines that do not count any more are dropped. A line has some 3 KiB, or 25 with the output of
-/// health checks.
+/// The file size at which superseded lines are dropped. A line has about 3 KiB, or 25 with health check output.
 const MAX_BYTES: u64 = 256 << 10;
-/// How the JSON of every format begins.
+/// The prefix of the JSON in every format.
 const BEGIN: &[u8] = b"{\"format\":";
-/// Environment variables are in it.
+/// The file is private because it contains environment variables.
 const MODE: u32 = 0o600;
 
 #[derive(Serialize, Deserialize)]
@@ -42,7 +41,7 @@ struct Format {
     format: u32,
 }
 
-/// A container's line, with its end.
+/// Encodes a container as a line, including the newline.
 pub(crate) fn line(record: &ContainerRecord, state: &State) -> Vec<u8> {
     let format = FORMAT;
     let row = Row {
@@ -57,23 +56,23 @@ pub(crate) fn line(record: &ContainerRecord, state: &State) -> Vec<u8> {
     line
 }
 
-/// Why a file says nothing.
+/// Why a record file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
-    /// Its container is for that version.
+    /// A newer version wrote the file, and the container is left to that version.
     #[error("a later version of Starling wrote it (format {0}, this one reads {FORMAT})")]
     Later(u32),
-    /// It may be found elsewhere.
+    /// The file is missing or damaged. A copy may exist elsewhere.
     #[error("{0}")]
     Damaged(String),
 }
 
-/// What a file says.
+/// The content of a record file.
 #[derive(Debug)]
 pub(crate) struct Content {
     pub(crate) record: ContainerRecord,
     pub(crate) state: State,
-    /// The last line is not whole: there may have been a later change.
+    /// Whether the last line is torn, in which case a later change may have been lost.
     pub(crate) cut: bool,
 }
 
@@ -88,7 +87,7 @@ pub(crate) fn read(path: &Path) -> Result<Content, Unreadable> {
     parse(&text)
 }
 
-/// The last whole line.
+/// Parses the last intact line.
 fn parse(text: &[u8]) -> Result<Content, Unreadable> {
     let mut cut = false;
     let lines = text.split(|byte| *byte == b'\n').rev();
@@ -97,9 +96,8 @@ fn parse(text: &[u8]) -> Result<Content, Unreadable> {
             cut = true;
             continue;
         };
-        let unreadable = |error: serde_json::Error| {
-            Unreadable::Damaged(format!("it cannot be understood: {error}"))
-        };
+        let unreadable =
+            |error: serde_json::Error| Unreadable::Damaged(format!("it cannot be parsed: {error}"));
         let Format { format } = serde_json::from_slice(json).map_err(unreadable)?;
         if format > FORMAT {
             return Err(Unreadable::Later(format));
@@ -111,7 +109,7 @@ fn parse(text: &[u8]) -> Result<Content, Unreadable> {
     Err(Unreadable::Damaged("it is empty or damaged".into()))
 }
 
-/// The JSON of a line if it is whole. Before it may be the beginning of another one that a crash has cut.
+/// The JSON of a line if it is intact. It may be preceded by the start of a line that a crash tore.
 fn checked(line: &[u8]) -> Option<&[u8]> {
     let whole = |begin| {
         let (before, json): (&[u8], &[u8]) = line.split_at(begin);
@@ -119,7 +117,7 @@ fn checked(line: &[u8]) -> Option<&[u8]> {
         let sum = u32::from_str_radix(std::str::from_utf8(sum).ok()?, 16).ok()?;
         (sum == crc32c::crc32c(json)).then_some(json)
     };
-    // A label may have that name, too: only the JSON itself follows a checksum.
+    // A label may be named "format" too, but only the real JSON follows a valid checksum.
     let begins = line.windows(BEGIN.len()).enumerate().rev();
     let mut begins = begins.filter(|(_, part)| *part == BEGIN);
     begins.find_map(|(begin, _)| whole(begin))
@@ -140,7 +138,7 @@ impl RecordFile {
         }
     }
 
-    /// Waits for those who write. A line is made afterwards, so that the newest comes last.
+    /// Locks the file for writing. Encode the line afterwards, so that the newest comes last.
     pub(crate) fn turn(&self) -> Turn<'_> {
         Turn {
             path: &self.path,
@@ -156,7 +154,7 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Adds a line. A file that was lost is there again then. May block.
+    /// Appends a line, recreating the file if it was lost. May block.
     pub(crate) fn add(&self, line: &[u8], durably: bool) -> io::Result<()> {
         let mut options = OpenOptions::new();
         options.append(true).create(true).mode(MODE);
@@ -166,7 +164,7 @@ impl Turn<'_> {
             return replace(self.path, line);
         }
         if let Err(error) = file.write_all(line) {
-            // Half a line does no harm, but takes the room that the next one needs.
+            // A partial line is harmless, but uses space that the next one needs.
             file.set_len(before)?;
             return Err(error);
         }
@@ -180,16 +178,16 @@ impl Turn<'_> {
     }
 }
 
-/// Writes the first line of a container that is being made, and its copy. It is on disk when the container's directory is.
+/// Writes a new container's first line and its copy. The line is durable once the container's directory entry is.
 pub(crate) fn create(directory: &Path, root: &Path, line: &[u8]) -> io::Result<()> {
-    // Not synced: it is for damage to the file, and the file is on disk when this returns.
+    // The copy is not synced: it guards against later damage, and the file itself is synced below.
     write_new(&root.join(NAME), line)?;
     let path = directory.join(NAME);
     write_new(&path, line)?.sync_all()?;
     sync_directory(&path)
 }
 
-/// Puts a file with this line only in the place of the old one, durably.
+/// Durably replaces the file with one that has only this line.
 pub(crate) fn replace(path: &Path, line: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     write_new(&new, line)?.sync_all()?;
@@ -262,7 +260,7 @@ mod tests {
         let text = line(&record, &state(1));
         let content = parse(&text).unwrap();
         assert_eq!((content.record, content.cut), (record.clone(), false));
-        // Behind one that a crash has cut in the middle of such a name.
+        // The same line after one that a crash tore in the middle of such a name.
         let text = [&text[..text.len() / 2], &line(&record, &state(2))].concat();
         assert_eq!(runs(&text), Ok((2, false)));
     }
@@ -296,7 +294,7 @@ mod tests {
         }
         assert!(before as u64 > MAX_BYTES, "{before}");
         assert_eq!(runs(&read()), Ok((last, false)));
-        // As a file that somebody emptied or took away.
+        // Simulate a file that was emptied or deleted.
         std::fs::remove_file(&path).unwrap();
         add(9);
         assert_eq!(runs(&read()), Ok((9, false)));

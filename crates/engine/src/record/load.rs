@@ -1,8 +1,8 @@
-//! Finding the containers of this host at the start, and what may be deleted then.
+//! Loads this host's containers at startup, and decides what may be deleted.
 //!
-//! Only what is marked goes: a container whose directory has the mark of an unfinished making, or the name that it got
-//! when it was removed. Nothing is deleted because something is missing. What cannot be read is left alone, with its
-//! files, volumes and processes, and told to the operator.
+//! Only marked containers are deleted: those whose directory is marked as unfinished or was renamed on removal. Nothing
+//! is deleted because something is missing. An unreadable container is logged and left untouched, with its files,
+//! volumes and processes.
 
 use super::file::{self, Content, Unreadable};
 use super::{ContainerRecord, State, released};
@@ -12,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-/// What there is.
+/// The containers found on disk.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     pub(crate) containers: Vec<(ContainerRecord, State)>,
-    /// Half made or half removed: the rest of them goes.
+    /// Partly created or partly removed containers, whose remains are deleted.
     pub(crate) gone: BTreeSet<String>,
-    /// Those of them whose anonymous volumes stay.
+    /// The containers in `gone` whose anonymous volumes are kept.
     pub(crate) leave_volumes: BTreeSet<String>,
-    /// Left alone.
+    /// Containers whose record cannot be read. They are left untouched.
     pub(crate) unreadable: BTreeSet<String>,
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
                 loaded.containers.push((content.record, content.state));
             }
             Err(_) if paths.is_unfinished(id) => drop(loaded.gone.insert(id.clone())),
-            // Nothing is in it, and nothing else is there.
+            // The directory was empty and the container has no root.
             Err(_) if !paths.rootfs(id).exists() && is_removed(&paths.container(id)) => {}
             Err(why) => drop(unreadable.insert(id.clone(), why)),
         }
@@ -64,7 +64,7 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
         tracing::error!(
             container = id,
             "the record of this container cannot be read: {why}. It is left alone with all that belongs to it. \
-             To have it back, restore {}; to give it up, remove {} and {}",
+             To recover it, restore {}; to discard it, remove {} and {}",
             files.join(file::NAME).display(),
             files.display(),
             root.display(),
@@ -82,7 +82,7 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
     Ok(loaded)
 }
 
-/// An empty directory is of no use.
+/// Removes the directory if it is empty, and returns whether it did.
 fn is_removed(directory: &Path) -> bool {
     std::fs::remove_dir(directory).is_ok()
 }
@@ -90,19 +90,21 @@ fn is_removed(directory: &Path) -> bool {
 fn read(directory: &Path, id: &str) -> Result<Content, Unreadable> {
     let content = file::read(&directory.join(file::NAME))?;
     if content.record.id != id {
-        return Err(Unreadable::Damaged("it is another container's".into()));
+        return Err(Unreadable::Damaged(
+            "it belongs to another container".into(),
+        ));
     }
     if content.cut {
         tracing::warn!(
             container = id,
-            "the last change of this container's record is damaged: the one before it counts"
+            "the last change of this container's record is damaged: using the previous one"
         );
     }
     Ok(content)
 }
 
-/// Containers whose file cannot be read, as their copy or the database of version 0.1.0 has them. When this is
-/// interrupted, the next start does it again.
+/// Recovers unreadable containers from their record's copy or the database of version 0.1.0. If this is interrupted,
+/// the next start repeats it.
 fn elsewhere(
     paths: &Paths,
     data_root: &Path,
@@ -123,7 +125,7 @@ fn elsewhere(
         let (record, state) = if let Ok(copy) = copy {
             tracing::error!(
                 container = id,
-                "the record of this container cannot be read: {why}. Its copy of when the container was made is used"
+                "the record of this container cannot be read: {why}. Using the copy from the container's creation"
             );
             (copy.record, copy.state)
         } else if let Some(row) = released.remove(id) {
@@ -133,20 +135,23 @@ fn elsewhere(
             return true;
         };
         if let Err(error) = restore(paths, &record, &state, has_copy) {
-            // It is there again after the container's next change.
+            // The container's next change writes the record again.
             tracing::warn!(container = id, %error, "the record of this container cannot be written");
         }
         found.push((record, state));
         false
     });
     if taken_over > 0 {
-        tracing::info!(containers = taken_over, "taken over from version 0.1.0");
+        tracing::info!(
+            containers = taken_over,
+            "migrated containers from version 0.1.0"
+        );
     }
     found
 }
 
-/// Writes the record, its copy if there is none, and whatever was lost together with them. What is there stays until its
-/// successor is on disk.
+/// Rewrites the record, its copy if that is missing, and any files lost with them. Existing files are kept until their
+/// replacements are on disk.
 fn restore(
     paths: &Paths,
     record: &ContainerRecord,

@@ -1,11 +1,11 @@
-//! Containers that version 0.1.0 wrote down: rows of a sled database in `<data root>/db`.
+//! Reads the containers that version 0.1.0 stored as rows of a sled database in `<data root>/db`.
 //!
-//! They are found in its files without the database: each value is contiguous there, JSON after its CRC-32C. So it does
-//! not matter in which state the database is, and some of its states end the process that opens it. Older versions of a
-//! row lie there, too, and rows of removed containers: of a container's states the latest counts, and whether it was
-//! removed shows in its directory.
+//! The files are scanned without opening the database: each value is stored contiguously, as its CRC-32C followed by
+//! JSON. This works in any state of the database, including those that crash the process that opens it. The files also
+//! contain older versions of rows, and rows of removed containers. The latest state of each container is used, and its
+//! directory shows whether it was removed.
 //!
-//! The database stays as it is, for whoever goes back to 0.1.0.
+//! The database is left unchanged, to allow a downgrade to 0.1.0.
 
 use super::{ContainerRecord, Phase, State};
 use serde::Deserialize;
@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// Directory of the database in the data root.
 const DATABASE: &str = "db";
-/// Where it keeps what it found too large for its one file.
+/// The subdirectory for values that are too large for the main file.
 const BLOBS: &str = "blobs";
-/// How the value of a row begins.
+/// The prefix of a row's value.
 const BEGIN: &[u8] = b"{\"format\":1,\"record\":{";
 
 #[derive(Deserialize)]
@@ -27,14 +27,14 @@ struct Row {
     state: State,
 }
 
-/// All containers in the database, by id. None without one.
+/// All containers in the database, by ID. Empty if there is no database.
 pub(super) fn read(data_root: &Path) -> io::Result<BTreeMap<String, (ContainerRecord, State)>> {
     let directory = data_root.join(DATABASE);
     let mut found = BTreeMap::new();
     if !directory.is_dir() {
         return Ok(found);
     }
-    // It was readable for everybody, with the variables of all containers.
+    // It was world-readable, and contains all containers' environment variables.
     std::fs::set_permissions(&directory, PermissionsExt::from_mode(0o700))?;
     for path in files(&directory)? {
         collect(&std::fs::read(path)?, &mut found);
@@ -71,7 +71,7 @@ fn collect(bytes: &[u8], found: &mut BTreeMap<String, (ContainerRecord, State)>)
     }
 }
 
-/// The row whose value begins here, if it is whole.
+/// The row whose value starts at `at`, if it is intact.
 fn row(bytes: &[u8], at: usize) -> Option<Row> {
     let sum = bytes.get(at.checked_sub(4)?..at)?;
     let sum = u32::from_le_bytes(sum.try_into().ok()?);
@@ -81,7 +81,7 @@ fn row(bytes: &[u8], at: usize) -> Option<Row> {
     (sum == crc32c::crc32c(value)).then_some(row)
 }
 
-/// What only grows while a container lives: it ran once, and was probed one time after the other.
+/// A key that only increases during a container's life: in 0.1.0 it ran once and its probes were sequential.
 fn progress(state: &State) -> (u8, bool, u64) {
     let phase = match state.phase {
         Phase::Created => 0,
@@ -122,7 +122,7 @@ mod tests {
         }
     }
 
-    /// One that version 0.1.0 wrote: two services, a job, and an update under way.
+    /// A database written by version 0.1.0: two services, a job, and an update in progress.
     const DATABASE: &[u8] = include_bytes!("released.db.gz");
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
             value("b", state(Phase::Exited, 7)),
         ];
         let mut bytes: Vec<u8> = rows.iter().flat_map(|row| sealed(row)).collect();
-        // The last one has lost its end.
+        // Truncate the last row.
         bytes.truncate(bytes.len() - 1);
         let mut found = BTreeMap::new();
         collect(&bytes, &mut found);

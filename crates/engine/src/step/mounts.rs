@@ -1,4 +1,4 @@
-//! The files of chains of layers: for the daemon to read, and mounted in steps.
+//! Access to the files of layer chains, for the daemon and as mounts in steps.
 
 use super::Lent;
 use crate::config::{ImageMount, MountConfig, MountKind};
@@ -17,20 +17,20 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// A file or a directory of a chain, in a step.
+/// A file or directory of a chain, mounted in a step.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    /// Where it is from.
+    /// The source chain.
     pub from: Chain,
-    /// Its path there.
+    /// The path in the chain.
     pub source: String,
     /// Its path in the step.
     pub target: PathBuf,
-    /// Otherwise what is written there goes with the step.
+    /// If false, writes are allowed and discarded with the step.
     pub read_only: bool,
 }
 
-/// The files of a chain, read-only; good as long as the chain is held. Blocks.
+/// A read-only view of a chain's files, valid as long as the chain is held. Blocks.
 ///
 /// # Errors
 /// When its layers cannot be mounted.
@@ -43,10 +43,10 @@ pub fn view(images: &Images, chain: &Chain) -> io::Result<View> {
     })
 }
 
-/// Makes the empty directory `to` like the directory `source` of a chain. Blocks.
+/// Copies the directory `source` of a chain into the empty directory `to`. Blocks.
 ///
 /// # Errors
-/// When there is no such directory, or no room.
+/// When there is no such directory, or no disk space.
 pub fn copy_directory(images: &Images, from: &Chain, source: &str, to: &Path) -> io::Result<()> {
     let (view, flags) = (view(images, from)?, OFlags::RDONLY | OFlags::DIRECTORY);
     let source = rooted::open(view.root(), source, flags, rooted::Links::InRoot)?;
@@ -54,7 +54,7 @@ pub fn copy_directory(images: &Images, from: &Chain, source: &str, to: &Path) ->
 }
 
 impl Tree {
-    /// For an ordinary container.
+    /// The equivalent image mount for an ordinary container.
     pub(super) fn as_image(&self) -> Option<MountConfig> {
         let id = self.from.id()?;
         Some(MountConfig {
@@ -70,7 +70,7 @@ impl Tree {
         })
     }
 
-    /// Without links and the first slash.
+    /// The source path with symlinks resolved and without the leading slash.
     fn real_source(&self) -> io::Result<String> {
         let way = resolve(&self.from.lower().directories, self.source.as_bytes())?;
         match way.last() {
@@ -82,7 +82,7 @@ impl Tree {
 }
 
 impl Engine {
-    /// Gives a tree a place on the host until the step `id` has started. Blocks.
+    /// Makes a tree available at a host path until the step `id` has started. Blocks.
     pub(super) fn lend(
         &self,
         tree: &Tree,
@@ -96,7 +96,7 @@ impl Engine {
             files::make_directory(&own, PUBLIC)?;
             match tree.from.id() {
                 None => Ok(own.clone()),
-                // The kernel maps the owners of no overlay.
+                // The kernel cannot ID-map an overlay.
                 Some(_) if is_remapped => self.copy_tree(&tree.from, &source, &own),
                 Some(_) => self.mount_tree(tree, &source, &own, &format!("{id}.tree{number}")),
             }
@@ -131,7 +131,7 @@ impl Engine {
 
     fn mount_tree(&self, tree: &Tree, source: &str, own: &Path, name: &str) -> io::Result<PathBuf> {
         let (paths, lower) = (&self.0.paths, tree.from.lower());
-        // There may be setuid programs.
+        // The tree may contain setuid executables.
         files::set_mode(&paths.mounts(), PRIVATE)?;
         let whole = paths.mounts().join(name);
         std::fs::create_dir(&whole)?;

@@ -1,4 +1,4 @@
-//! The streams of a container's own process.
+//! Attaches to a container's main process.
 
 use super::relay::{Live, Relay, Stdin};
 use super::{StreamError, TerminalSize, Wanted};
@@ -12,24 +12,24 @@ use notation::keys::DetachKeys;
 use sandbox::streams::Process;
 use std::sync::Arc;
 
-/// What a client wants of a container.
+/// Options for attaching to a container.
 #[derive(Clone, Debug, Default)]
 pub struct AttachOptions {
-    /// Which streams.
+    /// The streams to attach.
     pub wanted: Wanted,
-    /// What its log has.
+    /// Replay the log first.
     pub logs: bool,
-    /// What comes from now on, until the end of the present run or else of the next.
+    /// Stream new output until the current run exits, or the next one if the container is not running.
     pub stream: bool,
     /// Such as `ctrl-a,d`; empty for the default.
     pub detach_keys: String,
 }
 
 impl Engine {
-    /// Attaches to a container. Of a start after this has returned no byte is missed.
+    /// Attaches to a container. If it is started after this returns, no output is missed.
     ///
     /// # Errors
-    /// When it is paused or restarting, or the keys are none.
+    /// When the container is paused or restarting, or the detach keys are invalid.
     pub async fn attach(
         &self,
         reference: &str,
@@ -101,7 +101,7 @@ impl Engine {
         })
     }
 
-    /// It keeps neither the engine nor the container alive.
+    /// Returns a callback that emits the event. It keeps neither the engine nor the container alive.
     pub(super) fn emit_later(
         &self,
         container: &str,
@@ -117,7 +117,7 @@ impl Engine {
         })
     }
 
-    /// Gives a container's terminal another size. Having none is no error.
+    /// Resizes a container's terminal. Succeeds if it has none.
     ///
     /// # Errors
     /// When it does not run.

@@ -1,9 +1,9 @@
-//! Further programs in a container that runs.
+//! Execs: additional processes in a running container.
 
 use super::execs::{Exec, ExecConfig, ExecPhase, ExecView};
 use super::relay::{Live, Relay, Stdin};
 use super::{StreamError, TerminalSize, Wanted};
-use crate::container::{Container, carried_through};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::events::ContainerAction;
 use crate::record::{EXIT_UNKNOWN, Phase};
@@ -13,20 +13,20 @@ use sandbox::{ClientError, ExecError, ExecSpec};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a resize waits for the start, which clients ask for at the same time; Docker's.
+/// How long a resize waits for the start, which clients request concurrently. The value is Docker's.
 const START_PATIENCE: Duration = Duration::from_secs(10);
-/// Longest user and detach keys in bytes: no real ones come near, and the supervisor keeps them.
+/// Maximum bytes of the user and of the detach keys, which the supervisor stores. Real values are far shorter.
 const MAX_WORD: usize = 256;
-/// Exit code of a program that is not there.
+/// Exit code of a command that was not found.
 const NOT_FOUND: i32 = 127;
-/// Exit code of one that is not executed for any other reason.
+/// Exit code of a command that could not be executed for any other reason.
 const NOT_EXECUTED: i32 = 126;
 
 impl Engine {
-    /// Makes an exec, which runs when it is started; returns its id.
+    /// Creates an exec without starting it, and returns its ID.
     ///
     /// # Errors
-    /// When the container does not run, or the request cannot be.
+    /// When the container is not running, or the request is invalid.
     pub fn create_exec(
         &self,
         reference: &str,
@@ -54,10 +54,10 @@ impl Engine {
         Ok(id)
     }
 
-    /// What an exec is now.
+    /// Returns an exec's current state.
     ///
     /// # Errors
-    /// When there is none.
+    /// When there is no such exec.
     pub fn inspect_exec(&self, id: &str) -> Result<ExecView, StreamError> {
         let exec = self.0.execs.get(id)?;
         let phase = *exec.phase.borrow();
@@ -73,11 +73,11 @@ impl Engine {
         self.0.execs.open_in(container)
     }
 
-    /// Starts an exec; returns when its program has been executed. One that runs and whose client is gone (it has detached, or
-    /// the daemon was restarted) is attached again. With `detach` there is nothing to relay.
+    /// Starts an exec and returns once its command has been executed. Reattaches to a running exec whose client is gone
+    /// (it detached, or the daemon restarted). With `detach` there is nothing to relay.
     ///
     /// # Errors
-    /// When the container does not run, the exec was started before, or its program cannot be executed.
+    /// When the container is not running, the exec was already started, or its command cannot be executed.
     pub async fn start_exec(
         &self,
         id: &str,
@@ -105,7 +105,7 @@ impl Engine {
             exec.phase.send_replace(ExecPhase::Starting);
             let spec = spec(&exec.config, attaches, size);
             let engine = self.clone();
-            carried_through(async move { engine.launch_exec(&container, exec, spec).await })
+            run_to_completion(async move { engine.launch_exec(&container, exec, spec).await })
                 .await?;
         } else if let Some(size) = size {
             self.resize_exec(id, size).await?;
@@ -113,7 +113,7 @@ impl Engine {
         Ok(relay)
     }
 
-    /// Gives an exec's terminal another size. Having none, or none any more, is no error.
+    /// Resizes an exec's terminal. Succeeds if it has none, or no longer has one.
     ///
     /// # Errors
     /// When there is no such exec, or it is not started soon.
@@ -139,7 +139,7 @@ impl Engine {
         }
     }
 
-    /// Takes up the execs that earlier daemons started, after their containers.
+    /// Adopts the execs that earlier daemons started. Their containers must be adopted first.
     pub(crate) async fn adopt_execs(&self) -> Result<(), ClientError> {
         for held in self.0.supervisor().sessions().await? {
             let (Session { id, note }, pid) = (held.session, held.pid);
@@ -243,7 +243,7 @@ impl Engine {
     }
 
     fn exec_ended(&self, exec: &Exec, pid: i32, exit_code: i32) {
-        // Under the lock, so that whoever sees either the event or the end finds the other, too.
+        // Emit under the lock, so that an observer of either the event or the exit also finds the other.
         let container = self.0.get(&exec.container);
         exec.phase.send_modify(|phase| {
             *phase = ExecPhase::Ended { pid, exit_code };
@@ -262,7 +262,7 @@ fn check(config: &ExecConfig) -> Result<(), String> {
     }
     if config.user.len().max(config.detach_keys.len()) > MAX_WORD {
         return Err(format!(
-            "user and detach keys may have {MAX_WORD} bytes at most"
+            "user and detach keys must be at most {MAX_WORD} bytes"
         ));
     }
     DetachKeys::parse(&config.detach_keys)?;

@@ -1,4 +1,4 @@
-//! The execs that the engine knows. They are in memory only: the next daemon hears from the supervisor of those that were started.
+//! The table of execs. It is in memory only: the next daemon gets the started execs from the supervisor.
 
 use super::{StreamError, TerminalSize, Wanted};
 use crate::container::Container;
@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// Execs that are over and can still be inspected. Clients ask at once; this is some seconds of the most that a host can do,
-/// and some MiB.
+/// Finished execs that can still be inspected. Clients do that immediately. This covers a few seconds at a host's
+/// maximum exec rate and takes a few MiB.
 const MAX_CLOSED: usize = 4096;
 /// Bytes of arguments that the supervisor keeps for the next daemon's `inspect`: a command, but not a whole script.
 const MAX_NOTED: usize = 1024;
@@ -17,21 +17,21 @@ const MAX_NOTED: usize = 1024;
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExecConfig {
-    /// Program and arguments.
+    /// The command and its arguments.
     pub args: Vec<String>,
-    /// `NAME=value` on top of the container's; a name alone removes.
+    /// `NAME=value` on top of the container's variables; a name alone unsets one.
     #[serde(skip)]
     pub env: Vec<String>,
-    /// Empty for the container's.
+    /// The working directory; the container's when empty.
     #[serde(skip)]
     pub working_dir: String,
-    /// Empty for the container's.
+    /// The user; the container's when empty.
     pub user: String,
     /// With all capabilities.
     pub privileged: bool,
     /// With a terminal.
     pub tty: bool,
-    /// Its size, unless the start says another.
+    /// The terminal's size, unless the start specifies another.
     #[serde(skip)]
     pub size: TerminalSize,
     /// The streams that its client gets.
@@ -41,7 +41,7 @@ pub struct ExecConfig {
 }
 
 impl ExecConfig {
-    /// What the next daemon needs of it.
+    /// Serializes the part that the next daemon needs.
     pub(super) fn note(&self) -> String {
         let mut noted = self.clone();
         let mut bytes = 0;
@@ -53,21 +53,21 @@ impl ExecConfig {
     }
 }
 
-/// Where an exec is in its life.
+/// An exec's life cycle phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExecPhase {
     /// Never started.
     Created,
-    /// The supervisor is being asked.
+    /// The start request to the supervisor is in progress.
     Starting,
-    /// Its program runs.
+    /// The process is running.
     Running {
-        /// As this daemon sees it.
+        /// The process ID, as this daemon sees it.
         pid: i32,
     },
-    /// It has ended, or could not be executed.
+    /// The process exited, or could not be executed.
     Ended {
-        /// The one that it had, or 0.
+        /// Its former process ID, or 0.
         pid: i32,
         /// Exit code.
         exit_code: i32,
@@ -87,7 +87,7 @@ pub struct ExecView {
     pub container: String,
     /// What it runs.
     pub config: ExecConfig,
-    /// Where it is.
+    /// Its current phase.
     pub phase: ExecPhase,
 }
 
@@ -100,7 +100,7 @@ pub(super) struct Exec {
     pub(super) lease: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// All of them; clones share them.
+/// All execs. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Execs(Arc<Mutex<Table>>);
 
@@ -118,7 +118,7 @@ impl Execs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// It is open until it ends, or the container's present run.
+    /// Adds an exec. It stays open until it exits or the container's current run does.
     pub(super) fn add(
         &self,
         id: String,

@@ -1,4 +1,4 @@
-//! Bytes between a client and a process, and the rules for when that ends.
+//! Relays bytes between a client and a process, and decides when to stop.
 
 use crate::logs::LogLine;
 use futures_util::StreamExt;
@@ -7,18 +7,18 @@ use futures_util::stream::BoxStream;
 use model::logs::LogStream;
 use notation::keys::DetachKeys;
 use sandbox::client::{Attachment, Input, Output};
-use sandbox::streams::{MAX_PIECE, StreamName};
+use sandbox::streams::{MAX_CHUNK, StreamName};
 use std::pin::pin;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
-/// Some output.
+/// A chunk of output.
 pub type Piece = (LogStream, Vec<u8>);
 
-/// What a client is about to get. The process's output waits for it from now on.
+/// A prepared relay to a client. From its creation on, the process's output waits for it.
 #[derive(Default)]
 pub struct Relay {
-    /// What comes first.
+    /// Earlier output, which is sent first.
     pub(super) earlier: Option<BoxStream<'static, Vec<LogLine>>>,
     pub(super) live: Option<Live>,
 }
@@ -27,22 +27,22 @@ pub struct Relay {
 pub(super) struct Live {
     pub(super) attachment: Attachment,
     pub(super) stdin: Stdin,
-    /// Until the engine knows how it ended, or that it does not come.
+    /// Resolves when the engine knows how the process exited, or that it will not start.
     pub(super) over: BoxFuture<'static, ()>,
-    /// Tells that the client has typed the detach keys.
+    /// Called when the client types the detach keys.
     pub(super) detached: Box<dyn FnOnce() + Send>,
-    /// Of a process that has room for one client.
+    /// The lock on a process that allows only one client.
     pub(super) lease: Option<OwnedMutexGuard<()>>,
 }
 
-/// What the client's input means.
+/// How the client's input is handled.
 pub(super) enum Stdin {
     Ignored,
-    /// Its end is the end of the process's input; output goes on.
+    /// EOF closes the process's input. Output continues.
     Once,
-    /// Its end is the client's leaving; the process's input stays open for others.
+    /// EOF disconnects the client. The process's input stays open for others.
     Shared,
-    /// As the last one, and so are these keys.
+    /// Like `Shared`, and these keys also disconnect the client.
     Terminal(DetachKeys),
 }
 
@@ -54,7 +54,7 @@ enum Then {
 }
 
 impl Relay {
-    /// Only these words, for a client that cannot be told otherwise why there is no process.
+    /// A relay that only sends `text`, for a client that has no other way to learn why there is no process.
     pub fn saying(text: &str) -> Relay {
         let line = LogLine {
             stream: LogStream::Stdout,
@@ -67,8 +67,8 @@ impl Relay {
         }
     }
 
-    /// Until the process has ended and all its output is sent, or the client has left; closing the receiver says that it has. The
-    /// exit code is known before `to` is dropped.
+    /// Relays until the process has exited and all its output is sent, or the client disconnects by closing the
+    /// receiver. The exit code is known before `to` is dropped.
     pub async fn run(self, from: impl AsyncRead + Unpin, to: mpsc::Sender<Piece>) {
         if let Some(earlier) = self.earlier {
             let mut lines = earlier.flat_map(futures_util::stream::iter);
@@ -104,7 +104,7 @@ impl Live {
                     Then::Detaches => detached(),
                 }
             };
-            // Dropping the input then ends the output of a process that never came.
+            // Dropping the input then ends the output of a process that never started.
             tokio::select! {
                 () = over => true,
                 () = client => false,
@@ -124,13 +124,13 @@ async fn pass_output(mut output: Output, to: &mpsc::Sender<Piece>) {
             StreamName::Stdout => LogStream::Stdout,
             StreamName::Stderr => LogStream::Stderr,
         };
-        // Also without a client it is read: the process may have to write before it takes the rest of its input.
+        // Keep reading without a client: the process may have to write before it reads the rest of its input.
         let _ = to.send((stream, bytes)).await;
     }
 }
 
 async fn pass_input(mut from: impl AsyncRead + Unpin, input: &mut Input, mut stdin: Stdin) -> Then {
-    let (mut read, mut passed) = (Vec::with_capacity(MAX_PIECE), Vec::new());
+    let (mut read, mut passed) = (Vec::with_capacity(MAX_CHUNK), Vec::new());
     while let Ok(1..) = from.read_buf(&mut read).await {
         let (detaches, bytes) = match &mut stdin {
             Stdin::Ignored => (false, &passed),
@@ -149,7 +149,7 @@ async fn pass_input(mut from: impl AsyncRead + Unpin, input: &mut Input, mut std
     match stdin {
         Stdin::Ignored => Then::Listens,
         Stdin::Once => {
-            // It fails when the process has ended.
+            // This fails if the process has exited.
             let _ = input.close().await;
             Then::Listens
         }

@@ -1,4 +1,4 @@
-//! One process as `/proc` describes it, and in the words of `ps`.
+//! Reads one process from `/proc` and formats it as `ps` does.
 
 use super::read;
 use crate::{clock, host};
@@ -7,14 +7,14 @@ use std::io::Read;
 
 const TICKS_PER_SECOND: u64 = 1_000_000_000 / NANOS_PER_TICK;
 const SECONDS_PER_DAY: u64 = 86_400;
-/// Bytes of a command line that are shown: a container chooses their length and their number.
+/// Maximum bytes shown of a command line, since a container controls their length and number.
 const MAX_COMMAND: u64 = 32 << 10;
 
-/// What is the same for all processes.
+/// Host data shared by all processes.
 pub(super) struct Host {
     /// Seconds since 1970.
     now: u64,
-    /// Ticks since it was started.
+    /// Ticks since boot.
     uptime: u64,
     memory_kib: u64,
     users: String,
@@ -23,7 +23,7 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn read() -> Host {
-        // Seconds with two places, which are ticks.
+        // Seconds with two decimals, so the digits are ticks.
         let uptime = read("/proc/uptime").replace('.', "");
         Host {
             now: clock::now() / 1_000_000_000,
@@ -39,13 +39,13 @@ pub(super) struct Process<'a> {
     host: &'a Host,
     pub(super) pid: i32,
     pub(super) name: String,
-    /// Of `stat`, behind the name.
+    /// The fields of `stat` after the name.
     fields: Vec<String>,
     status: String,
 }
 
 impl Process<'_> {
-    /// None when it has gone.
+    /// Returns `None` if the process has exited.
     pub(super) fn read(host: &Host, pid: i32) -> Option<Process<'_>> {
         let stat = read(&format!("/proc/{pid}/stat"));
         let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
@@ -59,12 +59,12 @@ impl Process<'_> {
         })
     }
 
-    /// By its number in proc_pid_stat(5).
+    /// A field of `stat`, by its number in proc_pid_stat(5).
     pub(super) fn field(&self, number: usize) -> String {
         self.fields.get(number - 3).cloned().unwrap_or_default()
     }
 
-    /// A word of a line of `status`; 0 where there is none, as for the memory of a process that has ended.
+    /// A word of a line of `status`, or 0 if it is missing, as for the memory of a process that has exited.
     pub(super) fn status(&self, key: &str, word: usize) -> String {
         let line = self.status.lines().find_map(|line| line.strip_prefix(key));
         line.and_then(|line| line.split_whitespace().nth(word))
@@ -72,7 +72,7 @@ impl Process<'_> {
             .into()
     }
 
-    /// 0 is the real one, 1 the effective one.
+    /// The user's name: `which` is 0 for the real user and 1 for the effective one.
     pub(super) fn user(&self, which: usize) -> String {
         name_of(&self.host.users, self.status("Uid:", which))
     }
@@ -110,7 +110,7 @@ impl Process<'_> {
         self.age_ticks() / TICKS_PER_SECOND
     }
 
-    /// Of one processor, over its whole life.
+    /// The average usage of one CPU over the process's lifetime.
     pub(super) fn cpu_permille(&self) -> u64 {
         self.cpu_ticks() * 1000 / self.age_ticks().max(1)
     }
@@ -184,7 +184,7 @@ fn name_of(table: &str, id: String) -> String {
         .map_or(id, Into::into)
 }
 
-/// A container must not steer the terminal of whoever looks at it.
+/// Replaces control characters, so that a container cannot control the viewer's terminal.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, "?")
 }

@@ -1,11 +1,11 @@
-//! The options and columns of `ps`, for which Docker runs the host's program.
+//! Implements the options and columns of `ps`. Docker runs the host's `ps` instead.
 
 use super::process::{Host, Process, span};
 
 /// Processes as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// Of the columns.
+    /// The column titles.
     pub titles: Vec<String>,
     /// One for each process.
     pub rows: Vec<Vec<String>>,
@@ -60,7 +60,7 @@ fn percent(permille: u64) -> String {
     format!("{}.{}", permille / 10, permille % 10)
 }
 
-/// The columns that these options ask for, each with its title. Without any they are those of `-ef`.
+/// The columns that these options select, each with its title. The default is `-ef`.
 pub(super) fn columns(options: &str) -> Result<Vec<(String, Cell)>, String> {
     let mut format = if options.trim().is_empty() {
         FULL
@@ -79,7 +79,7 @@ pub(super) fn columns(options: &str) -> Result<Vec<(String, Cell)>, String> {
                 ('u', _) => format = FOR_USERS,
                 ('f', true) => format = FULL,
                 ('x', _) | ('a', false) if format == PLAIN => format = BSD,
-                // All processes, in full width: so it is anyway.
+                // These select all processes or full width, which is always the case.
                 ('a' | 'x' | 'w', _) | ('A' | 'e', true) => {}
                 _ => {
                     return Err(format!(
@@ -92,7 +92,7 @@ pub(super) fn columns(options: &str) -> Result<Vec<(String, Cell)>, String> {
             Some("") => Some(
                 words
                     .next()
-                    .ok_or("ps: name the columns behind -o, as in -o pid,args")?,
+                    .ok_or("ps: list the columns after -o, as in -o pid,args")?,
             ),
             list => list,
         });
@@ -116,7 +116,7 @@ fn column(asked: &str) -> Result<(String, Cell), String> {
     let (_, title, cell) = found.ok_or_else(|| {
         let known = COLUMNS.map(|(names, ..)| names.split(' ').next().unwrap_or_default());
         format!(
-            "ps: unknown column \"{name}\": there are {}",
+            "ps: unknown column \"{name}\": valid columns are {}",
             known.join(", ")
         )
     })?;
@@ -159,7 +159,7 @@ mod tests {
         }
         for (options, said) in [
             ("--sort=pid", "--sort=pid"),
-            ("-o", "behind -o"),
+            ("-o", "after -o"),
             ("-o colour", "\"colour\""),
         ] {
             assert!(columns(options).unwrap_err().contains(said), "{options}");

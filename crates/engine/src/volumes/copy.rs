@@ -1,4 +1,4 @@
-//! Filling an empty volume with what an image has where it is mounted.
+//! Populates an empty volume with the image's files at the mount target.
 
 use rustix::fs::{
     AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags,
@@ -12,16 +12,15 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Extended attributes that belong to a file wherever it is.
+/// Extended attributes that are preserved when a file is copied.
 pub(crate) const KEPT_ATTRIBUTES: [&[u8]; 3] =
     [b"user.", b"security.capability", b"system.posix_acl_"];
-/// Directories within directories that are followed: far above what images have.
+/// Maximum directory depth, far above that of real images.
 const MAX_DEPTH: usize = 256;
 
-/// Copies the image's directory at `target` into the volume if the latter is empty, with owners, modes, times and
-/// attributes; the volume itself gets the directory's owner and mode. An image that has no directory there is none
-/// to copy from. Names of one file become files of their own. `empty` is an empty directory; `begin` is called when there is
-/// something to copy.
+/// Copies the image's directory at `target` into the volume if the volume is empty, with owners, modes, times and
+/// attributes. The volume itself gets the directory's owner and mode. Does nothing if the image has no such directory.
+/// Hard links become separate files. `empty` is an empty directory; `begin` is called if there is something to copy.
 pub(super) fn fill(
     lower: &[PathBuf],
     target: &Path,
@@ -52,7 +51,7 @@ fn copy_from(
     directory(source.as_fd(), volume.as_fd(), 0)
 }
 
-/// The image's layers as one read-only tree that is mounted nowhere, and gone when the descriptor is closed.
+/// The image's layers as one read-only, detached tree that disappears when the descriptor is closed.
 fn merged(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
     if let [only] = lower {
         return Ok(open(only)?);
@@ -60,7 +59,7 @@ fn merged(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> 
     overlay(lower, place, empty)
 }
 
-/// The same as a mount, whatever the number of layers.
+/// Like [`merged`], but always an overlay mount, even for one layer.
 pub(crate) fn overlay(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
     match sandbox::takes_single_layers() {
         true => Ok(by_context(lower, empty)?),
@@ -73,8 +72,8 @@ fn open(path: &Path) -> rustix::io::Result<OwnedFd> {
     rustix::fs::open(path, flags, Mode::empty())
 }
 
-/// All layers, and names of them that are short enough for the kernel's interfaces. One layer alone would be refused, so
-/// an empty one is at the bottom.
+/// Opens all layers and returns paths to them that are short enough for the kernel's interfaces. The kernel rejects a
+/// single layer, so an empty one is added at the bottom.
 fn layers(lower: &[PathBuf], empty: &Path) -> rustix::io::Result<(Vec<OwnedFd>, Vec<String>)> {
     let layers = lower.iter().map(PathBuf::as_path).chain([empty]);
     let layers: Vec<OwnedFd> = layers.map(open).collect::<Result<_, _>>()?;
@@ -98,8 +97,8 @@ fn by_context(lower: &[PathBuf], empty: &Path) -> rustix::io::Result<OwnedFd> {
     rustix::mount::fsmount(context.as_fd(), flags, attributes)
 }
 
-/// mount(2), which takes all layers in one page of options. It needs a place for a moment: the volume, which is empty and
-/// which nobody else fills meanwhile.
+/// Uses mount(2), which takes all layers in one page of options. It briefly needs a mount point: the volume, which is
+/// empty and not being populated by anything else.
 fn by_mount(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
     let (_layers, names) = layers(lower, empty)?;
     let options = CString::new(format!("lowerdir={}", names.join(":")))?;
@@ -162,11 +161,11 @@ pub(crate) fn copy(
             let mode = Mode::from_raw_mode(stat.st_mode);
             rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?;
             place(to, name, &stat)?;
-            // The process's mask has taken bits away.
+            // The umask has cleared some bits.
             rustix::fs::chmodat(to, name, mode, AtFlags::empty())?;
             Ok(())
         }
-        // Nobody listens on a socket of an image.
+        // Skip sockets: nothing listens on a socket in an image.
         _ => Ok(()),
     }
 }
@@ -206,7 +205,7 @@ fn place(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
     Ok(())
 }
 
-/// A file system without attributes has none to give or take.
+/// Copies extended attributes, unless either file system does not support them.
 fn attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
     let mut names = vec![0_u8; 64 << 10];
     let length = match rustix::fs::flistxattr(from, &mut names) {
@@ -250,7 +249,7 @@ mod tests {
         std::fs::write(path("low/data/b"), "b").unwrap();
         std::fs::write(path("top/data/a"), "upper").unwrap();
         symlink("/data/a", path("top/data/sub/link")).unwrap();
-        // In the image, /here leads to /data.
+        // In the image, /here is a symlink to /data.
         symlink("/data", path("top/here")).unwrap();
         std::os::unix::fs::chown(path("top/data"), Some(7), Some(8)).unwrap();
         let mode = std::fs::Permissions::from_mode(0o750);
@@ -271,14 +270,14 @@ mod tests {
         assert_eq!(link, Path::new("/data/a"));
         let stat = std::fs::metadata(path("volume")).unwrap();
         assert_eq!((stat.uid(), stat.gid(), stat.mode() & 0o777), (7, 8, 0o750));
-        // As on kernels that do not know the new way.
+        // The fallback for kernels without the new mount API.
         std::fs::create_dir(path("old")).unwrap();
         let root = by_mount(&lower, &path("old"), &path("empty")).unwrap();
         assert_eq!(std::fs::read_dir(path("old")).unwrap().count(), 0);
         copy_from(root, Path::new("/data"), &path("old"), &|| Ok(())).unwrap();
         assert_eq!(std::fs::read(path("old/a")).unwrap(), b"upper");
         assert_eq!(std::fs::read(path("old/b")).unwrap(), b"b");
-        // What is not empty stays as it is.
+        // A volume that is not empty is left unchanged.
         std::fs::remove_file(path("volume/b")).unwrap();
         run("/data").unwrap();
         assert!(!path("volume/b").exists());

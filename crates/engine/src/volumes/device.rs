@@ -17,7 +17,7 @@ const OPTIONS: [(&str, &[&str]); 3] = [
     ("device", &["type"]),
 ];
 
-/// Says what is wrong with the options, in Docker's words.
+/// Validates the options, with Docker's messages.
 pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), VolumeError> {
     let invalid = |text: String| Err(VolumeError::Invalid(text));
     for name in options.keys() {
@@ -36,7 +36,7 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), VolumeErro
     Ok(())
 }
 
-/// Mounts the volume's device. A volume without options has none; one that is mounted already stays so.
+/// Mounts the volume's device. Does nothing if the volume has no options or is already mounted.
 pub(super) fn mount(volume: &Volume) -> Result<(), VolumeError> {
     let (kind, device) = (option(volume, "type"), option(volume, "device"));
     let failed = |source: io::Error| VolumeError::Mount {
@@ -54,12 +54,12 @@ pub(super) fn mount(volume: &Volume) -> Result<(), VolumeError> {
     let target = &volume.mountpoint;
     rustix::mount::mount(device, target, kind, flags, data.as_deref())
         .map_err(|errno| failed(errno.into()))?;
-    // A bind takes no other flag at first.
+    // A bind mount ignores other flags, so they need a remount.
     let rest = flags - (MountFlags::BIND | MountFlags::REC);
     if flags.contains(MountFlags::BIND) && !rest.is_empty() {
         let again = rustix::mount::mount_remount(target, MountFlags::BIND | rest, c"");
         if let Err(errno) = again {
-            // The first error is the one to tell.
+            // Report the original error.
             let _ = unmount(volume);
             return Err(failed(errno.into()));
         }
@@ -71,7 +71,7 @@ fn option<'a>(volume: &'a Volume, name: &str) -> &'a str {
     volume.options.get(name).map_or("", String::as_str)
 }
 
-/// Succeeds only when nothing is mounted on the volume any more. What is busy is detached, as in Docker.
+/// Succeeds only when nothing is mounted on the volume any more. A busy mount is detached, as in Docker.
 pub(super) fn unmount(volume: &Volume) -> io::Result<()> {
     let target = &volume.mountpoint;
     let may_be_bind =
@@ -98,7 +98,7 @@ pub(super) fn unmount(volume: &Volume) -> io::Result<()> {
     }
 }
 
-/// Flags of mount(2), and what is for the file system itself.
+/// Splits options into mount(2) flags and file system data.
 fn flags(options: &str) -> (MountFlags, Vec<String>) {
     let mut flags = MountFlags::empty();
     let mut data = Vec::new();
@@ -135,7 +135,8 @@ fn flags(options: &str) -> (MountFlags, Vec<String>) {
     (flags, data)
 }
 
-/// The kernel resolves no names: it needs the server's address in `addr=`. Without that option the device names the server.
+/// The kernel resolves no names: it needs the server's address in `addr=`. Without that option the device names the
+/// server.
 fn with_address(kind: &str, device: &str, mut data: Vec<String>) -> io::Result<Vec<String>> {
     let server = match kind {
         "nfs" | "nfs4" => device.split_once(":/").map(|(server, _)| server),
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_data_are_told_apart() {
+    fn flags_and_data_are_separated() {
         let (set, data) = flags("ro,size=1m,nosuid,suid,uid=7");
         assert_eq!(set, MountFlags::RDONLY);
         assert_eq!(data, ["size=1m", "uid=7"]);

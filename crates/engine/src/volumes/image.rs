@@ -1,4 +1,4 @@
-//! Images that are mounted in a container, read-only. Like parts of volumes, they are mounted aside while it is being started.
+//! Read-only image mounts. Like volume subpaths, they are mounted at a temporary path while the container is starting.
 
 use super::{copy, subpath};
 use crate::config::{ContainerConfig, ImageMount, MountKind};
@@ -19,7 +19,7 @@ pub(crate) fn of(config: &ContainerConfig) -> impl Iterator<Item = (&Path, &Imag
     })
 }
 
-/// Finds out which images the names mean now: the container stays with these.
+/// Resolves the image references to IDs, to which the container then stays pinned.
 pub(crate) fn resolve(config: &mut ContainerConfig, images: &Images) -> Result<(), LookupError> {
     for mount in &mut config.mounts {
         if let MountKind::Image(image) = &mut mount.kind
@@ -34,7 +34,7 @@ pub(crate) fn resolve(config: &mut ContainerConfig, images: &Images) -> Result<(
     Ok(())
 }
 
-/// Keeps their layers.
+/// Holds the layers of the mounted images.
 pub(crate) fn hold(
     config: &ContainerConfig,
     images: &Images,
@@ -44,7 +44,7 @@ pub(crate) fn hold(
 }
 
 impl Engine {
-    /// Where they are on the host, by their targets, until [`super::Store::started`].
+    /// Mounts the images and returns their host paths by target, valid until [`super::Store::started`].
     pub(crate) fn mount_images(&self, record: &ContainerRecord) -> Result<Sources, VolumeError> {
         let mounted = of(&record.config)
             .enumerate()
@@ -60,13 +60,13 @@ impl Engine {
         mounted.collect()
     }
 
-    /// Through an overlay even when it is one layer: no privileges make that writable.
+    /// Uses an overlay even for one layer, because no privilege can make that writable.
     fn mount_image(&self, image: &ImageMount, name: &str) -> io::Result<PathBuf> {
         let paths = &self.0.paths;
         let layers = image
             .layers
             .as_ref()
-            .ok_or_else(|| io::Error::other("it has no files"))?;
+            .ok_or_else(|| io::Error::other("the image has no files"))?;
         let layers = self
             .0
             .images

@@ -1,5 +1,6 @@
-//! `<data root>/volumes/<name>/claim`: which claim of a cluster a volume belongs to. It tells the claimed volume from a later one
-//! of the same name. All of this reads the disk, so that it sees what was deleted or restored by hand.
+//! `<data root>/volumes/<name>/claim` records which cluster claim a volume belongs to. It distinguishes the claimed
+//! volume from a later one of the same name. It is always read from disk, so that manual deletions and restores are
+//! noticed.
 
 use super::store::MODE;
 use crate::engine::Engine;
@@ -38,7 +39,7 @@ impl Engine {
         }
     }
 
-    /// Marks a volume, durably. One whose directory was deleted by hand gets an empty one. Blocks.
+    /// Marks a volume durably. If its directory was deleted manually, an empty one is created. Blocks.
     ///
     /// # Errors
     /// When its directory cannot be written.

@@ -1,4 +1,4 @@
-//! All volumes of this host, and who uses them.
+//! All volumes of this host, and the containers that use them.
 
 use super::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView, device,
@@ -19,13 +19,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use tokio::sync::broadcast;
 
-/// Version of `volume.json`. Another one is not read, and its volume is left alone.
+/// The format version of `volume.json`. A volume with another version is left untouched.
 const FORMAT: u32 = 1;
-/// Name of the file that says what a volume is.
+/// The name of a volume's record file.
 const META: &str = "volume.json";
-/// Its copy, for when it is damaged.
+/// A copy of the record, used if the original is damaged.
 const COPY: &str = "volume.json.copy";
-/// Either of them while it is written.
+/// The temporary name of either file while it is written.
 const UNFINISHED: &str = "volume.json.new";
 /// Mark of a volume that an image's content is being copied to.
 const FILLING: &str = "filling";
@@ -33,9 +33,9 @@ const FILLING: &str = "filling";
 const DOCKER_OPTIONS: &str = "opts.json";
 /// Docker's database of volumes, beside their directories.
 const DOCKER_DATABASE: &str = "metadata.db";
-/// Mode of a volume's directory: programs of any user may go through it, only root sees what is in it.
+/// Mode of a volume's directory: any user may traverse it, but only root may list it.
 pub(super) const MODE: u32 = 0o701;
-/// Events that a listener may be behind.
+/// How many events a subscriber may lag behind.
 const QUEUE: usize = 1024;
 
 #[derive(Serialize, Deserialize)]
@@ -47,22 +47,22 @@ struct Row {
     volume: Box<RawValue>,
 }
 
-/// A volume with what is done with it.
+/// A volume with its runtime state.
 pub(crate) struct Entry {
     volume: Volume,
-    /// Held while its device is mounted or unmounted, or its content copied from an image. A silent server can make that last
-    /// for ever, so whoever stops or removes something does not wait for it.
+    /// Held while its device is being mounted or unmounted, or its content copied from an image. An unresponsive server
+    /// can block that forever, so stops and removals do not wait for this lock.
     busy: Mutex<()>,
-    /// Containers that run with it: its device stays mounted. They are added under `busy`.
+    /// The running containers that keep its device mounted. They are added under `busy`.
     mounted_for: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Default)]
 struct Index {
     entries: BTreeMap<String, Arc<Entry>>,
-    /// Containers that have it.
+    /// The containers that use each volume.
     users: BTreeMap<String, BTreeSet<String>>,
-    /// Names of volumes that are there but cannot be read.
+    /// Names of volumes that exist but cannot be read.
     unreadable: BTreeSet<String>,
 }
 
@@ -81,8 +81,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Store {
-    /// Reads what is there. `users` says which container has which volume. What belongs to a container that was removed
-    /// goes; what belongs to one that cannot be read is in use by it.
+    /// Loads the volumes. `users` maps each volume to its containers. Anonymous volumes of removed containers are
+    /// removed, and those of unreadable containers count as in use.
     pub(crate) fn open(
         paths: &Paths,
         users: BTreeMap<String, BTreeSet<String>>,
@@ -107,7 +107,7 @@ impl Store {
                 Err(error) => {
                     let path = directory.display();
                     let name = directory.file_name().unwrap_or_default().to_string_lossy();
-                    // Without any record, whoever wants the volume next says what it is.
+                    // Without any record, the next request for the volume defines it.
                     if !directory.join(META).exists() && !directory.join(COPY).exists() {
                         if !shared_with_docker
                             && (index.users.contains_key(&*name) || !remove_unfinished(&directory))
@@ -146,7 +146,7 @@ impl Store {
     }
 
     fn emit(&self, event: VolumeEvent) {
-        // Nobody may be listening.
+        // There may be no subscribers.
         let _ = self.events.send(event);
     }
 
@@ -169,7 +169,7 @@ impl Store {
         Ok(index.view(&entry))
     }
 
-    /// Gives a container the volume, which is made when it is not there.
+    /// Registers a container as a user of the volume, creating the volume if necessary.
     pub(crate) fn claim(&self, mount: &VolumeMount, container: &str) -> Result<Claim, VolumeError> {
         let request = VolumeRequest {
             name: mount.name.clone(),
@@ -185,7 +185,7 @@ impl Store {
         Ok(Claim(entry))
     }
 
-    /// The lock of the index is held over the writing: making a volume takes a millisecond and is rare.
+    /// Finds or creates a volume. The index stays locked during the write, which takes a millisecond and is rare.
     fn ensure(
         &self,
         index: &mut Index,
@@ -210,7 +210,7 @@ impl Store {
         }
         let directory = self.paths.volumes().join(&name);
         if index.unreadable.contains(&name) {
-            let text = "it is damaged or of a later version: restore it, or move the volume's directory away, and restart the daemon";
+            let text = "the record is damaged or was written by a newer version: restore it, or move the volume's directory away, and restart the daemon";
             return Err(io_error(directory.join(META))(io::Error::other(text)));
         }
         let volume = Volume {
@@ -221,11 +221,12 @@ impl Store {
             created_at: clock::now(),
             owner,
         };
-        // One that was put there by hand since the start keeps what it is.
+        // A volume that was added manually since startup keeps its record.
         let volume = match read(&directory) {
             Ok(found) => found,
             Err(_) if directory.join(DOCKER_OPTIONS).exists() => {
-                let text = "it is a volume of Docker with options, which would be lost: choose another name";
+                let text =
+                    "this is a Docker volume whose options would be lost: choose another name";
                 return Err(io_error(&directory)(io::Error::other(text)));
             }
             Err(_) => Self::write_new(&directory, volume)?,
@@ -247,7 +248,7 @@ impl Store {
         }
     }
 
-    /// The container is gone: so are the volumes that belonged to it.
+    /// Releases a removed container's volumes and, with `with_own`, removes its anonymous ones.
     pub(crate) fn release(
         &self,
         names: impl Iterator<Item = String>,
@@ -276,7 +277,7 @@ impl Store {
 
     pub(crate) fn remove(&self, name: &str) -> Result<(), VolumeError> {
         let entry = lock(&self.index).unused(name)?;
-        // Without the lock of the index: a share may take long, and all other volumes would wait.
+        // Do not lock the index: a share may be slow and would block all other volumes.
         entry
             .unmount_idle()
             .map_err(io_error(&entry.volume.mountpoint))?;
@@ -294,12 +295,12 @@ impl Store {
             if !view.users.is_empty() || !wanted(&view.volume) {
                 continue;
             }
-            // Of what is mounted nothing is freed.
+            // Removing a device-backed volume frees no space.
             let bytes = match view.volume.options.is_empty() {
                 true => crate::contents::size_below(&view.volume.mountpoint),
                 false => 0,
             };
-            // Somebody may have taken it meanwhile.
+            // A container may have claimed it in the meantime.
             if self.remove(&view.volume.name).is_ok() {
                 pruned.bytes += bytes;
                 pruned.names.push(view.volume.name);
@@ -313,7 +314,7 @@ impl Store {
         let name = &entry.volume.name;
         entry.unmount_idle()?;
         match self.paths.discard_volume(name) {
-            // Somebody has deleted its directory.
+            // Its directory was already deleted.
             Err(_) if matches!(self.paths.volumes().join(name).try_exists(), Ok(false)) => {}
             other => other?,
         }
@@ -321,10 +322,10 @@ impl Store {
         Ok(())
     }
 
-    /// Discards the volume of a removed container, and says whether it is gone.
+    /// Discards the volume of a removed container, and returns whether that succeeded.
     fn discard_own(&self, entry: &Entry) -> bool {
         let gone = self.discard(entry).inspect_err(|error| {
-            tracing::warn!(volume = entry.volume.name, %error, "the volume of a removed container stays");
+            tracing::warn!(volume = entry.volume.name, %error, "cannot remove the volume of a removed container");
         });
         gone.is_ok()
     }
@@ -350,8 +351,8 @@ impl Store {
         })
     }
 
-    /// What a full disk or a crash has left half copied is copied again as a whole; but not where others may have written
-    /// meanwhile: containers that run with the volume, other hosts that have its device.
+    /// A partial copy, left by a full disk or a crash, is redone from scratch. The exception is a volume that others
+    /// may have written to since: running containers, or other hosts that share its device.
     fn fill_once(
         &self,
         volume: &Volume,
@@ -383,8 +384,8 @@ impl Store {
             clear(&volume.mountpoint)?;
         }
         if mark.exists() {
-            // It must not go before the content is on disk: the record of a container is synced next, and might take the
-            // mark's end along.
+            // The content must be on disk before the mark is removed: the container's record is synced next, which
+            // might also persist the mark's removal.
             rustix::fs::syncfs(std::fs::File::open(&directory)?)?;
             end_filling(&directory)?;
         }
@@ -410,7 +411,7 @@ impl Store {
             None => return Err(VolumeError::NotFound(mount.name.clone())),
         };
         let busy = lock(&entry.busy);
-        // Also when others run with it: a container that was adopted has its own mount, but the host may not.
+        // Even if it is in use: an adopted container has its own mount, but the host may not.
         device::mount(&entry.volume)?;
         // From now on its content is the container's.
         let directory = self.paths.volumes().join(&mount.name);
@@ -435,14 +436,14 @@ impl Store {
         Ok(at)
     }
 
-    /// The container has its own mounts now, or will never have: parts of volumes are not needed any more.
+    /// Unmounts a container's temporary subpath mounts, once it has its own mounts or has failed to start.
     pub(crate) fn started(&self, container: &str) {
         if let Err(error) = subpath::unmount(&self.paths.mounts(), container) {
-            tracing::warn!(container, %error, "a part of a volume stays mounted until the next start");
+            tracing::warn!(container, %error, "a volume subpath stays mounted until the next start");
         }
     }
 
-    /// The container runs already: it was started by an earlier daemon.
+    /// Registers a running container that an earlier daemon started.
     pub(crate) fn adopt(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
             let entry = lock(&self.index).entries.get(&name).cloned();
@@ -452,7 +453,7 @@ impl Store {
         }
     }
 
-    /// The container does not run any more.
+    /// Releases the mounts of a container that has stopped.
     pub(crate) fn unmount(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
             let entry = lock(&self.index).entries.get(&name).cloned();
@@ -467,7 +468,7 @@ impl Store {
         }
     }
 
-    /// Unmounts what an earlier daemon left and nobody uses.
+    /// Unmounts unused devices that an earlier daemon left mounted.
     pub(crate) fn tidy(&self) {
         let entries: Vec<_> = lock(&self.index).entries.values().cloned().collect();
         for entry in entries {
@@ -489,17 +490,18 @@ impl Entry {
         !lock(&self.mounted_for).is_empty()
     }
 
-    /// Fails, and does not wait, while somebody uses or mounts it.
+    /// Unmounts the device. Fails without waiting if it is in use or being mounted.
     fn unmount_idle(&self) -> io::Result<()> {
         let busy = self.busy.try_lock();
         if matches!(busy, Err(TryLockError::WouldBlock)) || self.is_in_use() {
-            let text = "it is being mounted or unmounted: try again when its server answers";
+            let text =
+                "the volume is being mounted or unmounted: try again when its server responds";
             return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
         }
         device::unmount(&self.volume)
     }
 
-    /// Unmounts its device if nobody needs it.
+    /// Unmounts the device if it is unused.
     fn tidy(&self) {
         let volume = &self.volume;
         if volume.options.is_empty()
@@ -510,13 +512,13 @@ impl Entry {
         if let Err(error) = self.unmount_idle()
             && error.kind() != io::ErrorKind::WouldBlock
         {
-            tracing::warn!(volume = volume.name, %error, "its device stays mounted");
+            tracing::warn!(volume = volume.name, %error, "cannot unmount the volume's device");
         }
     }
 }
 
 impl Index {
-    /// The volume of this name, unless a container has it.
+    /// The named volume, unless a container uses it.
     fn unused(&self, name: &str) -> Result<Arc<Entry>, VolumeError> {
         let entry = self.entries.get(name);
         let entry = entry.ok_or_else(|| VolumeError::NotFound(name.into()))?;
@@ -572,14 +574,14 @@ fn check_name(name: &str) -> Result<(), VolumeError> {
     Ok(())
 }
 
-/// The volume as its file says, or the copy.
+/// Reads a volume's record, falling back to the copy.
 fn read(directory: &Path) -> io::Result<Volume> {
     let read = |name| read_file(&directory.join(name), directory);
     read(META).or_else(|error| {
         let volume = read(COPY).map_err(|_| error)?;
         tracing::warn!(
             volume = volume.name,
-            "its record is damaged: the copy is used"
+            "the volume's record is damaged: using the copy"
         );
         Ok(volume)
     })
@@ -588,7 +590,9 @@ fn read(directory: &Path) -> io::Result<Volume> {
 fn read_file(path: &Path, directory: &Path) -> io::Result<Volume> {
     let row: Row = serde_json::from_slice(&std::fs::read(path)?)?;
     if row.format != FORMAT {
-        return Err(io::Error::other("its record is of a later version"));
+        return Err(io::Error::other(
+            "its record was written by a newer version",
+        ));
     }
     let text = row.volume.get();
     if row
@@ -602,13 +606,13 @@ fn read_file(path: &Path, directory: &Path) -> io::Result<Volume> {
         .file_name()
         .is_none_or(|name| name != volume.name.as_str())
     {
-        return Err(io::Error::other("its record is of another volume"));
+        return Err(io::Error::other("its record belongs to another volume"));
     }
     volume.mountpoint = directory.join("_data");
     Ok(volume)
 }
 
-/// The record comes last: without it there is no volume. Content of one that has lost its record stays.
+/// Creates a volume on disk. The record is written last, since the volume exists only then. Existing content is kept.
 fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
     for (path, mode) in [(directory, MODE), (&volume.mountpoint, files::PUBLIC)] {
         match files::make_directory(path, mode) {
@@ -637,15 +641,15 @@ fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
     std::fs::File::open(parent)?.sync_all()
 }
 
-/// Removes what [`write`] has left when it was cut short, and says whether that was all. Only what is empty goes: the content of
-/// a volume whose record was lost is still there.
+/// Removes the remains of an interrupted [`write`], and returns whether the directory is gone. Only empty directories
+/// are removed, so the content of a volume whose record was lost is kept.
 fn remove_unfinished(directory: &Path) -> bool {
     let _ = std::fs::remove_file(directory.join(UNFINISHED));
     let _ = std::fs::remove_dir(directory.join("_data"));
     std::fs::remove_dir(directory).is_ok()
 }
 
-/// Takes the mark of a half copied volume away, durably: if it came back, what containers have written would go.
+/// Durably removes the mark of a partial copy. If it reappeared, data written by containers would be deleted.
 fn end_filling(directory: &Path) -> io::Result<()> {
     match std::fs::remove_file(directory.join(FILLING)) {
         Ok(()) => std::fs::File::open(directory)?.sync_all(),
@@ -654,7 +658,7 @@ fn end_filling(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Deletes what is in a directory.
+/// Deletes a directory's content.
 fn clear(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         rooted::remove_tree(&entry?.path())?;

@@ -1,12 +1,12 @@
-//! A part of a volume: mounted aside by its descriptor while the container that wants it is being started, so that
-//! nobody who writes to the volume can put a link in its place meanwhile.
+//! Volume subpaths. A subpath is mounted by descriptor at a temporary path while its container is starting, so that a
+//! process that writes to the volume cannot swap it for a symlink.
 
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags};
 use std::io;
 use std::path::Path;
 
-/// Mounts `subpath` of the volume on `at`, which is made. No link leads out of the volume.
+/// Creates `at` and mounts `subpath` of the volume on it. Symlinks cannot escape the volume.
 pub(crate) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(volume, flags | OFlags::DIRECTORY, Mode::empty())?;
@@ -29,7 +29,7 @@ pub(crate) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes away what was mounted for a container.
+/// Removes a container's temporary mounts.
 pub(super) fn unmount(mounts: &Path, container: &str) -> io::Result<()> {
     for entry in std::fs::read_dir(mounts)? {
         let entry = entry?;
@@ -40,7 +40,7 @@ pub(super) fn unmount(mounts: &Path, container: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes away what earlier daemons left.
+/// Removes the temporary mounts that earlier daemons left.
 pub(super) fn clear(mounts: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(mounts)? {
         take_away(&entry?.path())?;

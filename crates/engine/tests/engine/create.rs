@@ -1,4 +1,4 @@
-//! Making containers, and refusing to.
+//! Creating containers, and rejecting invalid ones.
 
 use crate::support::Host;
 use engine::{
@@ -80,7 +80,7 @@ async fn a_container_is_what_was_asked_for() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_and_leaves_nothing() {
+async fn an_invalid_container_is_rejected_and_leaves_nothing() {
     let host = Host::new().await;
     let engine = host.engine();
     let missing = host.path("missing");
@@ -158,7 +158,7 @@ async fn what_cannot_be_is_refused_and_leaves_nothing() {
     assert!(engine.list().is_empty());
     assert!(host.names_in("containers").is_empty());
     assert!(host.names_in("rootfs").is_empty());
-    // The name is free again, and a source is made when that is asked for.
+    // The name is free again, and a bind source is created on request.
     let config = ContainerConfig {
         mounts: vec![bind(&missing, "/x", true)],
         ..base()

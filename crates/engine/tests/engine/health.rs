@@ -32,7 +32,7 @@ fn status(host: &Host, id: &str) -> Option<HealthStatus> {
 }
 
 #[tokio::test]
-async fn a_check_says_how_it_is_and_how_it_gets() {
+async fn a_check_reports_health_and_its_changes() {
     let host = Host::new().await;
     let mut events = host.engine().events();
     let check = "test $MINE = 1 && cat /state";
@@ -116,7 +116,7 @@ async fn the_check_goes_on_after_a_restart_of_the_daemon() {
     })
     .await;
     let record = host.path("data/containers").join(&id).join("record");
-    // Nobody waits for that but us: a daemon that dies before it finds out again.
+    // Only this test waits for the write: after a crash the daemon would just probe again.
     eventually("what is healthy is written down", || {
         let text = std::fs::read_to_string(&record).unwrap();
         text.contains(r#""status":"Healthy""#)

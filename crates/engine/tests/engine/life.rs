@@ -1,4 +1,4 @@
-//! Starting, stopping, ending, removing.
+//! Starting, stopping, exiting and removing.
 
 use crate::support::Host;
 use engine::{ContainerAction, ContainerConfig, Phase, ResourceConfig, StopError};
@@ -12,7 +12,7 @@ async fn started(host: &Host, config: ContainerConfig) -> String {
 }
 
 #[tokio::test]
-async fn a_life_is_told_in_events() {
+async fn the_life_cycle_is_reported_in_events() {
     let host = Host::new().await;
     let engine = host.engine();
     let mut events = engine.events();
@@ -32,7 +32,7 @@ async fn a_life_is_told_in_events() {
 }
 
 #[tokio::test]
-async fn a_stop_asks_first() {
+async fn a_stop_sends_the_stop_signal_first() {
     let host = Host::new().await;
     let engine = host.engine();
     let config = ContainerConfig {
@@ -53,7 +53,7 @@ async fn a_stop_asks_first() {
     engine
         .stop(&id, None)
         .await
-        .expect("stopping twice is no error");
+        .expect("stopping twice succeeds");
     let error = engine.kill(&id, 15).await.unwrap_err();
     assert!(matches!(error, StopError::NotRunning(_)), "{error}");
 }
@@ -102,7 +102,7 @@ async fn running_containers_are_removed_by_force_only() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_not_there_does_not_start() {
+async fn a_missing_command_does_not_start() {
     let host = Host::new().await;
     let engine = host.engine();
     let config = ContainerConfig {

@@ -1,5 +1,5 @@
-//! Newer kernels have better ways for some steps. The others, with which Linux 5.14 and later work, are tested by doing as
-//! if this one were old.
+//! Newer kernels have better interfaces for some steps. These tests cover the fallbacks for Linux 5.14 and later by
+//! pretending that the kernel is old.
 
 use std::process::Command;
 

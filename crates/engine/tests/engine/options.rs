@@ -1,4 +1,4 @@
-//! What a container can be asked for beside its program, as far as the kernel of the test's host gives it.
+//! Container options other than the command, as far as the test host's kernel supports them.
 
 use crate::support::Host;
 use engine::{ContainerConfig, DeviceConfig, MountConfig, MountKind, Phase, SeccompConfig};
@@ -128,7 +128,7 @@ async fn what_only_the_image_or_the_host_knows_is_refused_at_the_start() {
 }
 
 #[tokio::test]
-async fn a_profile_of_ones_own_is_a_filter() {
+async fn a_custom_seccomp_profile_is_applied() {
     let host = Host::new().await;
     let profile = r#"{"defaultAction":"SCMP_ACT_ALLOW","architectures":["SCMP_ARCH_X86_64","SCMP_ARCH_AARCH64"],
         "syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO"}]}"#;

@@ -1,4 +1,4 @@
-//! Whatever happens to the files that say what containers are, no container and no volume goes because of it.
+//! No damage to record files causes the loss of a container or a volume.
 
 use crate::support::Host;
 use engine::{ContainerConfig, MountConfig, MountKind, Phase, VolumeMount};
@@ -58,7 +58,7 @@ fn alive(pid: i32) -> bool {
     comm.is_ok_and(|comm| comm == "sleep\n")
 }
 
-/// What is done to a file.
+/// A way to damage a file.
 type Damage = fn(PathBuf);
 
 #[tokio::test]
@@ -78,12 +78,12 @@ async fn a_damaged_record_costs_no_container() {
         }),
         ("with flipped bits", |file| {
             let mut text = std::fs::read(&file).unwrap();
-            // One in each line at least.
+            // Flip at least one bit in each line.
             text.iter_mut().step_by(500).for_each(|byte| *byte ^= 4);
             std::fs::write(file, text).unwrap();
         }),
         ("with its whole directory", |file| {
-            // At once: the last engine's threads may still write there, which a dead daemon's do not.
+            // Do it atomically: unlike a dead daemon's, the last engine's threads may still write there.
             let directory = file.parent().unwrap();
             let gone = directory.with_extension("gone");
             std::fs::rename(directory, &gone).unwrap();
@@ -103,7 +103,7 @@ async fn a_damaged_record_costs_no_container() {
             (Phase::Running, pair.pid),
             "{what}"
         );
-        // How it ended may be lost, not that it has run.
+        // Its exit status may be lost, but not the fact that it ran.
         let state = engine.inspect("ended").expect(what).state;
         assert_eq!(state.phase, Phase::Exited, "{what}");
         assert_eq!((alive(pair.pid), kept(&host)), (true, 2), "{what}");
@@ -136,7 +136,7 @@ async fn what_cannot_be_read_at_all_is_left_alone() {
         assert_eq!((alive(pair.pid), kept(&host)), (true, 2));
         assert_eq!(host.names_in("containers").len(), 2);
         assert_eq!(host.names_in("rootfs").len(), 2);
-        // Nobody may clean them up as unused either.
+        // A prune must not remove them as unused either.
         assert!(engine.prune_volumes(|_| true).await.names.is_empty());
     }
     host.close();
@@ -185,7 +185,7 @@ async fn containers_of_the_first_version_are_taken_over() {
             }
         }
     }
-    // Removed is removed, although the old row is still there.
+    // A removed container stays removed, although its old row still exists.
     host.open().await;
     host.engine().remove("ended", false).await.unwrap();
     host.close();
@@ -229,7 +229,7 @@ async fn on_a_small_disk() {
     let next = || host.shell("next", "echo works");
     let error = host.engine().create(next()).await.unwrap_err();
     assert!(!error.is_permanent(), "{error}");
-    // The daemon starts again while the disk is full, and sees all there is.
+    // The daemon restarts while the disk is full, and finds everything.
     host.close();
     host.open().await;
     let state = host.engine().inspect("runs").unwrap().state;

@@ -1,4 +1,4 @@
-//! What is found again after the daemon, the supervisor or the host died.
+//! Recovery after the daemon, the supervisor or the host died.
 
 use crate::support::Host;
 use engine::{EXIT_UNKNOWN, Phase};
@@ -48,7 +48,7 @@ async fn containers_outlive_the_daemon() {
     assert_eq!(host.output(&ends).await, "waits\nlast words\n");
     let state = host.engine().inspect(&made).unwrap().state;
     assert_eq!(state.phase, Phase::Created);
-    // They are led on as if nothing had been.
+    // They can be managed as if nothing had happened.
     host.engine().start(&made).await.unwrap();
     in_time("the stop", host.engine().stop(&runs, Some(Duration::ZERO)))
         .await
@@ -57,7 +57,7 @@ async fn containers_outlive_the_daemon() {
 }
 
 #[tokio::test]
-async fn an_end_is_written_down_before_it_is_forgotten() {
+async fn an_exit_is_persisted_before_it_is_acknowledged() {
     let mut host = Host::new().await;
     let id = started(&host, "a", "exit 5").await;
     in_time("its end", host.engine().wait(&id)).await.unwrap();
@@ -76,7 +76,7 @@ async fn a_dead_supervisor_takes_its_containers_along_and_is_replaced() {
     let state = in_time("its end", host.engine().wait(&id)).await.unwrap();
     assert_ne!(state.exit_code, 0, "{state:?}");
     assert!(!state.error.is_empty(), "{state:?}");
-    // The new supervisor takes new ones, once it is there.
+    // The new supervisor runs new containers once it is up.
     let next = host
         .engine()
         .create(host.shell("b", "exit 4"))

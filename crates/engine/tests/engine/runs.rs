@@ -39,7 +39,7 @@ async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
         host.close();
         supervisor.kill_all(&id).await.unwrap();
         drop(supervisor);
-        // The next daemon hears of this end twice: in the list, and as a report.
+        // The next daemon receives this exit twice: in the list, and as a report.
         host.open().await;
         assert_eq!(
             in_time("its end", host.engine().wait("a"))
@@ -171,7 +171,8 @@ async fn a_volume_without_a_record_goes_only_if_nothing_is_in_it() {
     assert_eq!(host.names_in("volumes"), ["full".to_owned()].into());
 }
 
-/// The threads end before the host, or a task that still holds the engine would replace the killed supervisor.
+/// Stops the threads before dropping the host. Otherwise a task that holds the engine would replace the killed
+/// supervisor.
 fn on_threads(test: impl AsyncFnOnce(&Host)) {
     let host;
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -23,7 +23,7 @@ pub(crate) struct Host {
     images: Images,
     directory: tempfile::TempDir,
     cgroup_parent: String,
-    /// Registries are asked only for what is not here.
+    /// Contact registries only for images that are not local.
     pub(crate) offline: bool,
 }
 
@@ -117,7 +117,7 @@ impl Host {
         self.engine = Some(engine.expect("the engine opens"));
     }
 
-    /// As a daemon that dies: nobody listens to the supervisor any more.
+    /// Simulates a daemon crash: the supervisor loses its client.
     pub(crate) fn close(&mut self) {
         self.engine = None;
     }
@@ -144,7 +144,7 @@ impl Host {
         }
     }
 
-    /// Runs it to its end.
+    /// Runs a container until it exits.
     pub(crate) async fn run(&self, config: ContainerConfig) -> (State, String) {
         let engine = self.engine();
         let id = engine.create(config).await.expect("it is made");
@@ -153,7 +153,7 @@ impl Host {
         (state, self.output(&id).await)
     }
 
-    /// What it has written so far.
+    /// A container's output so far.
     pub(crate) async fn output(&self, reference: &str) -> String {
         use futures_util::StreamExt;
         let options = LogOptions {
@@ -182,12 +182,12 @@ impl Host {
 
     pub(crate) fn kill_supervisor(&self) {
         for pid in self.supervisors() {
-            // It may have ended by itself.
+            // It may have exited by itself.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
 
-    /// As a power loss: nothing runs any more, and the tmpfs is empty.
+    /// Simulates a power loss: nothing runs any more, and the tmpfs is empty.
     pub(crate) async fn power_loss(&mut self) {
         self.close();
         self.kill_supervisor();
@@ -196,7 +196,7 @@ impl Host {
         std::fs::remove_dir_all(self.exec_root()).unwrap();
     }
 
-    /// The file of a container that says what it is.
+    /// The content of a container's record file.
     pub(crate) fn record(&self, id: &str) -> String {
         let path = self.path("data/containers").join(id).join("record");
         std::fs::read_to_string(path).unwrap()
@@ -259,7 +259,7 @@ fn make_image(directory: &Path) -> PathBuf {
     archive
 }
 
-/// What is in a directory, readable for all whatever the umask was.
+/// Packs a directory's content, world-readable regardless of the umask.
 fn tar(directory: &Path, archive: &Path) {
     let made = Command::new("tar")
         .arg("--mode=go+rX")

@@ -1,4 +1,4 @@
-//! Volumes: made, filled, shared, kept and removed.
+//! Creating, populating, sharing, keeping and removing volumes.
 
 use crate::support::Host;
 use engine::{
@@ -66,7 +66,7 @@ async fn a_named_volume_outlives_its_containers_and_the_daemon() {
     let mut events = engine.volume_events();
     engine.remove("b", false).await.unwrap();
     engine.remove_volume("data", false).await.unwrap();
-    // Its unmounting may be told first.
+    // The unmount event may come first.
     while in_time("an event", events.recv()).await.unwrap().action != "destroy" {}
     let error = engine.remove_volume("data", false).await.unwrap_err();
     assert_eq!(error.to_string(), "get data: no such volume");
@@ -122,7 +122,7 @@ async fn what_a_crash_left_of_a_container_is_taken_away() {
 
 #[tokio::test]
 async fn no_content_is_lost_with_the_record_of_a_volume() {
-    /// Stands for what was there, with one bit flipped.
+    /// Stands for the original content with one bit flipped.
     const FLIPPED: &str = "flipped";
     let mut host = Host::new().await;
     let writes = |host: &Host, name: &str| {
@@ -140,7 +140,7 @@ async fn no_content_is_lost_with_the_record_of_a_volume() {
         (&["volume.json"], Some(""), true),
         (&["volume.json"], Some(FLIPPED), true),
         (&["volume.json", "volume.json.copy"], Some(FLIPPED), false),
-        // Without both it is not known which device it had; without any, it is made again around its content.
+        // If both are damaged, its device is unknown. If both are missing, it is recreated around its content.
         (&["volume.json", "volume.json.copy"], Some("{}"), false),
         (&["volume.json", "volume.json.copy"], None, true),
     ];
@@ -176,7 +176,7 @@ async fn an_empty_volume_is_filled_from_the_image() {
     let host = Host::new().await;
     let script = "ls /etc; stat -c %a /etc";
     let filled = mounting(&host, "a", script, volume("filled", "/etc"));
-    // The engine's own files lie on it.
+    // The engine's own files are mounted over it.
     let output = host.run(filled).await.1;
     assert_eq!(output, "hostname\nhosts\npasswd\nresolv.conf\n755\n");
     let root = host.path("data/volumes/filled/_data");
@@ -217,7 +217,7 @@ async fn volumes_of_the_image_are_made() {
     let (_, output) = host.run(config).await;
     assert_eq!(output, "root:x:0:0:root:/root:/bin/sh\n1\n");
     assert_eq!(names(host.engine()).len(), 1);
-    // One that the user mounts there takes its place.
+    // A user's mount at the same target replaces it.
     let mut config = mounting(&host, "b", "true", volume("mine", "/etc/"));
     config.image = "with-volume:1".into();
     host.run(config).await;
@@ -296,7 +296,7 @@ async fn a_device_is_mounted_while_a_container_runs() {
 }
 
 #[tokio::test]
-async fn a_device_that_cannot_be_mounted_is_said() {
+async fn a_failed_device_mount_is_reported() {
     let host = Host::new().await;
     let options = [
         ("type", "ext4"),

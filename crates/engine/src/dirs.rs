@@ -1,4 +1,4 @@
-//! Where on the host the parts of a container are.
+//! The host paths of a container's parts.
 
 use crate::config::ContainerConfig;
 use crate::engine::Engine;
@@ -6,33 +6,33 @@ use std::path::PathBuf;
 
 /// The directories of one container.
 #[derive(Clone, Debug, Default)]
-pub struct Places {
+pub struct ContainerDirs {
     /// Holds `hosts`, `hostname` and `resolv.conf`.
     pub files: PathBuf,
     /// Holds `upper`, `work` and `merged`.
     pub root: PathBuf,
-    /// The layers of its image, the top one first.
+    /// The layers of its image, topmost first.
     pub lower: Vec<PathBuf>,
 }
 
 impl Engine {
     /// The directories of the container with this id.
-    pub fn places(&self, id: &str) -> Places {
+    pub fn places(&self, id: &str) -> ContainerDirs {
         let container = self.0.get(id);
         let layers = container.as_ref().and_then(|found| found.layers.as_ref());
-        Places {
+        ContainerDirs {
             files: self.0.paths.container(id),
             root: self.0.paths.rootfs(id),
             lower: layers.map(|held| held.lower.clone()).unwrap_or_default(),
         }
     }
 
-    /// Where the content of the volume of this name is.
+    /// The data directory of the named volume.
     pub fn volume_path(&self, name: &str) -> PathBuf {
         self.0.paths.volumes().join(name).join("_data")
     }
 
-    /// The control group that a container's own is in.
+    /// The parent of a container's cgroup.
     pub fn cgroup_parent<'a>(&'a self, config: &'a ContainerConfig) -> &'a str {
         match config.cgroup_parent.as_str() {
             "" => &self.0.config.cgroup_parent,
