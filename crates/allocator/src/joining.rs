@@ -2,7 +2,7 @@
 
 use crate::address::next_free;
 use ipnet::IpNet;
-use model::network::{Attachment, Endpoint, FREE_PORTS, HostPlace, Port, Protocol, PublishMode};
+use model::network::{Attachment, Endpoint, FREE_PORTS, HostEndpoint, Port, Protocol, PublishMode};
 use model::service::{EndpointMode, EndpointSpec};
 use model::{Network, NetworkId, NodeId, Service, ServiceId, Task, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -153,15 +153,15 @@ impl<'a> Allocation<'a> {
     }
 
     /// The new host endpoint addresses on a network, if they need to change.
-    pub(crate) fn hosts(&mut self, network: &Network) -> Option<Vec<HostPlace>> {
+    pub(crate) fn hosts(&mut self, network: &Network) -> Option<Vec<HostEndpoint>> {
         let view = self.view;
-        let mut hosts: Vec<HostPlace> = network.hosts.clone();
+        let mut hosts: Vec<HostEndpoint> = network.hosts.clone();
         hosts.retain(|host| view.node(&host.node).is_some());
         let known: BTreeSet<NodeId> = hosts.iter().map(|host| host.node.clone()).collect();
         for node in view.nodes().filter(|node| !known.contains(&node.id)) {
             // A host without an address does not forward incoming connections; the other hosts still do.
             if let Ok(attachment) = self.attach(network) {
-                hosts.push(HostPlace {
+                hosts.push(HostEndpoint {
                     node: node.id.clone(),
                     addresses: attachment.addresses,
                 });

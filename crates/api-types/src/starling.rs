@@ -191,7 +191,7 @@ go_json! {
     }
 
     /// The predicted effects of a write; the response to `dryRun`.
-    pub struct Plan {
+    pub struct DryRunPlan {
         /// The version of the object that the plan was computed for.
         version: u64 = "Version",
         diff: Vec<Difference> = "Diff",

@@ -118,7 +118,7 @@ fn our_own_additions() {
 #[test]
 fn secrets_volumes_and_plans() {
     use api_types::secret_or_config::{ConfigSpec, SecretSpec};
-    use api_types::starling::{Plan, RebalanceResponse, RestartRequest, Token};
+    use api_types::starling::{DryRunPlan, RebalanceResponse, RestartRequest, Token};
     use api_types::volume::{Volume, VolumeCreateRequest, VolumeList};
     same::<SecretSpec>(r#"{"Name":"s","Labels":{},"Data":"aGk=","Templating":{"Name":"golang"}}"#);
     same::<SecretSpec>(r#"{"Name":"s","Labels":{},"Driver":{"Name":"vault"}}"#);
@@ -130,7 +130,7 @@ fn secrets_volumes_and_plans() {
     same::<VolumeCreateRequest>(
         r#"{"Driver":"local","DriverOpts":{"a":"b"},"Labels":{"x":"y"},"Name":"v"}"#,
     );
-    same::<Plan>(
+    same::<DryRunPlan>(
         r#"{"Version":7,"Diff":[{"Path":"Labels.a","Old":null,"New":"b"}],"Start":[{"Service":"s","ServiceName":"web","Slot":3,"NodeID":"n2"}],"Stop":[],"Replace":[{"Old":{"Service":"s","ServiceName":"web","Slot":1,"TaskID":"t","NodeID":"n1"},"NewNodeID":"n1"}],"Unplaced":[{"ServiceName":"web","Slot":4,"Reason":"no suitable node"}],"Unchanged":2,"Notes":["it pauses"]}"#,
     );
     same::<RebalanceResponse>(

@@ -5,7 +5,7 @@ use crate::resolver::Resolver;
 use crate::session::Session;
 use crate::table::align;
 use crate::template::{Missing, Template, unescape};
-use api_types::starling::{Difference, Plan, PlannedReplacement, PlannedTask};
+use api_types::starling::{Difference, DryRunPlan, PlannedReplacement, PlannedTask};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
@@ -38,13 +38,13 @@ impl PlanFlags {
         session: &mut Session,
         answer: &Bytes,
         of: &str,
-        apply: impl FnOnce(&Plan) -> String,
+        apply: impl FnOnce(&DryRunPlan) -> String,
     ) -> Result<()> {
         let wrong = |why: api_types::DecodeError| Error::Answer {
             path: "the dry run".to_owned(),
             why: why.to_string(),
         };
-        let plan: Plan = api_types::from_json(answer).map_err(wrong)?;
+        let plan: DryRunPlan = api_types::from_json(answer).map_err(wrong)?;
         match self.format.as_deref().filter(|format| !format.is_empty()) {
             Some("json") => session
                 .console
@@ -73,7 +73,7 @@ impl PlanFlags {
 }
 
 /// Renders the plan as text.
-async fn text(session: &Session, plan: &Plan, of: &str, apply: &str) -> Result<String> {
+async fn text(session: &Session, plan: &DryRunPlan, of: &str, apply: &str) -> Result<String> {
     let mut out = format!("Plan for {of}; nothing was changed.\n");
     if !plan.diff.is_empty() {
         out.push_str("\nSpec:\n");
@@ -107,7 +107,7 @@ pub(crate) fn changed(difference: &Difference) -> String {
     }
 }
 
-pub(crate) async fn tasks(session: &Session, plan: &Plan) -> Result<String> {
+pub(crate) async fn tasks(session: &Session, plan: &DryRunPlan) -> Result<String> {
     let mut resolver = Resolver::new(false);
     let mut lines = String::new();
     for replacement in &plan.replace {
@@ -169,7 +169,7 @@ fn moves(replacement: &PlannedReplacement) -> bool {
     !from.is_empty() && !to.is_empty() && from != to
 }
 
-fn summary(plan: &Plan) -> String {
+fn summary(plan: &DryRunPlan) -> String {
     let moves = plan.replace.iter().filter(|one| moves(one)).count();
     format!(
         "{} to replace, {moves} to move, {} to start, {} to stop, {} without a node, {} unchanged",
@@ -216,11 +216,11 @@ mod tests {
             old: task(from),
             new_node_id: to.into(),
         };
-        let plan = Plan {
+        let plan = DryRunPlan {
             replace: vec![replace("a", "a"), replace("a", "b"), replace("a", "")],
             start: vec![task("a")],
             unchanged: 3,
-            ..Plan::default()
+            ..DryRunPlan::default()
         };
         assert_eq!(
             summary(&plan),

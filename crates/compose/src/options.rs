@@ -43,7 +43,7 @@ pub struct Options {
     /// Whether the project is a stack, whose name may have capitals. Without `name`, it and its objects stay unnamed.
     pub is_stack: bool,
     /// Whether the command only acts on existing containers. A missing `env_file` or `label_file` is then a warning.
-    pub makes_nothing: bool,
+    pub existing_only: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).
     pub no_interpolation: bool,
     /// Leaves relative paths unresolved.

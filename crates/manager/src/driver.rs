@@ -11,7 +11,7 @@ use handle::Command;
 pub(crate) use handle::{DriverHandle, ProposalError};
 
 use crate::clock::Clock;
-use crate::dispatcher::{Sessions, ask_host};
+use crate::dispatcher::{Sessions, probe_host};
 use crate::leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use crate::machine::{AppliedEntry, Machine};
 use crate::random::OsIds;
@@ -252,11 +252,11 @@ impl Driver {
             } => self.sessions.reported(session, sequence),
             Output::CloseSession { session, .. } => self.sessions.close(session),
             Output::Left { session, .. } => self.sessions.left(session),
-            Output::AskHost {
+            Output::ProbeHost {
                 node,
                 addr,
-                witness,
-            } => ask_host(node, addr, witness, self.answers.clone()),
+                target,
+            } => probe_host(node, addr, target, self.answers.clone()),
             Output::WakeAt(at) => self.wake = Some(at),
         }
     }

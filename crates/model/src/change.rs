@@ -4,7 +4,7 @@
 //! on every manager. It omits data that can be looked up in the store at that index, such as a task's spec.
 
 use crate::cluster::{JoinSecret, LabelledToken};
-use crate::network::{Attachment, Endpoint, HostPlace, StandaloneContainer};
+use crate::network::{Attachment, Endpoint, HostEndpoint, StandaloneContainer};
 use crate::node::{ManagerStatus, Role};
 use crate::service::{RevisionCause, ServiceSpec, UpdateStatus};
 use crate::task::{DesiredState, GenericResource, ReplaceReason, TaskStatus};
@@ -230,7 +230,7 @@ pub enum Change {
         /// Which network.
         id: NetworkId,
         /// The complete new list. Refused if one of the addresses is already in use.
-        hosts: Vec<HostPlace>,
+        hosts: Vec<HostEndpoint>,
     },
     /// Attaches a standalone container to a network, or changes its names on that network.
     PutStandaloneContainer {

@@ -2,7 +2,7 @@
 
 use crate::change::RequestId;
 use crate::doctor::Diagnosis;
-use crate::plan::Plan;
+use crate::plan::WritePlan;
 use crate::{
     Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId, NodeSpec,
     Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Service,
@@ -205,7 +205,7 @@ pub struct Found {
     /// Claims, by volume.
     pub claims: Vec<Arc<Claim>>,
     /// The result of a dry run.
-    pub plan: Option<Plan>,
+    pub plan: Option<WritePlan>,
     /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
 }

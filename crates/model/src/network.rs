@@ -29,7 +29,7 @@ pub struct Network {
     pub data_port: u16,
     /// The host endpoints, by node, through which hosts forward traffic for published ports. Only the ingress network
     /// has them. Written by the allocator.
-    pub hosts: Vec<HostPlace>,
+    pub hosts: Vec<HostEndpoint>,
     /// Standalone containers, by ID. Written at their node's request, and removed with their node.
     pub standalone_containers: BTreeMap<String, Arc<StandaloneContainer>>,
 }
@@ -49,7 +49,7 @@ pub struct StandaloneContainer {
 
 /// A host's own addresses on a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostPlace {
+pub struct HostEndpoint {
     /// The host.
     pub node: NodeId,
     /// One address for each family, with the subnet's prefix length.

@@ -4,7 +4,7 @@ use crate::{NodeId, ServiceId, SlotKey, TaskId};
 
 /// The changes that a write would cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct WritePlan {
     /// The service version that the plan is based on. An update with this version applies only if nothing has changed
     /// since. It is 0 for a service that does not exist yet.
     pub version: u64,

@@ -1,7 +1,7 @@
 //! Local networks and their standalone containers: bridges, macvlan and ipvlan, DNS names and published ports.
 //!
 //! A network is only a file until a container needs it; then its device and rules are created. Each run of a container
-//! has a [`Place`], which is saved before anything is created, so that the next daemon can adopt or remove it.
+//! has a [`NetworkSandbox`], which is saved before anything is created, so that the next daemon can adopt or remove it.
 //! The names of the devices and the nftables table differ from those of the cluster's data plane and of Docker.
 
 mod addresses;
@@ -27,7 +27,7 @@ pub(crate) use catalog::subnets_in_use;
 pub use error::NetworkError;
 pub(crate) use names::Overlay;
 pub use network::{Driver, Network};
-pub use place::{Binding, Endpoint, Place};
+pub use place::{Binding, Endpoint, NetworkSandbox};
 pub use request::{ContainerPort, EndpointConfig, Joining, Lease, PortConfig, Request};
 
 use crate::dns::{Names, Upstreams};
@@ -103,7 +103,7 @@ struct Shown {
     /// By network ID.
     networks: BTreeMap<String, Arc<Network>>,
     /// By container ID.
-    places: BTreeMap<String, Arc<Place>>,
+    places: BTreeMap<String, Arc<NetworkSandbox>>,
 }
 
 #[derive(Default)]
@@ -127,9 +127,9 @@ struct State {
     faults: Vec<String>,
 }
 
-/// A [`Place`], and what this process holds for it.
+/// A [`NetworkSandbox`], and what this process holds for it.
 struct Sandbox {
-    place: Place,
+    place: NetworkSandbox,
     namespace: Namespace,
     resolver: Option<names::Resolver>,
     /// The resources held for `place.bindings`.
@@ -140,12 +140,12 @@ struct Sandbox {
 
 impl LocalNetworks {
     /// The network state of a running container.
-    pub fn place(&self, container: &str) -> Option<Arc<Place>> {
+    pub fn place(&self, container: &str) -> Option<Arc<NetworkSandbox>> {
         self.shown().places.get(container).cloned()
     }
 
     /// The network state of all running containers.
-    pub fn places(&self) -> Vec<Arc<Place>> {
+    pub fn places(&self) -> Vec<Arc<NetworkSandbox>> {
         self.shown().places.values().cloned().collect()
     }
 

@@ -81,7 +81,7 @@ impl Connection {
             (Challenge::Basic, None) => return Ok(()),
             (Challenge::Basic, Some(Auth::Identity(_))) => {
                 return Err(RegistryError::Unauthorized {
-                    said: "the registry requires a username and password, not an identity token"
+                    message: "the registry requires a username and password, not an identity token"
                         .to_owned(),
                     anonymous: false,
                 });
@@ -189,11 +189,11 @@ impl Connection {
         let refused = answer.status() == StatusCode::BAD_REQUEST;
         let anonymous = auth.is_none();
         let answer = match check(answer, Missing::Name, anonymous).await {
-            Err(RegistryError::Denied { said }) => {
-                return Err(RegistryError::Unauthorized { said, anonymous });
+            Err(RegistryError::Denied { message }) => {
+                return Err(RegistryError::Unauthorized { message, anonymous });
             }
-            Err(RegistryError::Status { said, .. }) if refused => {
-                return Err(RegistryError::Unauthorized { said, anonymous });
+            Err(RegistryError::Status { message, .. }) if refused => {
+                return Err(RegistryError::Unauthorized { message, anonymous });
             }
             answer => answer?,
         };

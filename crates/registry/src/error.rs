@@ -41,7 +41,7 @@ impl fmt::Display for Missing {
     }
 }
 
-/// A registry request failed. `said` is the message from the registry or its token server.
+/// A registry request failed. `message` is the message from the registry or its token server.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegistryError {
     /// The server does not respond, or does not speak the registry protocol.
@@ -61,46 +61,46 @@ pub enum RegistryError {
         why: String,
     },
     /// Credentials are missing or wrong (401).
-    #[error("unauthorized: {said}")]
+    #[error("unauthorized: {message}")]
     Unauthorized {
         /// The reason.
-        said: String,
+        message: String,
         /// Whether the request had no credentials.
         anonymous: bool,
     },
     /// The credentials lack permission (403).
-    #[error("denied: {said}")]
+    #[error("denied: {message}")]
     Denied {
         /// The reason.
-        said: String,
+        message: String,
     },
     /// The object does not exist (404).
-    #[error("{what}: {said}")]
+    #[error("{what}: {message}")]
     NotFound {
         /// The kind of the missing object.
         what: Missing,
         /// The reason.
-        said: String,
+        message: String,
     },
     /// Too many requests (429), and the requested wait is too long.
-    #[error("toomanyrequests: {url} limits the rate: {said}{}", later(*.retry_after))]
+    #[error("toomanyrequests: {url} limits the rate: {message}{}", later(*.retry_after))]
     RateLimited {
         /// The URL of the registry or token server that responded.
         url: String,
         /// The reason.
-        said: String,
+        message: String,
         /// How long to wait before a retry.
         retry_after: Option<Duration>,
     },
     /// Any other status, mostly an outage (5xx).
-    #[error("received unexpected HTTP status {status} from {url}{}", reason(.said))]
+    #[error("received unexpected HTTP status {status} from {url}{}", reason(.message))]
     Status {
         /// The status.
         status: u16,
         /// The URL of the registry or token server that responded.
         url: String,
         /// The reason, if the server gave one.
-        said: String,
+        message: String,
         /// How long to wait before a retry.
         retry_after: Option<Duration>,
     },
@@ -123,11 +123,11 @@ fn later(wait: Option<Duration>) -> String {
         .unwrap_or_default()
 }
 
-fn reason(said: &str) -> String {
-    if said.is_empty() {
+fn reason(message: &str) -> String {
+    if message.is_empty() {
         String::new()
     } else {
-        format!(": {said}")
+        format!(": {message}")
     }
 }
 

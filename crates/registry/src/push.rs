@@ -179,9 +179,9 @@ impl Destination {
 
 /// Checks that the digest that the registry reports, if any, matches the uploaded content.
 pub(crate) fn confirm(answer: &Response, digest: &Digest) -> Result<(), RegistryError> {
-    let said = answer.headers().get("docker-content-digest");
-    match said.and_then(|said| Digest::parse(said.to_str().ok()?).ok()) {
-        Some(said) if said.is_sha256() && said != *digest => {
+    let message = answer.headers().get("docker-content-digest");
+    match message.and_then(|message| Digest::parse(message.to_str().ok()?).ok()) {
+        Some(message) if message.is_sha256() && message != *digest => {
             Err(RegistryError::Verification(digest.clone()))
         }
         _ => Ok(()),

@@ -418,30 +418,30 @@ pub(crate) async fn check(
         .get(RETRY_AFTER)
         .and_then(|value| value.to_str().ok())
         .and_then(parse_retry_after);
-    let (code, said) = reason(answer).await;
-    let said = if said.is_empty() {
+    let (code, message) = reason(answer).await;
+    let message = if message.is_empty() {
         status.canonical_reason().unwrap_or_default().to_owned()
     } else {
-        said
+        message
     };
     let not_found = |what| RegistryError::NotFound {
         what,
-        said: said.clone(),
+        message: message.clone(),
     };
     Err(match (code.as_str(), status.as_u16()) {
         ("TOOMANYREQUESTS", _) | (_, 429) => RegistryError::RateLimited {
             url,
-            said,
+            message,
             retry_after,
         },
         (_, 500..) => RegistryError::Status {
             status: status.as_u16(),
             url,
-            said,
+            message,
             retry_after,
         },
-        ("DENIED", _) | (_, 403) => RegistryError::Denied { said },
-        (_, 401) => RegistryError::Unauthorized { said, anonymous },
+        ("DENIED", _) | (_, 403) => RegistryError::Denied { message },
+        (_, 401) => RegistryError::Unauthorized { message, anonymous },
         ("NAME_UNKNOWN", _) => not_found(Missing::Name),
         ("MANIFEST_UNKNOWN", _) => not_found(Missing::Manifest),
         ("BLOB_UNKNOWN", _) => not_found(Missing::Blob),
@@ -449,7 +449,7 @@ pub(crate) async fn check(
         (_, status) => RegistryError::Status {
             status,
             url,
-            said,
+            message,
             retry_after,
         },
     })
@@ -494,12 +494,12 @@ async fn reason(mut answer: Response) -> (String, String) {
     let first = whole.get("errors").and_then(|errors| errors.get(0));
     if let Some(first) = first {
         let code = text(first.get("code")).unwrap_or_default();
-        let said = text(first.get("message")).or_else(|| text(first.get("detail")));
-        return (code, said.unwrap_or_default());
+        let message = text(first.get("message")).or_else(|| text(first.get("detail")));
+        return (code, message.unwrap_or_default());
     }
     let names = ["error_description", "message", "details", "detail", "error"];
-    let said = names.iter().find_map(|name| text(whole.get(*name)));
-    (String::new(), said.unwrap_or_default())
+    let message = names.iter().find_map(|name| text(whole.get(*name)));
+    (String::new(), message.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -508,20 +508,20 @@ mod tests {
 
     #[test]
     fn a_registry_without_tls_gets_a_hint() {
-        let said = |causes: &str| not_reached("r:5000", causes.to_owned());
+        let message = |causes: &str| not_reached("r:5000", causes.to_owned());
         assert_eq!(
-            said("client error (Connect): received corrupt message of type InvalidContentType"),
+            message("client error (Connect): received corrupt message of type InvalidContentType"),
             "http: server gave HTTP response to HTTPS client (if this registry has no TLS, start the daemon with --insecure-registry r:5000)"
         );
-        assert_eq!(said("connection refused"), "connection refused");
+        assert_eq!(message("connection refused"), "connection refused");
     }
 
     #[test]
     fn a_host_without_ca_certificates_gets_a_hint() {
-        let said = no_tls("builder error: No CA certificates were loaded from the system");
+        let message = no_tls("builder error: No CA certificates were loaded from the system");
         assert!(
-            said.ends_with("install the package ca-certificates"),
-            "{said}"
+            message.ends_with("install the package ca-certificates"),
+            "{message}"
         );
         assert_eq!(no_tls("x"), "cannot set up TLS: x");
     }

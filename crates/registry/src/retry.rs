@@ -81,7 +81,7 @@ mod tests {
         RegistryError::Status {
             status,
             url: String::new(),
-            said: String::new(),
+            message: String::new(),
             retry_after: retry_after.map(Duration::from_secs),
         }
     }
@@ -89,7 +89,7 @@ mod tests {
     fn limited(retry_after: Option<u64>) -> RegistryError {
         RegistryError::RateLimited {
             url: String::new(),
-            said: String::new(),
+            message: String::new(),
             retry_after: retry_after.map(Duration::from_secs),
         }
     }

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 /// The size of each chunk's header.
 pub(crate) const CHUNK_HEADER: usize = 5;
 /// The maximum size of a chunk: the capacity of a pipe.
-pub const MAX_PIECE: usize = 64 << 10;
+pub const MAX_CHUNK: usize = 64 << 10;
 /// The stream number of standard input. The output numbers are in [`StreamName`].
 pub(crate) const STDIN: u8 = 0;
 
 pub use crate::logfile::StreamName;
 
-/// Appends a chunk of at most [`MAX_PIECE`] bytes.
+/// Appends a chunk of at most [`MAX_CHUNK`] bytes.
 pub(crate) fn put_chunk(into: &mut Vec<u8>, stream: u8, bytes: &[u8]) {
     into.push(stream);
     into.extend((bytes.len() as u32).to_le_bytes());

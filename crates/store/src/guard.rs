@@ -4,7 +4,7 @@ use crate::indexes::Holder;
 use crate::tables::Tables;
 use crate::usage::{covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
-use model::network::{Attachment, HostPlace, Port, PublishMode, StandaloneContainer};
+use model::network::{Attachment, HostEndpoint, Port, PublishMode, StandaloneContainer};
 use model::node::{Availability, NodeState};
 use model::task::GenericResource;
 use model::{
@@ -178,7 +178,7 @@ impl Tables {
     pub(crate) fn host_addresses_are_free(
         &self,
         network: &Network,
-        hosts: &[HostPlace],
+        hosts: &[HostEndpoint],
     ) -> Result<(), Refusal> {
         hosts.iter().try_for_each(|host| {
             let attachment = Attachment {

@@ -4,7 +4,7 @@ use super::{host, mounts, network, process, signed};
 use api_types::Timestamp;
 use api_types::container as json;
 use api_types::image::DriverData;
-use engine::{ContainerRecord, ContainerView, Engine, HealthStatus, Phase, Places, State};
+use engine::{ContainerRecord, ContainerView, Engine, HealthStatus, Phase, ContainerDirs, State};
 use notation::units::human_duration;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ pub(crate) fn inspected(engine: &Engine, view: &ContainerView) -> json::Containe
     shown
 }
 
-fn layers(places: &Places) -> DriverData {
+fn layers(places: &ContainerDirs) -> DriverData {
     let lower: Vec<_> = places.lower.iter().map(|it| it.to_string_lossy()).collect();
     let own = [
         ("MergedDir", "merged"),

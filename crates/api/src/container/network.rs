@@ -4,7 +4,7 @@ use crate::ApiError;
 use crate::convert::local_network::{list, read_endpoint, read_links, show_endpoint, text};
 use api_types::container::{self as json, CreateRequest, PortBinding, PortMap};
 use api_types::network::EndpointSettings;
-use engine::networks::{ContainerPort, EndpointConfig, Place, PortConfig};
+use engine::networks::{ContainerPort, EndpointConfig, NetworkSandbox, PortConfig};
 use engine::{
     ContainerConfig, ContainerRecord, ContainerView, Engine, JoinedNetwork, NetworkMode, Phase,
 };
@@ -278,7 +278,7 @@ fn asked_ports(ports: &[PortConfig]) -> PortMap {
 }
 
 /// Each binding, and each exposed port that has none.
-fn ports(view: &ContainerView, place: Option<&Place>) -> Vec<json::Port> {
+fn ports(view: &ContainerView, place: Option<&NetworkSandbox>) -> Vec<json::Port> {
     let config = &view.record.config;
     let is_task =
         view.state.phase == Phase::Running && matches!(config.network, NetworkMode::Joined { .. });
@@ -312,7 +312,7 @@ fn ports(view: &ContainerView, place: Option<&Place>) -> Vec<json::Port> {
 fn networks(
     engine: &Engine,
     record: &ContainerRecord,
-    place: Option<&Place>,
+    place: Option<&NetworkSandbox>,
 ) -> BTreeMap<String, EndpointSettings> {
     let id = |name: &str| {
         text(

@@ -2,12 +2,12 @@
 
 use api_types::starling as json;
 use model::SlotKey;
-use model::plan::{Plan, PlannedTask};
+use model::plan::{WritePlan, PlannedTask};
 use serde::Serialize;
 use serde_json::Value;
 
 /// A plan with the differences of the specs.
-pub(crate) fn plan(plan: &Plan, diff: Vec<json::Difference>) -> json::Plan {
+pub(crate) fn plan(plan: &WritePlan, diff: Vec<json::Difference>) -> json::DryRunPlan {
     let replaced = plan.replace.iter().map(|r| json::PlannedReplacement {
         old: task(&r.old),
         new_node_id: r
@@ -24,7 +24,7 @@ pub(crate) fn plan(plan: &Plan, diff: Vec<json::Difference>) -> json::Plan {
             SlotKey::Node(node) => format!("node {node}: {}", u.reason),
         },
     });
-    json::Plan {
+    json::DryRunPlan {
         version: plan.version,
         diff,
         start: plan.start.iter().map(task).collect(),
@@ -64,7 +64,7 @@ fn task(task: &PlannedTask) -> json::PlannedTask {
 }
 
 /// The moves in a plan of a rebalance.
-pub(crate) fn moves(plan: &Plan) -> Vec<json::Move> {
+pub(crate) fn moves(plan: &WritePlan) -> Vec<json::Move> {
     let moved = plan.replace.iter().filter_map(|replacement| {
         let old = task(&replacement.old);
         Some(json::Move {

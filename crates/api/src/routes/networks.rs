@@ -9,7 +9,7 @@ use crate::routes::network_members;
 use crate::{Api, ApiError, convert};
 use api_types::network::{CreateRequest, CreateResponse, Network, PruneReport};
 use api_types::{Filters, Timestamp};
-use engine::networks::{NetworkError, Place};
+use engine::networks::{NetworkError, NetworkSandbox};
 use http::{Response, StatusCode};
 use model::NetworkId;
 use model::control::{ControlError, Query, Selector, Write, Written};
@@ -50,7 +50,7 @@ fn in_scope(mut network: Network, scope: &str) -> Option<Network> {
 }
 
 /// The network sandboxes of running standalone containers.
-fn places(api: &Api) -> Vec<Arc<Place>> {
+fn places(api: &Api) -> Vec<Arc<NetworkSandbox>> {
     api.engine
         .iter()
         .flat_map(|engine| engine.networks().places())

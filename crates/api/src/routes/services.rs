@@ -8,7 +8,7 @@ use api_types::service as json_service;
 use api_types::starling::Difference;
 use http::{Response, StatusCode};
 use model::control::{ControlError, Query, Selector, TaskSelector, Write, Written};
-use model::plan::Plan;
+use model::plan::WritePlan;
 use model::{NodeState, Service, ServiceId, ServiceSpec, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -190,7 +190,7 @@ pub(super) async fn plan(
 }
 
 /// The predicted effects of a write.
-pub(super) async fn planned(api: &Api, write: Write) -> Result<Plan, ApiError> {
+pub(super) async fn planned(api: &Api, write: Write) -> Result<WritePlan, ApiError> {
     let found = api.swarm.query(Query::Plan(Box::new(write))).await?;
     found
         .plan

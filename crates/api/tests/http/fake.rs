@@ -21,7 +21,7 @@ use model::doctor::Diagnosis;
 use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
 use model::network::Endpoint;
 use model::node::{ManagerStatus, NodeDescription, NodeSpec, NodeStatus};
-use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
 use model::service::{JobStatus, Revision, RevisionCause};
 use model::task::{GenericResource, GenericValue, TaskStatus};
 use model::{
@@ -421,7 +421,7 @@ impl Kept {
 }
 
 /// A fixed plan with one entry of each kind.
-fn plan() -> Plan {
+fn plan() -> WritePlan {
     let task = |slot: SlotKey| PlannedTask {
         service: ServiceId::from("service1"),
         service_name: "web".into(),
@@ -429,7 +429,7 @@ fn plan() -> Plan {
         task: Some(TaskId::from("t1")),
         node: Some(NodeId::from("n1")),
     };
-    Plan {
+    WritePlan {
         version: 42,
         start: vec![PlannedTask {
             task: None,

@@ -64,7 +64,7 @@ impl ProjectContext {
         let source = &all.source;
         let load = || {
             let options = Options {
-                makes_nothing: true,
+                existing_only: true,
                 ..source.options(services)?
             };
             Ok::<_, Error>(project::load(session, &options))

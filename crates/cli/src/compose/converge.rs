@@ -6,7 +6,7 @@ use super::up::Up;
 use crate::error::{Error, Result};
 use crate::session::object;
 use compose::containers::{
-    Action, Existing, Found, Peer, Peers, Plan, Step, Template, Templates, inherit_volumes, labels,
+    Action, Existing, Found, Peer, Peers, UpPlan, Step, Template, Templates, inherit_volumes, labels,
     namespaces, needs_peers,
 };
 use std::cell::RefCell;
@@ -26,7 +26,7 @@ pub(super) struct Convergence<'a> {
     pub(super) up: &'a Up,
     pub(super) templates: Templates,
     pub(super) found: Found,
-    pub(super) plan: Plan,
+    pub(super) plan: UpPlan,
 }
 
 /// The work for one service.
@@ -162,7 +162,7 @@ impl Work<'_> {
         if !self.whole.up.options.no_start && !steps.is_empty() {
             self.ctx.await_dependencies(service, self.peers).await?;
         }
-        let replaces = |step: &Step| matches!(step.action, Action::Recreate | Action::Relieve);
+        let replaces = |step: &Step| matches!(step.action, Action::Recreate | Action::StartFirst);
         let update = service.deploy.update_config.as_ref();
         let at_once = update
             .map(|it| it.parallelism.unwrap_or(1))
@@ -206,7 +206,7 @@ impl Work<'_> {
         let peer = match (&step.old, step.action, made) {
             (None, _, Some(made)) => made.clone(),
             (None, _, None) => self.make(step).await?,
-            (Some(old), Action::Relieve, _) => return self.relieve(step, old, prepares).await,
+            (Some(old), Action::StartFirst, _) => return self.relieve(step, old, prepares).await,
             (Some(old), Action::Recreate, _) if self.may_return_to(old) => {
                 return self.exchange(step, old, prepares).await;
             }
@@ -264,7 +264,7 @@ impl Work<'_> {
         if !self.whole.up.renew_volumes {
             inherit_volumes(&mut request, image, &old.mounts);
         }
-        if step.action == Action::Relieve {
+        if step.action == Action::StartFirst {
             request
                 .host_config
                 .annotations

@@ -15,7 +15,7 @@ use crate::parse::publish::{Published, publish};
 use crate::session::Session;
 use api_types::container::{CreateRequest, Nothing, StrSlice};
 use clap::Args;
-use compose::containers::{Peer, Wishes, entrypoint};
+use compose::containers::{Peer, UpOptions, entrypoint};
 use notation::words::{Words, split_all};
 use std::path::PathBuf;
 
@@ -138,12 +138,12 @@ async fn create(ctx: &ProjectContext, name: &str, args: &RunArgs) -> Result<(Pee
     let template = templates
         .remove(name)
         .ok_or_else(|| Error::usage(format!("no such service: {name}")))?;
-    let options = Wishes {
+    let options = UpOptions {
         remove_orphans: args.remove_orphans,
         // This container starts, so its one-shot dependencies must run.
         named: template.service.depends_on.keys().cloned().collect(),
         keep_scale: true,
-        ..Wishes::default()
+        ..UpOptions::default()
     };
     let up = Up {
         options,

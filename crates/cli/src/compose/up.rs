@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::project::Disk;
 use crate::session::Session;
 use clap::Args;
-use compose::containers::{Templates, Wishes, plan, templates};
+use compose::containers::{Templates, UpOptions, plan, templates};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct CreateArgs {
@@ -117,7 +117,7 @@ impl From<&ScaleArgs> for UpArgs {
 /// The options for bringing a project up, shared by several commands.
 #[derive(Default)]
 pub(super) struct Up {
-    pub(super) options: Wishes,
+    pub(super) options: UpOptions,
     pub(super) images: ImageFlags,
     pub(super) grace: Grace,
     pub(super) renew_volumes: bool,
@@ -149,7 +149,7 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
         false => args.always_recreate_deps,
     };
     let up = Up {
-        options: Wishes {
+        options: UpOptions {
             named: names
                 .iter()
                 .chain(&args.attach.exit_code_from)

@@ -12,7 +12,7 @@ use crate::parse::words;
 use crate::plan::DRY_RUN;
 use crate::session::{Session, object};
 use api_types::service::{Service, ServiceMode, ServiceSpec, ServiceUpdateResponse};
-use api_types::starling::{Change, Plan};
+use api_types::starling::{Change, DryRunPlan};
 use clap::Args;
 
 /// Flags of `service update`.
@@ -184,7 +184,7 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     let plan = &args.shared.own.plan;
     if plan.dry_run {
         let answer = post(session, &service, &[keep, &[DRY_RUN]].concat()).await?;
-        let apply = |plan: &Plan| {
+        let apply = |plan: &DryRunPlan| {
             format!(
                 "To apply this only if the service has not changed since, run the same command with --if-version {} instead of --dry-run. Task placement also depends on nodes and other services, which may change.",
                 plan.version

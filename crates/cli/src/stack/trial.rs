@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api_types::starling::Plan as Outcome;
-use compose::stack::{Action, Plan, Step};
+use api_types::starling::DryRunPlan as Outcome;
+use compose::stack::{Action, DeployPlan, Step};
 
 use super::deploy::send;
 use super::survey::Survey;
@@ -23,7 +23,7 @@ pub(super) async fn try_all(
     session: &Session,
     args: &DeployArgs,
     survey: &Survey,
-    plan: &Plan,
+    plan: &DeployPlan,
 ) -> Result<Outcomes> {
     for network in &survey.networks {
         session
@@ -66,7 +66,7 @@ pub(super) async fn show(
     session: &mut Session,
     args: &DeployArgs,
     survey: &Survey,
-    plan: &Plan,
+    plan: &DeployPlan,
     outcomes: &Outcomes,
 ) -> Result<()> {
     let mut text = format!(

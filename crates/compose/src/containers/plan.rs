@@ -117,7 +117,7 @@ pub struct Found {
 
 /// The command-line options of `up`.
 #[derive(Clone, Debug, Default)]
-pub struct Wishes {
+pub struct UpOptions {
     /// The services named on the command line.
     pub named: Vec<String>,
     /// The services that are recreated unconditionally.
@@ -150,7 +150,7 @@ pub enum Action {
     /// Stop the container, then start a new one.
     Recreate,
     /// Start a new container first, and switch traffic to it when it is ready.
-    Relieve,
+    StartFirst,
 }
 
 /// The step for one replica.
@@ -172,7 +172,7 @@ pub struct Step {
 
 /// The work of one `up`, carried out in the order of the fields.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub struct UpPlan {
     /// Warnings to print first.
     pub warnings: Vec<Warning>,
     /// Orphaned containers, which are kept.
@@ -203,9 +203,9 @@ pub fn plan(
     project: &Project,
     templates: &Templates,
     found: &Found,
-    options: &Wishes,
-) -> Result<Plan, Error> {
-    let mut plan = Plan::default();
+    options: &UpOptions,
+) -> Result<UpPlan, Error> {
+    let mut plan = UpPlan::default();
     shared::plan_networks(project, found, &mut plan)?;
     shared::plan_volumes(project, found, &mut plan)?;
     for container in &found.containers {
@@ -240,7 +240,7 @@ pub fn plan(
 }
 
 /// Stops containers on a network that is recreated, and containers whose port moves to another service.
-fn stop_blocking_containers(project: &Project, found: &Found, options: &Wishes, plan: &mut Plan) {
+fn stop_blocking_containers(project: &Project, found: &Found, options: &UpOptions, plan: &mut UpPlan) {
     for container in found.containers.iter().filter(|it| it.is_up()) {
         let is_it = |other: &Existing| other.summary.id == container.summary.id;
         if plan.removals.iter().any(|(other, _)| is_it(other)) {
@@ -254,7 +254,7 @@ fn stop_blocking_containers(project: &Project, found: &Found, options: &Wishes, 
         let step = steps.find(|step| step.old.iter().any(is_it));
         let goes = step
             .as_ref()
-            .is_some_and(|it| matches!(it.action, Action::Recreate | Action::Relieve));
+            .is_some_and(|it| matches!(it.action, Action::Recreate | Action::StartFirst));
         let has =
             |port| {
                 container.summary.ports.iter().any(|it| {
@@ -284,7 +284,7 @@ fn stop_blocking_containers(project: &Project, found: &Found, options: &Wishes, 
         plan.stops.push((container.clone(), why));
         if let Some(step) = step {
             step.action = match step.action {
-                Action::Relieve if step.successor.is_none() => Action::Recreate,
+                Action::StartFirst if step.successor.is_none() => Action::Recreate,
                 _ if !goes && !options.no_start => Action::Start,
                 action => action,
             };
@@ -293,7 +293,7 @@ fn stop_blocking_containers(project: &Project, found: &Found, options: &Wishes, 
 }
 
 /// A completed one-shot service runs again only if it is named, or if a dependency or a dependent of it starts.
-fn spare_one_shots(project: &Project, options: &Wishes, plan: &mut Plan) {
+fn spare_one_shots(project: &Project, options: &UpOptions, plan: &mut UpPlan) {
     let is_done = |step: &Step| {
         step.action == Action::Start
             && step

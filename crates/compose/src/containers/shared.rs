@@ -3,7 +3,7 @@
 use api_types::network::{self as api, CreateRequest, IpamConfig};
 use api_types::volume::VolumeCreateRequest;
 
-use super::{Found, Plan, given, labels, list};
+use super::{Found, UpPlan, given, labels, list};
 use crate::{Error, Ipam, Network, Pool, Project, Remarks, Texts, Volume};
 
 /// A network to create.
@@ -90,7 +90,7 @@ fn volume_request(project: &Project, key: &str, volume: &Volume) -> VolumeCreate
 pub(super) fn plan_networks(
     project: &Project,
     found: &Found,
-    plan: &mut Plan,
+    plan: &mut UpPlan,
 ) -> Result<(), Error> {
     for (key, network) in &project.networks {
         let name = &network.name;
@@ -164,7 +164,7 @@ fn network_changes(wanted: &Network, there: &api::Network) -> Vec<&'static str> 
     ])
 }
 
-pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut Plan) -> Result<(), Error> {
+pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut UpPlan) -> Result<(), Error> {
     let mut remarks = Remarks::new("volumes", &mut plan.warnings);
     for (key, volume) in &project.volumes {
         let name = &volume.name;

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::{Action, Plan};
+use super::{Action, UpPlan};
 
-impl fmt::Display for Plan {
+impl fmt::Display for UpPlan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = |verb: &str, kind: &str, name: &str, why: &str| {
             let colon = if why.is_empty() { "" } else { ": " };
@@ -38,11 +38,11 @@ impl fmt::Display for Plan {
                 Action::Start => "start",
                 Action::Unpause => "unpause",
                 Action::Restart => "restart",
-                Action::Recreate | Action::Relieve => "recreate",
+                Action::Recreate | Action::StartFirst => "recreate",
             };
             match (step.action, &step.old, &step.successor) {
                 (_, _, Some(new)) => reasons.push(format!("{} takes over", new.name)),
-                (Action::Relieve, ..) => reasons.push("the new one starts first".to_owned()),
+                (Action::StartFirst, ..) => reasons.push("the new one starts first".to_owned()),
                 (_, Some(old), _) if old.name() != step.name => {
                     reasons.push(format!("it was {}", old.name()))
                 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Action, Existing, Found, Plan, Step, Template, Wishes, container_name, fingerprint, instance,
+    Action, Existing, Found, UpPlan, Step, Template, UpOptions, container_name, fingerprint, instance,
     is_one_shot, labels, networks,
 };
 use crate::{Error, Project, Remarks};
@@ -17,12 +17,12 @@ pub(super) struct Slots<'a> {
     pub(super) project: &'a Project,
     pub(super) template: &'a Template,
     pub(super) found: &'a Found,
-    pub(super) options: &'a Wishes,
+    pub(super) options: &'a UpOptions,
 }
 
 impl Slots<'_> {
     /// Plans the service. Its dependencies must already be in the plan.
-    pub(super) fn plan(&self, plan: &mut Plan) -> Result<(), Error> {
+    pub(super) fn plan(&self, plan: &mut UpPlan) -> Result<(), Error> {
         let mut slots: BTreeMap<u64, Vec<&Existing>> = BTreeMap::new();
         for container in self.replicas_of(&self.template.name) {
             slots.entry(container.number()).or_default().push(container);
@@ -61,14 +61,14 @@ impl Slots<'_> {
             .filter(move |it| it.is_replica() && it.service() == service)
     }
 
-    fn remarks<'a>(&self, plan: &'a mut Plan) -> Remarks<'a> {
+    fn remarks<'a>(&self, plan: &'a mut UpPlan) -> Remarks<'a> {
         Remarks::new(
             format!("services.{}", self.template.name),
             &mut plan.warnings,
         )
     }
 
-    fn count(&self, plan: &mut Plan) -> Result<usize, Error> {
+    fn count(&self, plan: &mut UpPlan) -> Result<usize, Error> {
         let (service, remarks) = (&self.template.service, self.remarks(plan));
         let count = service.replicas();
         remarks.refuse(
@@ -99,7 +99,7 @@ impl Slots<'_> {
     }
 
     /// Plans one replica. `all` has several containers if an update was interrupted.
-    fn step(&self, number: u64, mut all: Vec<&Existing>, plan: &mut Plan) -> Step {
+    fn step(&self, number: u64, mut all: Vec<&Existing>, plan: &mut UpPlan) -> Step {
         let name = container_name(self.project, self.template, number);
         let mut step = Step {
             number,
@@ -121,12 +121,12 @@ impl Slots<'_> {
                 old.name().clone_into(&mut step.name);
             }
         } else if self.starts_first(old, plan) {
-            step.action = Action::Relieve;
+            step.action = Action::StartFirst;
         } else {
             step.action = Action::Recreate;
         }
         for other in others {
-            let goes_on = step.action == Action::Relieve
+            let goes_on = step.action == Action::StartFirst
                 && step.successor.is_none()
                 && other.summary.state == "running";
             match goes_on && self.reasons(other, plan).is_empty() {
@@ -137,7 +137,7 @@ impl Slots<'_> {
         step
     }
 
-    fn without_change(&self, old: &Existing, plan: &Plan) -> (Action, Vec<String>) {
+    fn without_change(&self, old: &Existing, plan: &UpPlan) -> (Action, Vec<String>) {
         let renewed = self
             .template
             .service
@@ -151,7 +151,7 @@ impl Slots<'_> {
                     .into_iter()
                     .flatten()
                     .any(|step| match step.action {
-                        Action::Recreate | Action::Relieve | Action::Restart => {
+                        Action::Recreate | Action::StartFirst | Action::Restart => {
                             how.restart || is_inside
                         }
                         Action::Start if is_inside => true,
@@ -175,7 +175,7 @@ impl Slots<'_> {
     }
 
     /// The reasons why a container must be replaced.
-    fn reasons(&self, old: &Existing, plan: &Plan) -> Vec<String> {
+    fn reasons(&self, old: &Existing, plan: &UpPlan) -> Vec<String> {
         let Template {
             name,
             service,
@@ -221,7 +221,7 @@ impl Slots<'_> {
         for (other, id) in instance::shared(service).zip(old.label(labels::SHARES).split(',')) {
             let stays = match plan.steps.get(other) {
                 Some(steps) => steps.iter().any(|step| {
-                    !matches!(step.action, Action::Recreate | Action::Relieve)
+                    !matches!(step.action, Action::Recreate | Action::StartFirst)
                         && step.old.iter().any(|it| it.summary.id == id)
                 }),
                 None => self.replicas_of(other).any(|it| it.summary.id == id),
@@ -241,7 +241,7 @@ impl Slots<'_> {
         reasons
     }
 
-    fn starts_first(&self, old: &Existing, plan: &mut Plan) -> bool {
+    fn starts_first(&self, old: &Existing, plan: &mut UpPlan) -> bool {
         let Template {
             name,
             service,

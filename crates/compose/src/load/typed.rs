@@ -135,7 +135,7 @@ impl Loader<'_> {
                 let file = join(&self.project.directory, &file);
                 let text = match required {
                     Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
-                    _ if self.options.makes_nothing => text(self.files, &file).or_else(|why| {
+                    _ if self.options.existing_only => text(self.files, &file).or_else(|why| {
                         Remarks::new(&path, reader.warnings).warn(key, why.to_string());
                         Ok(String::new())
                     }),

@@ -80,7 +80,7 @@ pub struct Step {
 
 /// The changes that a deploy makes to services.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub struct DeployPlan {
     /// The names of services that are no longer in the files. If they are pruned, that happens first.
     pub orphans: Vec<String>,
     /// Warnings to print first.
@@ -90,8 +90,8 @@ pub struct Plan {
 }
 
 /// Plans a deploy.
-pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<Plan, Error> {
-    let mut plan = Plan::default();
+pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Error> {
+    let mut plan = DeployPlan::default();
     let mut holders = BTreeMap::new();
     for Service { spec, .. } in &found.services {
         let is_orphan = !stack.disabled.contains(&spec.name)

@@ -1,6 +1,6 @@
 //! Checks that the manual's table lists every key, and states correctly what happens to each example.
 
-use compose::containers::{self, Found, Wishes};
+use compose::containers::{self, Found, UpOptions};
 use compose::*;
 
 const MANUAL: &str = include_str!("../../README.md");
@@ -25,7 +25,7 @@ fn on_one_host(
     warnings: &mut Vec<Warning>,
 ) -> Result<String, Error> {
     let templates = containers::templates(project, files, warnings)?;
-    let plan = containers::plan(project, &templates, &Found::default(), &Wishes::default())?;
+    let plan = containers::plan(project, &templates, &Found::default(), &UpOptions::default())?;
     let mut text = format!("{:?}{:?}", plan.networks, plan.volumes);
     text.extend(plan.steps.into_values().flatten().map(|it| it.name));
     warnings.extend(plan.warnings);

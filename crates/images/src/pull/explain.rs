@@ -19,13 +19,13 @@ pub(crate) fn explain(
             )
         };
         match error {
-            RegistryError::NotFound { what, ref said } => match what {
+            RegistryError::NotFound { what, ref message } => match what {
                 Missing::Manifest => PullError::NotFound(format!(
-                    "manifest for {} not found: manifest unknown: {said}",
+                    "manifest for {} not found: manifest unknown: {message}",
                     reference.familiar()
                 )),
                 Missing::Name => PullError::NotFound(format!(
-                    "repository {name} not found: name unknown: {said}"
+                    "repository {name} not found: name unknown: {message}"
                 )),
                 Missing::Blob => PullError::Registry(error.to_string()),
             },
@@ -35,8 +35,8 @@ pub(crate) fn explain(
             RegistryError::Unauthorized {
                 anonymous: true, ..
             } => PullError::Unauthorized(format!("{}: {error}{}", denied(), login(&reference))),
-            RegistryError::Unauthorized { said, .. } => PullError::Unauthorized(format!(
-                "unauthorized: the registry {} does not accept these credentials for {name}: {said}{}",
+            RegistryError::Unauthorized { message, .. } => PullError::Unauthorized(format!(
+                "unauthorized: the registry {} does not accept these credentials for {name}: {message}{}",
                 reference.domain(),
                 login(&reference)
             )),

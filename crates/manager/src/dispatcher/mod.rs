@@ -7,6 +7,6 @@ mod service;
 mod sessions;
 mod unsent;
 
-pub(crate) use probe::ask_host;
+pub(crate) use probe::probe_host;
 pub(crate) use service::DispatcherService;
 pub(crate) use sessions::{Ability, Sessions};

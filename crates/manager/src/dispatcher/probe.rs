@@ -1,6 +1,6 @@
 //! Probes whether a host is alive while its daemon is unreachable.
 
-use crate::leader::{Input, Witness};
+use crate::leader::{Input, ProbeTarget};
 use model::NodeId;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -14,23 +14,23 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(450);
 
 /// Connects to `addr`, closes the connection immediately, and sends the outcome to `answers`. A kernel probe also
 /// succeeds if the connection is refused, which happens when nothing listens on the port.
-pub(crate) fn ask_host(
+pub(crate) fn probe_host(
     node: NodeId,
     addr: SocketAddr,
-    witness: Witness,
+    target: ProbeTarget,
     answers: mpsc::Sender<Input>,
 ) {
     tokio::spawn(async move {
         let there = match timeout(PROBE_TIMEOUT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {
-                witness == Witness::Kernel && error.kind() == ErrorKind::ConnectionRefused
+                target == ProbeTarget::Kernel && error.kind() == ErrorKind::ConnectionRefused
             }
             Err(_) => false,
         };
         let outcome = match there {
-            true => Input::HostAnswers { node, witness },
-            false => Input::ProbeFailed { node, witness },
+            true => Input::HostAnswers { node, target },
+            false => Input::ProbeFailed { node, target },
         };
         // The manager may be shutting down.
         let _ = answers.send(outcome).await;
@@ -41,9 +41,9 @@ pub(crate) fn ask_host(
 mod tests {
     use super::*;
 
-    async fn answers(addr: SocketAddr, witness: Witness) -> bool {
+    async fn answers(addr: SocketAddr, target: ProbeTarget) -> bool {
         let (sender, mut outcomes) = mpsc::channel(1);
-        ask_host("a".into(), addr, witness, sender);
+        probe_host("a".into(), addr, target, sender);
         matches!(outcomes.recv().await.unwrap(), Input::HostAnswers { .. })
     }
 
@@ -51,13 +51,13 @@ mod tests {
     async fn a_refusal_is_an_answer_of_the_kernel_only() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
-        assert!(answers(addr, Witness::Kernel).await);
-        assert!(answers(addr, Witness::Presence(addr.port())).await);
+        assert!(answers(addr, ProbeTarget::Kernel).await);
+        assert!(answers(addr, ProbeTarget::Presence(addr.port())).await);
         // Bind without listening, so that no other process can take the port.
         let silent = tokio::net::TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let addr = silent.local_addr().unwrap();
-        assert!(answers(addr, Witness::Kernel).await);
-        assert!(!answers(addr, Witness::Presence(addr.port())).await);
+        assert!(answers(addr, ProbeTarget::Kernel).await);
+        assert!(!answers(addr, ProbeTarget::Presence(addr.port())).await);
     }
 }

@@ -5,7 +5,7 @@ use super::io::Output;
 use super::members::{names, sends_from_host};
 use super::{Leader, Step};
 use model::network::{
-    Fact, FactKey, Facts, HostPlace, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
+    Fact, FactKey, Facts, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
     TunnelKey,
 };
 use model::node::Away;
@@ -383,7 +383,7 @@ fn host_key(network: &NetworkId, node: &NodeId) -> FactKey {
     FactKey::Member(network.clone(), TaskId::from(node.as_str()))
 }
 
-fn host(view: &Store, network: &Network, host_endpoint: &HostPlace) -> Option<Fact> {
+fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option<Fact> {
     let node = view.node(&host_endpoint.node)?;
     Some(Fact::Member(MemberFact {
         task: TaskId::from(node.id.as_str()),

@@ -75,14 +75,14 @@ pub enum Input {
         /// The node's ID.
         node: NodeId,
         /// The target of the probe.
-        witness: Witness,
+        target: ProbeTarget,
     },
     /// A probe of a node's host was refused or timed out.
     ProbeFailed {
         /// The node's ID.
         node: NodeId,
         /// The target of the probe.
-        witness: Witness,
+        target: ProbeTarget,
     },
     /// A session's connection was closed or reset, which shows that the host is not silent.
     SessionClosed {
@@ -189,13 +189,13 @@ pub enum Output {
     },
     /// Probe a node's host independently of its daemon. The outcome is an [`Input::HostAnswers`] or an
     /// [`Input::ProbeFailed`].
-    AskHost {
+    ProbeHost {
         /// The node's ID.
         node: NodeId,
         /// The address to connect to.
         addr: SocketAddr,
         /// The target of the probe, which determines what counts as a response.
-        witness: Witness,
+        target: ProbeTarget,
     },
     /// Deliver an [`Input::Tick`] at this time. Replaces any earlier request.
     WakeAt(Timestamp),
@@ -203,7 +203,7 @@ pub enum Output {
 
 /// The target of a probe of a node whose daemon does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Witness {
+pub enum ProbeTarget {
     /// The host's kernel. A refused connection also counts as a response: tasks may still be running.
     Kernel,
     /// The presence port, which accepts connections while tasks may be running. A refusal means that none is.

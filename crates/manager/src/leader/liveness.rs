@@ -4,7 +4,7 @@
 //! tasks until it stops them itself, after the absence limit that the node reported; only then are they replaced. This
 //! is recorded in the node's status, so a leader change does not restart the wait.
 
-use super::io::{Limits, SessionId, Witness};
+use super::io::{Limits, SessionId, ProbeTarget};
 use super::{Leader, Output, Step};
 use hosts::Hosts;
 use model::node::Away;
@@ -488,22 +488,22 @@ impl Leader {
                 retries: PRESENCE_RETRIES,
             };
             self.liveness.presences.insert(node.id.clone(), presence);
-            (SocketAddr::new(kernel.ip(), port), Witness::Presence(port))
+            (SocketAddr::new(kernel.ip(), port), ProbeTarget::Presence(port))
         });
-        for (addr, witness) in presence.into_iter().chain([(kernel, Witness::Kernel)]) {
+        for (addr, target) in presence.into_iter().chain([(kernel, ProbeTarget::Kernel)]) {
             let node = node.id.clone();
-            step.out.push(Output::AskHost {
+            step.out.push(Output::ProbeHost {
                 node,
                 addr,
-                witness,
+                target,
             });
         }
     }
 
-    pub(super) fn host_answers(&mut self, step: &mut Step<'_>, id: &NodeId, witness: Witness) {
+    pub(super) fn host_answers(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
         self.liveness.hosts.answers(id, step.now);
         if let Some(presence) = self.liveness.presences.get_mut(id) {
-            presence.reached |= witness == Witness::Presence(presence.port);
+            presence.reached |= target == ProbeTarget::Presence(presence.port);
         }
         let there = self.sessions.contains_key(id) && !self.liveness.leaving.contains_key(id);
         let node = step.view.node(id).filter(|_| there);
@@ -511,31 +511,31 @@ impl Leader {
         self.propose_status(step, change.into_iter().collect());
     }
 
-    pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, witness: Witness) {
+    pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
         self.liveness.hosts.probe_failed(id);
         if let Some(presence) = self.liveness.presences.get_mut(id)
-            && witness == Witness::Presence(presence.port)
+            && target == ProbeTarget::Presence(presence.port)
             && presence.retries > 0
             && let Some((node, session)) = step.view.node(id).zip(self.sessions.get(id))
             && let Some(kernel) = hosts::kernel(node, &session.addr)
         {
             presence.retries -= 1;
-            step.out.push(Output::AskHost {
+            step.out.push(Output::ProbeHost {
                 node: id.clone(),
                 addr: SocketAddr::new(kernel.ip(), presence.port),
-                witness,
+                target,
             });
         }
     }
 
-    fn ask_host(&self, step: &mut Step<'_>, id: &NodeId) {
-        let asked = step.view.node(id).and_then(|node| hosts::witness(node));
-        if let Some((addr, witness)) = asked {
+    fn probe_host(&self, step: &mut Step<'_>, id: &NodeId) {
+        let asked = step.view.node(id).and_then(|node| hosts::target(node));
+        if let Some((addr, target)) = asked {
             let node = id.clone();
-            step.out.push(Output::AskHost {
+            step.out.push(Output::ProbeHost {
                 node,
                 addr,
-                witness,
+                target,
             });
         }
     }
@@ -548,7 +548,7 @@ impl Leader {
         }
         self.liveness.postpone_if_late(step.now);
         for id in self.liveness.hosts.due_probes(step.now) {
-            self.ask_host(step, &id);
+            self.probe_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);
         self.liveness.spare_slow(step.now, silence);

@@ -21,7 +21,7 @@ pub(crate) mod requests;
 #[cfg(test)]
 mod tests;
 
-pub use io::{Input, Limits, Output, ProposalToken, RequestToken, SessionId, Witness};
+pub use io::{Input, Limits, Output, ProposalToken, RequestToken, SessionId, ProbeTarget};
 pub(crate) use liveness::silence;
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
@@ -154,8 +154,8 @@ impl Leader {
                 session,
                 away,
             } => self.node_leaves(step, &node, session, away),
-            Input::HostAnswers { node, witness } => self.host_answers(step, &node, witness),
-            Input::ProbeFailed { node, witness } => self.probe_failed(step, &node, witness),
+            Input::HostAnswers { node, target } => self.host_answers(step, &node, target),
+            Input::ProbeFailed { node, target } => self.probe_failed(step, &node, target),
             Input::SessionClosed { node, session } => self.close_session(step, &node, session),
             Input::Heartbeat { node, session } => self.heard(step, &node, session),
             Input::Follows {

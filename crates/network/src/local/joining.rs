@@ -6,7 +6,7 @@ use super::options::Options;
 use super::succession::Duty;
 use super::veths::Inside;
 use super::{
-    Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, Place, Request,
+    Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, NetworkSandbox, Request,
     Sandbox, State, addresses, store,
 };
 use crate::kernel::{Link, Mac};
@@ -20,7 +20,7 @@ impl State {
     pub(super) fn endpoints_on<'a>(
         &'a self,
         network: &'a str,
-    ) -> impl Iterator<Item = (&'a Place, &'a Endpoint)> {
+    ) -> impl Iterator<Item = (&'a NetworkSandbox, &'a Endpoint)> {
         self.sandboxes
             .values()
             .filter_map(move |Sandbox { place, .. }| {
@@ -42,15 +42,15 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When a network is missing, or an address or a port is in use. Nothing is left behind in that case.
-    pub async fn join(&self, request: Request, mut networks: Vec<Joining>) -> Result<Arc<Place>> {
+    pub async fn join(&self, request: Request, mut networks: Vec<Joining>) -> Result<Arc<NetworkSandbox>> {
         let (container, id) = (request.container.clone(), store::new_id());
         self.leave(&container).await;
         let namespace = self.0.settings.run_dir.join(&id);
-        let place = Place {
+        let place = NetworkSandbox {
             id,
             namespace,
             request,
-            ..Place::default()
+            ..NetworkSandbox::default()
         };
         let inside = Inside::make(&place.namespace).await;
         let inside = inside.inspect_err(|_| self.sweep_later(place.clone()))?;
@@ -78,7 +78,7 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// Fails if the container cannot be connected. It is left unchanged in that case.
-    pub async fn connect(&self, container: &str, joining: Joining) -> Result<Arc<Place>> {
+    pub async fn connect(&self, container: &str, joining: Joining) -> Result<Arc<NetworkSandbox>> {
         let mut state = self.0.state.lock().await;
         let sandbox = state.sandbox(container)?;
         let old = sandbox.place.endpoints.clone();
@@ -102,7 +102,7 @@ impl LocalNetworks {
         container: &str,
         networks: Vec<Joining>,
         inside: &Inside,
-    ) -> Result<Arc<Place>> {
+    ) -> Result<Arc<NetworkSandbox>> {
         let old = state.sandbox(container)?.place.clone();
         let requested: Vec<String> = networks
             .iter()
@@ -167,7 +167,7 @@ impl LocalNetworks {
         Ok(place)
     }
 
-    pub(super) fn save(&self, place: &Place) -> Result<()> {
+    pub(super) fn save(&self, place: &NetworkSandbox) -> Result<()> {
         Ok(store::save(
             &store::file(&self.0.settings.run_dir, &place.id),
             place,
@@ -278,7 +278,7 @@ fn allot(network: &Network, config: EndpointConfig, used: &BTreeSet<IpAddr>) -> 
 }
 
 /// Adds an endpoint to a sandbox, with an ID, a MAC address, and a device name. Generated names avoid `requested`.
-fn admit(place: &mut Place, mut endpoint: Endpoint, requested: &[String]) -> Result<Endpoint> {
+fn admit(place: &mut NetworkSandbox, mut endpoint: Endpoint, requested: &[String]) -> Result<Endpoint> {
     if place.on(&endpoint.network_id).is_some() {
         return Err(NetworkError::Forbidden(format!(
             "endpoint with name {} already exists in network {}",

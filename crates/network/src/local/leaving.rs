@@ -2,7 +2,7 @@
 
 use super::error::{Result, note};
 use super::veths::Inside;
-use super::{Driver, Endpoint, LocalNetworks, Place, State, store};
+use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State, store};
 use crate::kernel::Namespace;
 use std::fs;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const LINGER: Duration = Duration::from_secs(1);
 
 impl LocalNetworks {
     /// Disconnects an exited container from its networks, and returns its last network state.
-    pub async fn leave(&self, container: &str) -> Option<Arc<Place>> {
+    pub async fn leave(&self, container: &str) -> Option<Arc<NetworkSandbox>> {
         self.place(container)?;
         let mut state = self.0.state.lock().await;
         let place = self.shown().places.remove(container)?;
@@ -51,7 +51,7 @@ impl LocalNetworks {
     }
 
     /// Removes a sandbox's namespace, veth pairs and file in the background.
-    pub(super) fn sweep_later(&self, place: Place) {
+    pub(super) fn sweep_later(&self, place: NetworkSandbox) {
         let file = store::file(&self.0.settings.run_dir, &place.id);
         let left = file.with_extension(store::LEFT);
         // It may never have been written.
@@ -75,7 +75,7 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When the container has exited, or a kernel operation fails.
-    pub async fn disconnect(&self, container: &str, endpoint: &Endpoint) -> Result<Arc<Place>> {
+    pub async fn disconnect(&self, container: &str, endpoint: &Endpoint) -> Result<Arc<NetworkSandbox>> {
         let mut state = self.0.state.lock().await;
         let place = self
             .reduce(&mut state, container, |e| e.id == endpoint.id)
@@ -90,7 +90,7 @@ impl LocalNetworks {
         state: &mut State,
         container: &str,
         goes: impl Fn(&Endpoint) -> bool,
-    ) -> Result<Arc<Place>> {
+    ) -> Result<Arc<NetworkSandbox>> {
         let sandbox = state.sandbox(container)?;
         let inside = Inside::of(sandbox.namespace.clone()).await?;
         let (old, place) = (sandbox.place.clone(), &mut sandbox.place);

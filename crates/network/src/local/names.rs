@@ -2,7 +2,7 @@
 
 use super::error::{Result, note};
 use super::succession::Duty;
-use super::{Driver, Endpoint, LocalNetworks, Place, State};
+use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State};
 use crate::dns::{Names, Upstreams, Zone};
 use crate::nft::{Balanced, ContainerRules, Filter, Services};
 use crate::plane::{PATROL_PERIOD, parts};
@@ -96,7 +96,7 @@ impl State {
     }
 
     /// The container's DNS zone. Its own links take precedence.
-    fn zone(&self, place: &Place) -> Arc<Zone> {
+    fn zone(&self, place: &NetworkSandbox) -> Arc<Zone> {
         let (mut links, mut networks) = (Names::default(), Vec::new());
         for endpoint in place.ranked() {
             let overlay = self
@@ -117,7 +117,7 @@ impl State {
         Arc::new(Zone(networks))
     }
 
-    fn services(&self, place: &Place) -> BTreeMap<String, Balanced> {
+    fn services(&self, place: &NetworkSandbox) -> BTreeMap<String, Balanced> {
         let services = place.endpoints().filter_map(|endpoint| {
             let overlay = self.overlays.get(&endpoint.network_id)?;
             Some((endpoint.network_id.clone(), overlay.services.clone()))

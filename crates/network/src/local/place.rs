@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 /// A container's network namespace, with its endpoints and published ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct NetworkSandbox {
     /// Unique to each run.
     pub id: String,
     /// The file on which the namespace is mounted.
@@ -59,7 +59,7 @@ pub struct Binding {
     pub host: SocketAddr,
 }
 
-impl Place {
+impl NetworkSandbox {
     /// The requested endpoints, without the one on the gateway bridge.
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.endpoints

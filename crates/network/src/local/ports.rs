@@ -5,7 +5,7 @@ use super::addresses::any;
 use super::error::{NetworkError, Result, note};
 use super::options::Options;
 use super::succession::Duty;
-use super::{Binding, LocalNetworks, Place, PortConfig, Sandbox, State};
+use super::{Binding, LocalNetworks, NetworkSandbox, PortConfig, Sandbox, State};
 use crate::kernel::{Reservation, reserve, sysctl};
 use crate::nft::{self, Forward};
 use crate::plane::relays::{RelayListener, listen};
@@ -60,7 +60,7 @@ impl Binding {
             && (one == two || one.is_unspecified() || two.is_unspecified())
     }
 
-    fn target(&self, place: &Place, v4: bool) -> Option<SocketAddr> {
+    fn target(&self, place: &NetworkSandbox, v4: bool) -> Option<SocketAddr> {
         Some((place.entrance(v4)?.address(v4)?.addr(), self.port.number).into())
     }
 }
@@ -311,7 +311,7 @@ impl LocalNetworks {
     }
 
     /// Flushes conntrack entries. Otherwise a UDP client with a fixed source port would keep its old destination.
-    pub(super) async fn forget_flows(&self, place: &Place) {
+    pub(super) async fn forget_flows(&self, place: &NetworkSandbox) {
         let bindings = place
             .bindings
             .iter()

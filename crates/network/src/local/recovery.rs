@@ -4,7 +4,7 @@ use super::catalog::now;
 use super::error::{Result, fault, note};
 use super::network::BUILT_IN;
 use super::options::Options;
-use super::{LocalNetworks, Network, Place, Pool, Sandbox, Settings, Shared, State, store};
+use super::{LocalNetworks, Network, NetworkSandbox, Pool, Sandbox, Settings, Shared, State, store};
 use crate::dns::Upstreams;
 use crate::kernel::{Links, Namespace};
 use std::collections::BTreeSet;
@@ -57,8 +57,8 @@ impl LocalNetworks {
 
     async fn find_places(&self, state: &mut State) -> Result<()> {
         let dir = &self.0.settings.run_dir;
-        let mut left: Vec<Place> = store::load(dir, store::LEFT)?;
-        for place in store::load::<Place>(dir, store::PRESENT)? {
+        let mut left: Vec<NetworkSandbox> = store::load(dir, store::LEFT)?;
+        for place in store::load::<NetworkSandbox>(dir, store::PRESENT)? {
             let Some(namespace) = Namespace::open(&place.namespace)? else {
                 left.push(place);
                 continue;

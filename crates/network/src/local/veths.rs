@@ -2,7 +2,7 @@
 
 use super::error::{NetworkError, Result};
 use super::options::Options;
-use super::{Driver, Endpoint, LocalNetworks, Place, State};
+use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State};
 use crate::kernel::{
     KernelError, Link, Links, Mac, Namespace, Neighbour, Veth, delete_now, sysctl,
 };
@@ -29,7 +29,7 @@ impl Inside {
     }
 
     /// Sets the default routes that differ from those of `old`.
-    pub(super) async fn route(&self, old: &Place, new: &Place) -> Result<()> {
+    pub(super) async fn route(&self, old: &NetworkSandbox, new: &NetworkSandbox) -> Result<()> {
         for v4 in [true, false] {
             let route = new.default_route(v4);
             if route != old.default_route(v4)
@@ -89,7 +89,7 @@ fn settings() -> std::result::Result<(), KernelError> {
     sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
 }
 
-impl Place {
+impl NetworkSandbox {
     /// Whether the container's port on this bridge cannot be isolated: see [`Links::allow_hairpin`].
     pub(super) fn needs_hairpin(&self, bridge: &Link) -> bool {
         bridge.filtered && !self.request.ports.is_empty()
@@ -100,7 +100,7 @@ impl LocalNetworks {
     /// Connects a container to its network's device.
     pub(super) async fn plug(
         &self,
-        place: &Place,
+        place: &NetworkSandbox,
         endpoint: &Endpoint,
         to: &Link,
         inside: &Inside,

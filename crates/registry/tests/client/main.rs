@@ -150,8 +150,8 @@ fn with_tokens(reply: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> Mock {
             "WWW-Authenticate: Bearer realm=\"http://{}/token\",service=\"tests\"",
             head.header("host")
         );
-        let said = r#"{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}"#;
-        Reply::new(401, said).with(challenge)
+        let message = r#"{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}"#;
+        Reply::new(401, message).with(challenge)
     })
 }
 
@@ -180,7 +180,7 @@ async fn a_token_server_outage_is_not_a_wrong_password() {
     let refused = with_tokens(|_| Reply::new(401, r#"{"details":"incorrect password"}"#));
     let (error, _) = repository(&refused, Some(user())).await;
     let want = RegistryError::Unauthorized {
-        said: "incorrect password".to_owned(),
+        message: "incorrect password".to_owned(),
         anonymous: false,
     };
     assert_eq!(error.err().unwrap(), want);

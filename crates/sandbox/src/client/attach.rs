@@ -11,7 +11,7 @@ use super::Supervisor;
 use super::error::{ClientError, unexpected};
 use crate::protocol::{Reply, Request, Target};
 use crate::streams::{
-    CHUNK_HEADER, MAX_PIECE, Process, STDIN, StreamName, TerminalSize, Wanted, parse_chunk_header,
+    CHUNK_HEADER, MAX_CHUNK, Process, STDIN, StreamName, TerminalSize, Wanted, parse_chunk_header,
     put_chunk,
 };
 
@@ -37,7 +37,7 @@ pub struct Output(BufReader<OwnedReadHalf>);
 impl Input {
     /// Waits while the process is not reading. Not cancel safe: after a cancellation, nothing more can be written.
     pub async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        for part in bytes.chunks(MAX_PIECE) {
+        for part in bytes.chunks(MAX_CHUNK) {
             self.send(part).await?;
         }
         Ok(())
@@ -62,7 +62,7 @@ impl Output {
         let mut header = [0; CHUNK_HEADER];
         self.0.read_exact(&mut header).await.ok()?;
         let (stream, length) = parse_chunk_header(header);
-        let mut bytes = (length <= MAX_PIECE).then(|| vec![0; length])?;
+        let mut bytes = (length <= MAX_CHUNK).then(|| vec![0; length])?;
         self.0.read_exact(&mut bytes).await.ok()?;
         Some(match stream == StreamName::Stderr as u8 {
             true => (StreamName::Stderr, bytes),

@@ -34,7 +34,7 @@ use crate::state::{ContainerState, Status};
 use crate::sys;
 
 /// The size of one read from a container or client: the capacity of a pipe.
-const SCRATCH: usize = crate::streams::MAX_PIECE;
+const SCRATCH: usize = crate::streams::MAX_CHUNK;
 /// The pause between attempts to remove an exited container's cgroup, which the kernel may hold for a few milliseconds.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(25);
 

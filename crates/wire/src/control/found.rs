@@ -7,7 +7,7 @@ use crate::error::need;
 use crate::pb::control as pb;
 use crate::template::{Reader, Writer};
 use model::control::{ControlError, Found, FoundNode, FoundTask};
-use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
 use std::sync::Arc;
 
 impl From<&Result<Found, ControlError>> for pb::QueryReply {
@@ -109,8 +109,8 @@ impl TryFrom<pb::Found> for Found {
     }
 }
 
-impl From<&Plan> for pb::Plan {
-    fn from(plan: &Plan) -> Self {
+impl From<&WritePlan> for pb::Plan {
+    fn from(plan: &WritePlan) -> Self {
         pb::Plan {
             version: plan.version,
             start: plan.start.iter().map(Into::into).collect(),
@@ -124,10 +124,10 @@ impl From<&Plan> for pb::Plan {
     }
 }
 
-impl TryFrom<pb::Plan> for Plan {
+impl TryFrom<pb::Plan> for WritePlan {
     type Error = DecodeError;
     fn try_from(plan: pb::Plan) -> Result<Self, DecodeError> {
-        Ok(Plan {
+        Ok(WritePlan {
             version: plan.version,
             start: each(plan.start)?,
             stop: each(plan.stop)?,

@@ -6,7 +6,7 @@ use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
 use model::network::{
-    Attachment, Endpoint, HostPlace, Port, StandaloneContainer, Subnet, SubnetSpec, TunnelKey,
+    Attachment, Endpoint, HostEndpoint, Port, StandaloneContainer, Subnet, SubnetSpec, TunnelKey,
 };
 use model::{Network, NetworkSpec};
 use prost::bytes::Bytes;
@@ -127,8 +127,8 @@ impl TryFrom<pb::StandaloneContainer> for StandaloneContainer {
     }
 }
 
-impl From<&HostPlace> for pb::HostPlace {
-    fn from(place: &HostPlace) -> Self {
+impl From<&HostEndpoint> for pb::HostPlace {
+    fn from(place: &HostEndpoint) -> Self {
         pb::HostPlace {
             node: place.node.as_str().into(),
             addresses: place.addresses.iter().map(ToString::to_string).collect(),
@@ -136,11 +136,11 @@ impl From<&HostPlace> for pb::HostPlace {
     }
 }
 
-impl TryFrom<pb::HostPlace> for HostPlace {
+impl TryFrom<pb::HostPlace> for HostEndpoint {
     type Error = DecodeError;
     fn try_from(place: pb::HostPlace) -> Result<Self, DecodeError> {
         let addresses = place.addresses.iter();
-        Ok(HostPlace {
+        Ok(HostEndpoint {
             addresses: addresses
                 .map(|address| parse("an address", address))
                 .collect::<Result<_, _>>()?,

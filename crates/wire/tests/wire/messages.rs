@@ -6,7 +6,7 @@ use model::cluster::JoinSecret;
 use model::control::{
     ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector, Write, Written,
 };
-use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
 use model::snapshot::{AppliedRequest, NodeFailures, RemovedNode, Snapshot};
 use model::{Change, NewTask, Proposal, SlotKey};
 use proptest::collection::vec;
@@ -339,7 +339,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
     .boxed()
 }
 
-fn plan() -> BoxedStrategy<Plan> {
+fn plan() -> BoxedStrategy<WritePlan> {
     let slot = || {
         prop_oneof![
             any::<u64>().prop_map(SlotKey::Replica),
@@ -375,7 +375,7 @@ fn plan() -> BoxedStrategy<Plan> {
         any::<bool>(),
     )
         .prop_map(
-            |(version, start, stop, replace, unplaced, unchanged, notes, fails)| Plan {
+            |(version, start, stop, replace, unplaced, unchanged, notes, fails)| WritePlan {
                 version,
                 start,
                 stop,

@@ -18,7 +18,7 @@ use crate::session::{Session, object};
 use changes::{Changes, Paths};
 use clap::Args;
 use compose::Hook;
-use compose::containers::{Existing, Wishes};
+use compose::containers::{Existing, UpOptions};
 use rules::Rule;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -180,10 +180,10 @@ impl<'a> Watcher<'a> {
             .build(ctx, None, vec![service.to_owned()])
             .await?;
         let up = Up {
-            options: Wishes {
+            options: UpOptions {
                 named: vec![service.to_owned()],
                 keep_scale: true,
-                ..Wishes::default()
+                ..UpOptions::default()
             },
             images: ImageFlags {
                 no_build: true,

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::plan::{DRY_RUN, OUR_PLATFORM};
 use crate::session::Session;
 use api_types::service::Service;
-use api_types::starling::Plan;
+use api_types::starling::DryRunPlan;
 use api_types::swarm::Node;
 use api_types::system::VersionInfo;
 
@@ -27,7 +27,7 @@ pub(super) async fn reason(session: &Session, service: &Service) -> Result<Optio
         Err(Error::Api { status, .. }) if status < 500 => return Ok(None),
         answer => answer?,
     };
-    let plan: Plan = api_types::from_json(&answer).map_err(|err| Error::Answer {
+    let plan: DryRunPlan = api_types::from_json(&answer).map_err(|err| Error::Answer {
         path: "the dry run".to_owned(),
         why: err.to_string(),
     })?;
@@ -39,7 +39,7 @@ pub(super) async fn reason(session: &Session, service: &Service) -> Result<Optio
 }
 
 /// Returns whether the plan has any task for the service, even one that waits for resources.
-fn has_tasks(plan: &Plan, name: &str) -> bool {
+fn has_tasks(plan: &DryRunPlan, name: &str) -> bool {
     let starts = plan.start.iter().any(|task| task.service_name == name);
     let replaces = plan.replace.iter().any(|one| one.old.service_name == name);
     let waits = plan.unplaced.iter().any(|task| task.service_name == name);
@@ -152,26 +152,26 @@ mod tests {
             service_name: name.into(),
             ..PlannedTask::default()
         };
-        let starts = |name: &str| Plan {
+        let starts = |name: &str| DryRunPlan {
             start: vec![task(name)],
             stop: vec![task("web")],
-            ..Plan::default()
+            ..DryRunPlan::default()
         };
         assert!(has_tasks(&starts("web"), "web") && !has_tasks(&starts("db"), "web"));
-        let replaces = Plan {
+        let replaces = DryRunPlan {
             replace: vec![PlannedReplacement {
                 old: task("web"),
                 ..PlannedReplacement::default()
             }],
-            ..Plan::default()
+            ..DryRunPlan::default()
         };
         assert!(has_tasks(&replaces, "web"));
-        let waits = Plan {
+        let waits = DryRunPlan {
             unplaced: vec![Unplaced {
                 service_name: "web".into(),
                 ..Unplaced::default()
             }],
-            ..Plan::default()
+            ..DryRunPlan::default()
         };
         assert!(has_tasks(&waits, "web"));
     }

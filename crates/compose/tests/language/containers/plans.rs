@@ -3,7 +3,7 @@
 
 use api_types::Timestamp;
 use api_types::container::{Port, Summary, SummaryNetworkSettings};
-use compose::containers::{Existing, Found, Peers, Wishes, labels, plan};
+use compose::containers::{Existing, Found, Peers, UpOptions, labels, plan};
 use serde_json::json;
 
 fn file(line: &str) -> String {
@@ -14,7 +14,7 @@ fn file(line: &str) -> String {
 fn brought_up(line: &str) -> Found {
     let (project, templates, _) = super::convert(&file(line)).unwrap();
     let (mut found, mut peers) = (Found::default(), Peers::new());
-    let plan = plan(&project, &templates, &found, &Wishes::default()).unwrap();
+    let plan = plan(&project, &templates, &found, &UpOptions::default()).unwrap();
     found.images.insert("i".into(), Default::default());
     for step in &plan.networks {
         found.networks.insert(
@@ -90,7 +90,7 @@ fn happen(found: &mut Found, line: &str) {
 fn scenarios() {
     for scenario in include_str!("plans.txt").split("\n\n") {
         let (mut found, mut options, mut now, mut wanted) =
-            (Found::default(), Wishes::default(), "", String::new());
+            (Found::default(), UpOptions::default(), "", String::new());
         for line in scenario.lines().skip(1) {
             match line.split_once(' ').unwrap() {
                 ("was", text) => (found, now) = (brought_up(text), text),

@@ -3,7 +3,7 @@
 //! A host's supervisor accepts connections as long as it runs. If no manager has reached it, for example because of a
 //! firewall, any response from the kernel means that containers may still be running.
 
-use crate::leader::Witness;
+use crate::leader::ProbeTarget;
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -44,11 +44,11 @@ pub(super) fn kernel(node: &Node, addr: &str) -> Option<SocketAddr> {
 }
 
 /// The address and target of the probe that shows whether tasks may be running on the host.
-pub(super) fn witness(node: &Node) -> Option<(SocketAddr, Witness)> {
+pub(super) fn target(node: &Node) -> Option<(SocketAddr, ProbeTarget)> {
     let kernel = kernel(node, &node.status.addr)?;
     Some(match node.status.presence_port {
-        Some(port) => (SocketAddr::new(kernel.ip(), port), Witness::Presence(port)),
-        None => (kernel, Witness::Kernel),
+        Some(port) => (SocketAddr::new(kernel.ip(), port), ProbeTarget::Presence(port)),
+        None => (kernel, ProbeTarget::Kernel),
     })
 }
 

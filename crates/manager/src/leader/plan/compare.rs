@@ -1,6 +1,6 @@
 //! Compares two states slot by slot.
 
-use model::plan::{Plan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
 use model::service::UpdateState;
 use model::{ServiceId, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +11,9 @@ use store::Store;
 type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
 
 /// Describes how the slots change from `before` to the converged state `after`.
-pub(crate) fn compare(before: &Store, after: &Store) -> Plan {
+pub(crate) fn compare(before: &Store, after: &Store) -> WritePlan {
     let (was, is) = (slots(before, Task::may_run), slots(after, |_| true));
-    let mut plan = Plan::default();
+    let mut plan = WritePlan::default();
     let keys: BTreeSet<_> = was.keys().chain(is.keys()).collect();
     for key in keys {
         match (was.get(key), is.get(key)) {
@@ -50,12 +50,12 @@ pub(crate) fn compare(before: &Store, after: &Store) -> Plan {
 }
 
 /// Removes the changes that would also happen `without` the write, except those of the write's `own` service.
-pub(crate) fn leave_out(plan: &mut Plan, without: &Plan, own: Option<&str>) {
+pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&str>) {
     let slots = |tasks: &[PlannedTask]| -> BTreeSet<(String, SlotKey)> {
         let slot = |t: &PlannedTask| (t.service_name.clone(), t.slot.clone());
         tasks.iter().map(slot).collect()
     };
-    let replaced = |plan: &Plan| {
+    let replaced = |plan: &WritePlan| {
         plan.replace
             .iter()
             .map(|r| r.old.clone())

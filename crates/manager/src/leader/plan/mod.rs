@@ -9,7 +9,7 @@ use super::loops::{self, Decided};
 use super::requests::{self, Rejected, RequestContext};
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
-use model::plan::Plan;
+use model::plan::WritePlan;
 use model::{Change, IdSource, NodeId, Proposal, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Changed, Dirty, Event, Store};
@@ -31,7 +31,7 @@ pub fn plan(
     now: Timestamp,
     limits: &Limits,
     write: Write,
-) -> Result<Plan, ControlError> {
+) -> Result<WritePlan, ControlError> {
     let subject = Subject::of(&write)?;
     let before = state.clone();
     let mut ids = SequentialIds::default();
@@ -42,7 +42,7 @@ pub fn plan(
     };
     let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
-        return Ok(Plan::default());
+        return Ok(WritePlan::default());
     }
     // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();

@@ -11,7 +11,7 @@ mod requests;
 mod slow;
 mod successors;
 
-use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, Witness};
+use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, ProbeTarget};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
@@ -385,14 +385,14 @@ impl Lab {
                         agent.session = None;
                     }
                 }
-                Output::AskHost { node, witness, .. } => {
-                    let lives = match witness {
-                        Witness::Kernel => &self.answering,
-                        Witness::Presence(_) => &self.supervised,
+                Output::ProbeHost { node, target, .. } => {
+                    let lives = match target {
+                        ProbeTarget::Kernel => &self.answering,
+                        ProbeTarget::Presence(_) => &self.supervised,
                     };
                     let outcome = match lives.contains(&node) {
-                        true => Input::HostAnswers { node, witness },
-                        false => Input::ProbeFailed { node, witness },
+                        true => Input::HostAnswers { node, target },
+                        false => Input::ProbeFailed { node, target },
                     };
                     answers.extend(Some(outcome).filter(|_| !self.probes_hang));
                 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::leader::plan::compare::{compare, leave_out};
 use model::node::DrainConfig;
-use model::plan::Plan;
+use model::plan::WritePlan;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder};
 use model::task::Placement;
 use model::{Availability, Labels};
@@ -11,11 +11,11 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 /// Computes the plan for a write.
-fn made(lab: &Lab, write: Write) -> Result<Plan, ControlError> {
+fn made(lab: &Lab, write: Write) -> Result<WritePlan, ControlError> {
     crate::leader::plan(lab.store.clone(), lab.now, &Limits::default(), write)
 }
 
-fn spread_of(plan: &Plan) -> Vec<(String, String)> {
+fn spread_of(plan: &WritePlan) -> Vec<(String, String)> {
     let start = plan.start.iter().map(|t| (&t.slot, &t.node));
     let nodes = start.map(|(slot, node)| (slot.to_string(), node.as_ref().unwrap().to_string()));
     nodes.collect()
@@ -152,7 +152,7 @@ fn a_drain_moves_what_is_there_and_jobs_run_to_their_end() {
 }
 
 /// Strips the nodes of new tasks from a plan. Returns each service's task counts per node, in descending order.
-fn shape(plan: &mut Plan) -> BTreeMap<ServiceId, Vec<usize>> {
+fn shape(plan: &mut WritePlan) -> BTreeMap<ServiceId, Vec<usize>> {
     let mut counts: BTreeMap<ServiceId, BTreeMap<NodeId, usize>> = BTreeMap::new();
     let replaced = plan.replace.iter_mut();
     let replaced = replaced.map(|r| (&r.old.service, &mut r.new_node));

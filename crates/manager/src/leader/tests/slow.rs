@@ -170,8 +170,8 @@ fn a_presence_port_is_probed_again_after_a_failure() {
     lab.settle();
     lab.probes_hang = false;
     lab.supervised.insert("a".into());
-    let (node, witness) = ("a".into(), Witness::Presence(7946));
-    lab.step(Input::ProbeFailed { node, witness });
+    let (node, target) = ("a".into(), ProbeTarget::Presence(7946));
+    lab.step(Input::ProbeFailed { node, target });
     lab.settle();
     let status = &lab.store.node(&"a".into()).expect("there").status;
     assert_eq!(status.presence_port, Some(7946));

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use crate::logfile::{LogWriter, Splitter};
-use crate::streams::{MAX_PIECE, StreamName};
+use crate::streams::{MAX_CHUNK, StreamName};
 use crate::sys;
 
 /// The bytes buffered per stream for a session's next client: a few screens, and one chunk.
-const MAX_MISSED: usize = MAX_PIECE;
+const MAX_MISSED: usize = MAX_CHUNK;
 
 #[derive(Default)]
 pub(in crate::supervisor) enum Sink {

@@ -3,7 +3,7 @@
 use super::{driver, id, labels, meta, text};
 use ipnet::IpNet;
 use model::network::{
-    Attachment, Endpoint, HostPlace, Port, Protocol, PublishMode, StandaloneContainer, Subnet,
+    Attachment, Endpoint, HostEndpoint, Port, Protocol, PublishMode, StandaloneContainer, Subnet,
     SubnetSpec,
 };
 use model::{Network, NetworkSpec};
@@ -77,9 +77,9 @@ pub fn network_spec() -> BoxedStrategy<NetworkSpec> {
         })
         .boxed()
 }
-pub fn hosts() -> impl Strategy<Value = Vec<HostPlace>> {
+pub fn hosts() -> impl Strategy<Value = Vec<HostEndpoint>> {
     let place =
-        (id(), vec(subnet(), 0..3)).prop_map(|(node, addresses)| HostPlace { node, addresses });
+        (id(), vec(subnet(), 0..3)).prop_map(|(node, addresses)| HostEndpoint { node, addresses });
     vec(place, 0..3)
 }
 pub fn standalone_container() -> impl Strategy<Value = Arc<StandaloneContainer>> {
