@@ -1,7 +1,7 @@
 //! Runs the worker's actions on the executor: sequentially for one task, concurrently for different tasks.
 
 use crate::driver::Event;
-use crate::executor::{ExecError, Executor, Say, Started};
+use crate::executor::{ExecError, Executor, ProgressFn, Started};
 use crate::worker::{Action, Exit, Outcome};
 use futures_util::StreamExt;
 use model::{TaskId, Timestamp};
@@ -206,7 +206,7 @@ async fn carry_out(
     executor: &dyn Executor,
     action: Action,
     waiter: Option<JoinHandle<()>>,
-    progress: &Say,
+    progress: &ProgressFn,
 ) -> Outcome {
     match action {
         Action::Prepare(task, secrets_and_configs) => {

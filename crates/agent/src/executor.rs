@@ -51,11 +51,11 @@ pub trait Executor: Send + Sync + 'static {
         &self,
         task: &AssignedTask,
         secrets_and_configs: &SecretsAndConfigs,
-        progress: &Say,
+        progress: &ProgressFn,
     ) -> Result<(), ExecError>;
     /// Waits, without a timeout, until this node's networks are ready for a prepared task to start. A long wait is
     /// reported to `progress`. May be dropped at any time.
-    async fn networks_ready(&self, _task: &TaskId, _progress: &Say) {}
+    async fn networks_ready(&self, _task: &TaskId, _progress: &ProgressFn) {}
     /// Starts the prepared container. Returns once its command has been executed.
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError>;
     /// Waits until a started container without a health check appears reachable; from then on it counts as running.
@@ -82,7 +82,7 @@ pub trait Executor: Send + Sync + 'static {
 }
 
 /// A callback that receives a user-facing description of what a task is waiting for.
-pub type Say = dyn Fn(String) + Send + Sync;
+pub type ProgressFn = dyn Fn(String) + Send + Sync;
 
 /// A running container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl ExecError {
     }
 
     /// A transient error: a retry may succeed.
-    pub fn passing(message: impl Into<String>) -> ExecError {
+    pub fn transient(message: impl Into<String>) -> ExecError {
         let message = message.into();
         let permanent = false;
         ExecError { message, permanent }

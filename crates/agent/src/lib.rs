@@ -24,7 +24,7 @@ mod uplink;
 pub mod worker;
 
 pub use driver::{AgentConfig, AgentHandle, RunError, run};
-pub use executor::{ExecError, Executor, LogFrame, Say, Started};
+pub use executor::{ExecError, Executor, LogFrame, ProgressFn, Started};
 pub use journal::{Journal, Row, RowError, decode_row, encode_record, task_key};
 pub use session::{ConnectError, Connector, endpoint};
 pub use status::{AgentStatus, Leave};

@@ -96,8 +96,8 @@ impl Runner {
 
 async fn execute(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Result<Snapshot> {
     match engine.run_step(step.clone(), output).await {
-        Ok(Ended::Well(files)) => Ok(files),
-        Ok(Ended::Badly(state, files)) => Err(failure::explain(engine, step, &state, files).await),
+        Ok(Ended::Succeeded(files)) => Ok(files),
+        Ok(Ended::Failed(state, files)) => Err(failure::explain(engine, step, &state, files).await),
         Err(StepError::Create(CreateError::Invalid(why))) => Err(Error::invalid(why)),
         Err(error) => Err(Error::failed(engine::with_causes(&error))),
     }

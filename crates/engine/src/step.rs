@@ -45,7 +45,7 @@ pub struct Step {
     /// Subtrees of other chains to mount.
     pub trees: Vec<Tree>,
     /// Host paths to mount.
-    pub lent: Vec<Lent>,
+    pub lent: Vec<HostMount>,
     /// Secrets and scripts.
     pub injected: Injected,
     /// Keep the step's files even if it fails.
@@ -54,7 +54,7 @@ pub struct Step {
 
 /// A host directory or socket, with the owners that the step should see. On the host, only root may access it.
 #[derive(Clone, Debug)]
-pub struct Lent {
+pub struct HostMount {
     /// The path on the host.
     pub source: PathBuf,
     /// The path in the step.
@@ -67,9 +67,9 @@ pub struct Lent {
 #[derive(Debug)]
 pub enum Ended {
     /// Success: the root with one more layer.
-    Well(Chain),
+    Succeeded(Chain),
     /// Failure: how it exited or why it did not start, and with [`Step::keeps_failure`] its files.
-    Badly(Box<State>, Option<Result<Chain, StepError>>),
+    Failed(Box<State>, Option<Result<Chain, StepError>>),
 }
 
 /// A step failed for a reason other than its command.
@@ -196,7 +196,7 @@ impl Engine {
         // A step that was stopped may still exit with 0.
         let succeeded = state.exit_code == 0 && state.error.is_empty() && !state.stopped_by_hand;
         if !succeeded && !step.keeps_failure {
-            return Ok(Ended::Badly(Box::new(state), None));
+            return Ok(Ended::Failed(Box::new(state), None));
         }
         let (images, record) = (self.0.images.clone(), container.record());
         let upper = self.0.paths.rootfs(&record.id).join("upper");
@@ -209,8 +209,8 @@ impl Engine {
             Ok(images.add_directory(&step.root, &upper, tar)?)
         });
         Ok(match succeeded {
-            true => Ended::Well(files.await?),
-            false => Ended::Badly(Box::new(state), Some(files.await)),
+            true => Ended::Succeeded(files.await?),
+            false => Ended::Failed(Box::new(state), Some(files.await)),
         })
     }
 
@@ -237,7 +237,10 @@ impl Engine {
         for (number, tree) in step.trees.iter().enumerate() {
             lent.push(self.lend(tree, &record.id, number, remap.is_some())?);
         }
-        record.config.mounts.extend(lent.iter().map(Lent::as_bind));
+        record
+            .config
+            .mounts
+            .extend(lent.iter().map(HostMount::as_bind));
         create::check(&record.config)?;
         create::check_start(&record, paths, remap)?;
         let container = Container::new(record, State::default(), None, paths);
@@ -289,7 +292,7 @@ impl Engine {
     }
 }
 
-impl Lent {
+impl HostMount {
     fn as_bind(&self) -> MountConfig {
         MountConfig {
             target: self.target.clone(),

@@ -29,7 +29,7 @@ pub(crate) async fn secure(
         }
         let (engine, claim) = (engine.clone(), Arc::clone(claim));
         let checked = tokio::task::spawn_blocking(move || check(&engine, &claim)).await;
-        checked.map_err(|error| ExecError::passing(error.to_string()))??;
+        checked.map_err(|error| ExecError::transient(error.to_string()))??;
     }
     Ok(())
 }
@@ -37,7 +37,7 @@ pub(crate) async fn secure(
 fn check(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     let Claim { volume, host, .. } = claim;
     let failed =
-        |error| ExecError::passing(format!("cannot check the claimed volume {volume}: {error}"));
+        |error| ExecError::transient(format!("cannot check the claimed volume {volume}: {error}"));
     let problem = match (engine.volume_mark(volume).map_err(failed)?, claim.state) {
         (VolumeMark::Marked(mark), _) if mark == claim.task.as_str() => return Ok(()),
         (VolumeMark::Missing, ClaimState::Adopted | ClaimState::Marked) => "is missing",

@@ -1,6 +1,6 @@
 //! Pulls the image for a container, as Docker's worker does before every task.
 
-use agent::Say;
+use agent::ProgressFn;
 use engine::Engine;
 use images::{Auth, ImageRecord, Progress, Reference};
 use model::{ServiceId, TaskSpec};
@@ -103,7 +103,7 @@ impl Pulls {
         &self,
         engine: &Engine,
         request: ImageRequest<'_>,
-        say: &Say,
+        say: &ProgressFn,
     ) -> Result<Arc<ImageRecord>, ImageError> {
         let images = engine.images();
         let reference = request.reference;
@@ -136,7 +136,7 @@ impl Pulls {
         images: &images::Images,
         request: &ImageRequest<'_>,
         local: bool,
-        say: &Say,
+        say: &ProgressFn,
     ) -> Result<(), PullFailure> {
         let started = Instant::now();
         let last_progress = Arc::new(AtomicU64::new(0));

@@ -5,7 +5,7 @@ use crate::{
     NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome, secrets_and_configs,
 };
 use agent::worker::{Exit, Health};
-use agent::{ExecError, Say};
+use agent::{ExecError, ProgressFn};
 use engine::logs::LogLine;
 use engine::{
     ContainerView, CreateError, Engine, FindError, LogError, Phase, RemoveError, StartError,
@@ -125,7 +125,7 @@ impl Tasks {
         task: &AssignedTask,
         node: &NodeContext,
         secrets_and_configs: &SecretsAndConfigs,
-        say: &Say,
+        say: &ProgressFn,
     ) -> Result<(), ExecError> {
         let config = container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
         let injected = secrets_and_configs::injected(task, node, secrets_and_configs, &config.env)

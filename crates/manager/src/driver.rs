@@ -252,11 +252,9 @@ impl Driver {
             } => self.sessions.reported(session, sequence),
             Output::CloseSession { session, .. } => self.sessions.close(session),
             Output::Left { session, .. } => self.sessions.left(session),
-            Output::ProbeHost {
-                node,
-                addr,
-                target,
-            } => probe_host(node, addr, target, self.answers.clone()),
+            Output::ProbeHost { node, addr, target } => {
+                probe_host(node, addr, target, self.answers.clone())
+            }
             Output::WakeAt(at) => self.wake = Some(at),
         }
     }

@@ -2,7 +2,9 @@
 
 use super::dispatcher::Plain;
 use crate::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
-use crate::{AgentConfig, AgentHandle, ExecError, Executor, Journal, LogFrame, Say, Started};
+use crate::{
+    AgentConfig, AgentHandle, ExecError, Executor, Journal, LogFrame, ProgressFn, Started,
+};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -114,7 +116,7 @@ impl Executor for Host {
         &self,
         task: &AssignedTask,
         secrets_and_configs: &SecretsAndConfigs,
-        progress: &Say,
+        progress: &ProgressFn,
     ) -> Result<(), ExecError> {
         self.call("prepare", &task.id);
         for id in secrets_and_configs.keys() {
@@ -130,7 +132,7 @@ impl Executor for Host {
         Ok(())
     }
 
-    async fn networks_ready(&self, task: &TaskId, progress: &Say) {
+    async fn networks_ready(&self, task: &TaskId, progress: &ProgressFn) {
         let mut lacking = self.without_networks.subscribe();
         if lacking.borrow().contains(task) {
             progress("waiting for its networks".into());

@@ -4,7 +4,7 @@ use super::{host, mounts, network, process, signed};
 use api_types::Timestamp;
 use api_types::container as json;
 use api_types::image::DriverData;
-use engine::{ContainerRecord, ContainerView, Engine, HealthStatus, Phase, ContainerDirs, State};
+use engine::{ContainerDirs, ContainerRecord, ContainerView, Engine, HealthStatus, Phase, State};
 use notation::units::human_duration;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use api_types::starling as json;
 use model::SlotKey;
-use model::plan::{WritePlan, PlannedTask};
+use model::plan::{PlannedTask, WritePlan};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -53,7 +53,9 @@ pub(crate) async fn start(mut call: Call, id: &str) -> Result<Response<Body>, Ap
     let hijack = hijack?;
     let relay = match engine.start_exec(id, false, size).await {
         // Clients print the stream's content and then request the exit code.
-        Err(StreamError::Started(text) | StreamError::NotExecuted(text)) => Relay::saying(&text),
+        Err(StreamError::Started(text) | StreamError::NotExecuted(text)) => {
+            Relay::with_message(&text)
+        }
         other => other?,
     };
     Ok(hijack.answer(relay, request.tty))

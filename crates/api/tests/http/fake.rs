@@ -21,7 +21,7 @@ use model::doctor::Diagnosis;
 use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
 use model::network::Endpoint;
 use model::node::{ManagerStatus, NodeDescription, NodeSpec, NodeStatus};
-use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::service::{JobStatus, Revision, RevisionCause};
 use model::task::{GenericResource, GenericValue, TaskStatus};
 use model::{

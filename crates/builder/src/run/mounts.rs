@@ -1,7 +1,7 @@
 //! `RUN --mount`: prepares each kind of mount, with data from the client or from disk.
 
 use dockerfile::{Access, Mount};
-use engine::step::{Lent, Step, Tree};
+use engine::step::{HostMount, Step, Tree};
 use engine::{InjectedFile, InjectedVariable, MountConfig, MountKind};
 
 use super::caches::{CacheRequest, Lease};
@@ -98,7 +98,7 @@ impl Runner {
                     if let Some(agent) =
                         Agent::offer(&self.sockets, job.session, id, required, access).await?
                     {
-                        step.lent.push(Lent {
+                        step.lent.push(HostMount {
                             source: agent.path.clone(),
                             target: target.into(),
                             read_only: false,
@@ -110,7 +110,7 @@ impl Runner {
         }
         let caches = self.caches.lease(requests, job.vertex).await?;
         for (lease, (target, read_only)) in caches.iter().zip(cache_targets) {
-            step.lent.push(Lent {
+            step.lent.push(HostMount {
                 source: lease.path(),
                 target: target.into(),
                 read_only,

@@ -6,8 +6,8 @@ use super::up::Up;
 use crate::error::{Error, Result};
 use crate::session::object;
 use compose::containers::{
-    Action, Existing, Found, Peer, Peers, UpPlan, Step, Template, Templates, inherit_volumes, labels,
-    namespaces, needs_peers,
+    Action, Existing, Found, Peer, Peers, Step, Template, Templates, UpPlan, inherit_volumes,
+    labels, namespaces, needs_peers,
 };
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ pub use files::File;
 pub use fingerprint::hash;
 pub use instance::{Peer, Peers, container_name, inherit_volumes, namespaces, needs_peers};
 pub use mounts::source as mount_source;
-pub use plan::{Action, Existing, Found, UpPlan, Step, UpOptions, is_one_shot, plan};
+pub use plan::{Action, Existing, Found, Step, UpOptions, UpPlan, is_one_shot, plan};
 pub use shared::NetworkStep;
 pub use template::{Template, Templates, entrypoint, templates, variables};
 

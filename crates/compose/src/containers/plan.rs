@@ -240,7 +240,12 @@ pub fn plan(
 }
 
 /// Stops containers on a network that is recreated, and containers whose port moves to another service.
-fn stop_blocking_containers(project: &Project, found: &Found, options: &UpOptions, plan: &mut UpPlan) {
+fn stop_blocking_containers(
+    project: &Project,
+    found: &Found,
+    options: &UpOptions,
+    plan: &mut UpPlan,
+) {
     for container in found.containers.iter().filter(|it| it.is_up()) {
         let is_it = |other: &Existing| other.summary.id == container.summary.id;
         if plan.removals.iter().any(|(other, _)| is_it(other)) {

@@ -164,7 +164,11 @@ fn network_changes(wanted: &Network, there: &api::Network) -> Vec<&'static str> 
     ])
 }
 
-pub(super) fn plan_volumes(project: &Project, found: &Found, plan: &mut UpPlan) -> Result<(), Error> {
+pub(super) fn plan_volumes(
+    project: &Project,
+    found: &Found,
+    plan: &mut UpPlan,
+) -> Result<(), Error> {
     let mut remarks = Remarks::new("volumes", &mut plan.warnings);
     for (key, volume) in &project.volumes {
         let name = &volume.name;

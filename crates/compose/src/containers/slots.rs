@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Action, Existing, Found, UpPlan, Step, Template, UpOptions, container_name, fingerprint, instance,
-    is_one_shot, labels, networks,
+    Action, Existing, Found, Step, Template, UpOptions, UpPlan, container_name, fingerprint,
+    instance, is_one_shot, labels, networks,
 };
 use crate::{Error, Project, Remarks};
 

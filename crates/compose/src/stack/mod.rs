@@ -12,7 +12,7 @@ mod secrets_and_configs;
 mod service;
 
 pub use networks::{WantedNetwork, is_predefined};
-pub use plan::{Action, Found, Image, DeployPlan, Step, plan};
+pub use plan::{Action, DeployPlan, Found, Image, Step, plan};
 pub use secrets_and_configs::{Kind, WantedSecretOrConfig};
 pub use service::host_wait;
 

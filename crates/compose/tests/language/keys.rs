@@ -25,7 +25,12 @@ fn on_one_host(
     warnings: &mut Vec<Warning>,
 ) -> Result<String, Error> {
     let templates = containers::templates(project, files, warnings)?;
-    let plan = containers::plan(project, &templates, &Found::default(), &UpOptions::default())?;
+    let plan = containers::plan(
+        project,
+        &templates,
+        &Found::default(),
+        &UpOptions::default(),
+    )?;
     let mut text = format!("{:?}{:?}", plan.networks, plan.volumes);
     text.extend(plan.steps.into_values().flatten().map(|it| it.name));
     warnings.extend(plan.warnings);

@@ -1,6 +1,6 @@
 //! Access to the files of layer chains, for the daemon and as mounts in steps.
 
-use super::Lent;
+use super::HostMount;
 use crate::config::{ImageMount, MountConfig, MountKind};
 use crate::contents::layer::resolve;
 use crate::engine::Engine;
@@ -89,7 +89,7 @@ impl Engine {
         id: &str,
         number: usize,
         is_remapped: bool,
-    ) -> io::Result<Lent> {
+    ) -> io::Result<HostMount> {
         let own = self.0.paths.rootfs(id).join(format!("tree{number}"));
         let place = || {
             let source = tree.real_source()?;
@@ -107,7 +107,7 @@ impl Engine {
                 format!("cannot mount {:?}: {error}", tree.source),
             )
         })?;
-        Ok(Lent {
+        Ok(HostMount {
             source,
             target: tree.target.clone(),
             read_only: tree.read_only,

@@ -55,7 +55,7 @@ enum Then {
 
 impl Relay {
     /// A relay that only sends `text`, for a client that has no other way to learn why there is no process.
-    pub fn saying(text: &str) -> Relay {
+    pub fn with_message(text: &str) -> Relay {
         let line = LogLine {
             stream: LogStream::Stdout,
             time: model::Timestamp(0),

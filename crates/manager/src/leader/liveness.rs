@@ -4,7 +4,7 @@
 //! tasks until it stops them itself, after the absence limit that the node reported; only then are they replaced. This
 //! is recorded in the node's status, so a leader change does not restart the wait.
 
-use super::io::{Limits, SessionId, ProbeTarget};
+use super::io::{Limits, ProbeTarget, SessionId};
 use super::{Leader, Output, Step};
 use hosts::Hosts;
 use model::node::Away;
@@ -488,15 +488,14 @@ impl Leader {
                 retries: PRESENCE_RETRIES,
             };
             self.liveness.presences.insert(node.id.clone(), presence);
-            (SocketAddr::new(kernel.ip(), port), ProbeTarget::Presence(port))
+            (
+                SocketAddr::new(kernel.ip(), port),
+                ProbeTarget::Presence(port),
+            )
         });
         for (addr, target) in presence.into_iter().chain([(kernel, ProbeTarget::Kernel)]) {
             let node = node.id.clone();
-            step.out.push(Output::ProbeHost {
-                node,
-                addr,
-                target,
-            });
+            step.out.push(Output::ProbeHost { node, addr, target });
         }
     }
 
@@ -532,11 +531,7 @@ impl Leader {
         let asked = step.view.node(id).and_then(|node| hosts::target(node));
         if let Some((addr, target)) = asked {
             let node = id.clone();
-            step.out.push(Output::ProbeHost {
-                node,
-                addr,
-                target,
-            });
+            step.out.push(Output::ProbeHost { node, addr, target });
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) mod requests;
 #[cfg(test)]
 mod tests;
 
-pub use io::{Input, Limits, Output, ProposalToken, RequestToken, SessionId, ProbeTarget};
+pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 pub(crate) use liveness::silence;
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};

@@ -6,8 +6,8 @@ use super::options::Options;
 use super::succession::Duty;
 use super::veths::Inside;
 use super::{
-    Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, NetworkSandbox, Request,
-    Sandbox, State, addresses, store,
+    Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, NetworkSandbox,
+    Request, Sandbox, State, addresses, store,
 };
 use crate::kernel::{Link, Mac};
 use crate::plane::overlay_bridge;
@@ -42,7 +42,11 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When a network is missing, or an address or a port is in use. Nothing is left behind in that case.
-    pub async fn join(&self, request: Request, mut networks: Vec<Joining>) -> Result<Arc<NetworkSandbox>> {
+    pub async fn join(
+        &self,
+        request: Request,
+        mut networks: Vec<Joining>,
+    ) -> Result<Arc<NetworkSandbox>> {
         let (container, id) = (request.container.clone(), store::new_id());
         self.leave(&container).await;
         let namespace = self.0.settings.run_dir.join(&id);
@@ -278,7 +282,11 @@ fn allot(network: &Network, config: EndpointConfig, used: &BTreeSet<IpAddr>) -> 
 }
 
 /// Adds an endpoint to a sandbox, with an ID, a MAC address, and a device name. Generated names avoid `requested`.
-fn admit(place: &mut NetworkSandbox, mut endpoint: Endpoint, requested: &[String]) -> Result<Endpoint> {
+fn admit(
+    place: &mut NetworkSandbox,
+    mut endpoint: Endpoint,
+    requested: &[String],
+) -> Result<Endpoint> {
     if place.on(&endpoint.network_id).is_some() {
         return Err(NetworkError::Forbidden(format!(
             "endpoint with name {} already exists in network {}",

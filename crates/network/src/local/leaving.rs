@@ -75,7 +75,11 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When the container has exited, or a kernel operation fails.
-    pub async fn disconnect(&self, container: &str, endpoint: &Endpoint) -> Result<Arc<NetworkSandbox>> {
+    pub async fn disconnect(
+        &self,
+        container: &str,
+        endpoint: &Endpoint,
+    ) -> Result<Arc<NetworkSandbox>> {
         let mut state = self.0.state.lock().await;
         let place = self
             .reduce(&mut state, container, |e| e.id == endpoint.id)

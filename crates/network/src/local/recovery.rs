@@ -4,7 +4,9 @@ use super::catalog::now;
 use super::error::{Result, fault, note};
 use super::network::BUILT_IN;
 use super::options::Options;
-use super::{LocalNetworks, Network, NetworkSandbox, Pool, Sandbox, Settings, Shared, State, store};
+use super::{
+    LocalNetworks, Network, NetworkSandbox, Pool, Sandbox, Settings, Shared, State, store,
+};
 use crate::dns::Upstreams;
 use crate::kernel::{Links, Namespace};
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use crate::glue::networks::Networks;
 use crate::glue::problems;
 use crate::table::Table;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
-use agent::{ExecError, Executor, Journal, LogFrame, Say, Started};
+use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
 use async_trait::async_trait;
 use engine::host;
 use executor::outcome::existing;
@@ -96,7 +96,7 @@ impl Executor for EngineExecutor {
         &self,
         task: &AssignedTask,
         secrets_and_configs: &SecretsAndConfigs,
-        say: &Say,
+        say: &ProgressFn,
     ) -> Result<(), ExecError> {
         let config = self.host.config();
         let context = NodeContext {
@@ -114,7 +114,7 @@ impl Executor for EngineExecutor {
             .await
     }
 
-    async fn networks_ready(&self, task: &TaskId, say: &Say) {
+    async fn networks_ready(&self, task: &TaskId, say: &ProgressFn) {
         self.networks.ready(task, say).await;
     }
 

@@ -10,7 +10,7 @@ use super::facts::{self, Known, Saved};
 use super::host::Host;
 use super::sockets::SocketHolder;
 use crate::causes::with_causes;
-use agent::{ExecError, Say};
+use agent::{ExecError, ProgressFn};
 use anyhow::Context;
 use api::events::EventHub;
 use engine::Engine;
@@ -211,7 +211,7 @@ impl Networks {
     }
 
     /// Waits until the task's networks are known and all facts received by then are applied to the kernel.
-    pub(crate) async fn ready(&self, task: &TaskId, say: &Say) {
+    pub(crate) async fn ready(&self, task: &TaskId, say: &ProgressFn) {
         let Some(networking) = self.networking(task) else {
             return;
         };
@@ -270,7 +270,7 @@ impl Networks {
         };
         attached
             .map(drop)
-            .map_err(|error| ExecError::passing(format!("cannot join its networks: {error}")))
+            .map_err(|error| ExecError::transient(format!("cannot join its networks: {error}")))
     }
 
     /// Waits until a task that has just started accepts connections on its published ports, or the wait times out.

@@ -7,7 +7,7 @@ use crate::error::need;
 use crate::pb::control as pb;
 use crate::template::{Reader, Writer};
 use model::control::{ControlError, Found, FoundNode, FoundTask};
-use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use std::sync::Arc;
 
 impl From<&Result<Found, ControlError>> for pb::QueryReply {

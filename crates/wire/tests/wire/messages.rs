@@ -6,7 +6,7 @@ use model::cluster::JoinSecret;
 use model::control::{
     ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector, Write, Written,
 };
-use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::snapshot::{AppliedRequest, NodeFailures, RemovedNode, Snapshot};
 use model::{Change, NewTask, Proposal, SlotKey};
 use proptest::collection::vec;

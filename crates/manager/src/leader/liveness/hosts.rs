@@ -47,7 +47,10 @@ pub(super) fn kernel(node: &Node, addr: &str) -> Option<SocketAddr> {
 pub(super) fn target(node: &Node) -> Option<(SocketAddr, ProbeTarget)> {
     let kernel = kernel(node, &node.status.addr)?;
     Some(match node.status.presence_port {
-        Some(port) => (SocketAddr::new(kernel.ip(), port), ProbeTarget::Presence(port)),
+        Some(port) => (
+            SocketAddr::new(kernel.ip(), port),
+            ProbeTarget::Presence(port),
+        ),
         None => (kernel, ProbeTarget::Kernel),
     })
 }

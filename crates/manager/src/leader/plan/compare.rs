@@ -1,6 +1,6 @@
 //! Compares two states slot by slot.
 
-use model::plan::{WritePlan, PlannedReplacement, PlannedTask, Unplaced};
+use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::service::UpdateState;
 use model::{ServiceId, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};

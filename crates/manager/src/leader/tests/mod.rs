@@ -11,7 +11,7 @@ mod requests;
 mod slow;
 mod successors;
 
-use super::{Input, Leader, Limits, Output, ProposalToken, RequestToken, SessionId, ProbeTarget};
+use super::{Input, Leader, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
