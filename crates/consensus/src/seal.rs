@@ -247,21 +247,11 @@ fn create(dir: &Path, path: &PathBuf) -> Result<[u8; KEY_LEN], StartError> {
     SystemRandom::new()
         .fill(&mut key)
         .map_err(|_| io_error("generate a key for", path)(io::Error::other("no random bytes")))?;
-    let temporary = dir.join(TEMPORARY);
-    let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(segment::FILE_MODE)
-            .open(&temporary)?;
-        let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        writeln!(file, "{MAGIC} {digits}")?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        segment::sync_dir(dir)
-    };
-    write().map_err(io_error("write", path))?;
+    let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    disk::replace(path, segment::FILE_MODE)
+        .through(dir.join(TEMPORARY))
+        .write(format!("{MAGIC} {digits}\n"))
+        .map_err(io_error("write", path))?;
     Ok(key)
 }
 

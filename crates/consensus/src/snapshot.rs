@@ -296,21 +296,14 @@ impl SnapshotStore {
             }),
         };
         let head = frame::encode(frame::seed(self.raft_id, SEED), &header.encode_to_vec());
-        let temporary = self.dir.join(TEMPORARY);
-        let mut file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(segment::FILE_MODE)
-            .open(&temporary)?;
-        file.write_all(&head)?;
-        for (number, block) in (0..).zip(data.chunks(seal::BLOCK)) {
-            file.write_all(&self.seal.block(&blocks, number, block))?;
-        }
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        segment::sync_dir(&self.dir)?;
+        let replacement = disk::replace(path, segment::FILE_MODE).through(self.dir.join(TEMPORARY));
+        let file = replacement.write_with(|file| {
+            file.write_all(&head)?;
+            for (number, block) in (0..).zip(data.chunks(seal::BLOCK)) {
+                file.write_all(&self.seal.block(&blocks, number, block))?;
+            }
+            Ok(())
+        })?;
         let stored = Stored {
             file,
             path: path.to_owned(),

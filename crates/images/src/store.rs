@@ -159,15 +159,10 @@ impl Store {
 
     /// Replaces the file `path` by `bytes`, durably.
     pub(crate) fn write_durably(&self, path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-        let temporary = Temporary {
-            path: self.temporary_path("file"),
-        };
-        let mut file = create(&temporary.path)?;
-        let written = file.write_all(bytes).and_then(|()| file.sync_all());
-        written.map_err(StoreError::at("write", &temporary.path))?;
-        fs::rename(&temporary.path, path).map_err(StoreError::at("write", path))?;
-        temporary.forget();
-        sync_parent(path)
+        let replacement = disk::replace(path, disk::PRIVATE).through(self.temporary_path("file"));
+        replacement
+            .write(bytes)
+            .map_err(StoreError::at("write", path))
     }
 
     /// Removes the file `path`, durably.

@@ -51,10 +51,9 @@ impl Records {
             boot_id: self.boot_id.clone(),
             state: state.clone(),
         };
-        let path = self.path(&state.id);
-        let new = path.with_extension("new");
-        fs::write(&new, serde_json::to_vec(&record)?)?;
-        fs::rename(new, path)
+        disk::replace(&self.path(&state.id), disk::PUBLIC)
+            .durability(disk::Durability::Process)
+            .write(serde_json::to_vec(&record)?)
     }
 
     /// Removes a record, if it exists.

@@ -61,11 +61,9 @@ impl<'a> ApiSockets<'a> {
         // Write the list first: a socket that is kept but not listed would keep the next daemon from starting.
         let keep = async {
             let list: String = copies.keys().flat_map(|name| [name, "\n"]).collect();
-            let (path, new) = (
-                config.exec_root.join(LIST),
-                config.exec_root.join(format!("{LIST}.new")),
-            );
-            std::fs::write(&new, list).and_then(|()| std::fs::rename(&new, path))?;
+            disk::replace(&config.exec_root.join(LIST), disk::PUBLIC)
+                .durability(disk::Durability::Process)
+                .write(list)?;
             anyhow::Ok(engine.keep_listeners(copies).await?)
         };
         if let Err(error) = keep.await {

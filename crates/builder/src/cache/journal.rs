@@ -74,12 +74,7 @@ impl Journal {
     }
 
     pub(super) fn replace(&self, lines: &[Line]) -> io::Result<()> {
-        let path = self.directory.join(FILE);
-        let new = path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&text(lines)?)?;
-        file.sync_data()?;
-        fs::rename(new, path)
+        disk::replace(&self.directory.join(FILE), disk::PUBLIC).write(text(lines)?)
     }
 }
 

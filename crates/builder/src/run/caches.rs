@@ -302,9 +302,9 @@ impl Lease {
                 super::mounts::grant(&data, request.access)?;
             }
         }
-        let next = description.with_extension("next");
-        fs::write(&next, serde_json::to_vec(&self.description)?)?;
-        fs::rename(next, description)
+        disk::replace(&description, disk::PUBLIC)
+            .durability(disk::Durability::Process)
+            .write(serde_json::to_vec(&self.description)?)
     }
 }
 

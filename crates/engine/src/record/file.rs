@@ -172,7 +172,7 @@ impl Turn<'_> {
             file.sync_data()?;
         }
         if before == 0 && durably {
-            sync_directory(self.path)?;
+            disk::sync_parent(self.path)?;
         }
         Ok(())
     }
@@ -184,15 +184,12 @@ pub(crate) fn create(directory: &Path, root: &Path, line: &[u8]) -> io::Result<(
     write_new(&root.join(NAME), line)?;
     let path = directory.join(NAME);
     write_new(&path, line)?.sync_all()?;
-    sync_directory(&path)
+    disk::sync_parent(&path)
 }
 
 /// Durably replaces the file with one that has only this line.
 pub(crate) fn replace(path: &Path, line: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    write_new(&new, line)?.sync_all()?;
-    std::fs::rename(&new, path)?;
-    sync_directory(path)
+    disk::replace(path, MODE).write(line)
 }
 
 /// Writes a line as the only one of a file.
@@ -202,10 +199,6 @@ pub(crate) fn write_new(path: &Path, line: &[u8]) -> io::Result<File> {
     let mut file = options.open(path)?;
     file.write_all(line)?;
     Ok(file)
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 #[cfg(test)]

@@ -8,8 +8,6 @@ use crate::files;
 use std::io::{self, Write as _};
 
 const MARK: &str = "claim";
-/// The mark while it is written.
-const UNFINISHED: &str = "claim.new";
 
 /// What is on disk under a volume's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,10 +51,6 @@ impl Engine {
                 files::make_directory(path, mode)?;
             }
         }
-        let mut file = std::fs::File::create(directory.join(UNFINISHED))?;
-        writeln!(file, "{mark}")?;
-        file.sync_all()?;
-        std::fs::rename(directory.join(UNFINISHED), directory.join(MARK))?;
-        std::fs::File::open(directory)?.sync_all()
+        disk::replace(&directory.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))
     }
 }

@@ -627,18 +627,16 @@ fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
         volume: RawValue::from_string(text)?,
     };
     let text = serde_json::to_vec(&row)?;
-    let new = directory.join(UNFINISHED);
-    for name in [COPY, META] {
-        let mut options = std::fs::OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&new)?;
-        file.write_all(&text)?;
-        file.sync_all()?;
-        std::fs::rename(&new, directory.join(name))?;
+    for (name, durability) in [
+        (COPY, disk::Durability::Content),
+        (META, disk::Durability::Full),
+    ] {
+        disk::replace(&directory.join(name), disk::PRIVATE)
+            .through(directory.join(UNFINISHED))
+            .durability(durability)
+            .write(&text)?;
     }
-    std::fs::File::open(directory)?.sync_all()?;
-    let parent = directory.parent().unwrap_or(directory);
-    std::fs::File::open(parent)?.sync_all()
+    disk::sync_parent(directory)
 }
 
 /// Removes the remains of an interrupted [`write`], and returns whether the directory is gone. Only empty directories

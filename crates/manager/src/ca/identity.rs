@@ -1,7 +1,6 @@
 //! This node's identity: its key, its certificate and the cluster's root certificate, on disk and in memory.
 
 use super::{Certificate, NodeCertificate};
-use crate::files;
 use model::{ClusterId, NodeId, Role};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 use std::fmt;
@@ -107,7 +106,7 @@ impl Identity {
     pub fn load(dir: &Path) -> Result<Option<Identity>, IdentityError> {
         let read = |name: &str| {
             let path = dir.join(name);
-            files::read_if_exists(&path).map_err(|source| IdentityError::Io { path, source })
+            disk::read_if_exists(&path).map_err(|source| IdentityError::Io { path, source })
         };
         match (read(ROOT_FILE)?, read(CERTIFICATE_FILE)?, read(KEY_FILE)?) {
             (Some(root), Some(certificate), Some(key)) => {
@@ -127,14 +126,16 @@ impl Identity {
             path: path.to_owned(),
             source,
         };
-        files::make_private_dir(dir).map_err(|e| io(dir, e))?;
+        disk::create_private_dir(dir).map_err(|e| io(dir, e))?;
         for (name, mode, content) in [
             (ROOT_FILE, 0o644, &self.root_pem),
             (KEY_FILE, 0o600, &self.key_pem),
             (CERTIFICATE_FILE, 0o644, &self.certificate_pem),
         ] {
             let path = dir.join(name);
-            files::write_atomically(&path, mode, content.as_bytes()).map_err(|e| io(&path, e))?;
+            disk::replace(&path, mode)
+                .write(content)
+                .map_err(|e| io(&path, e))?;
         }
         Ok(())
     }

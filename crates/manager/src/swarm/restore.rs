@@ -5,7 +5,7 @@ use super::state::{self, State};
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, enter, regroup};
 use crate::ca::Identity;
 use crate::credentials::Credentials;
-use crate::{files, random};
+use crate::random;
 use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, watch};
@@ -63,7 +63,7 @@ impl Found {
             stored.map_err(SwarmError::refused)?;
             self.state.store(paths).map_err(SwarmError::refused)?;
             if self.state.raft.is_none() {
-                files::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
+                super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
             }
             self.unwritten = None;
         }

@@ -9,7 +9,7 @@ use super::restore::Found;
 use super::state::RaftState;
 use super::{PoisonError, Swarm, SwarmError, enter};
 use crate::ca::Identity;
-use crate::{files, random, server};
+use crate::{random, server};
 use model::{ClusterSpec, Role};
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +108,7 @@ impl Swarm {
         state.listen_addr = listen.to_string();
         let paths = self.inner.config.paths();
         // Raft IDs are never reused, so any log from an earlier time as a manager belongs to another ID.
-        files::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
+        super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
         let spec = ClusterSpec::default();
         state.raft = Some(RaftState::new(random::number(), false, &spec));
         state.store(&paths).map_err(SwarmError::refused)?;

@@ -3,7 +3,6 @@
 
 use crate::Connector;
 use crate::credentials::Credentials;
-use crate::files;
 use consensus::{Compaction, Member};
 use model::ClusterSpec;
 use serde::{Deserialize, Serialize};
@@ -155,7 +154,7 @@ impl State {
 
     /// Reads the file, if it exists.
     pub(super) fn load(paths: &Paths) -> io::Result<Option<State>> {
-        let Some(text) = files::read_if_exists(&paths.file())? else {
+        let Some(text) = disk::read_if_exists(&paths.file())? else {
             return Ok(None);
         };
         let state: State =
@@ -168,9 +167,9 @@ impl State {
     }
 
     pub(super) fn store(&self, paths: &Paths) -> io::Result<()> {
-        files::make_private_dir(&paths.dir)?;
+        disk::create_private_dir(&paths.dir)?;
         let text = serde_json::to_string_pretty(self).map_err(io::Error::other)?;
-        files::write_atomically(&paths.file(), 0o600, text.as_bytes())
+        disk::replace(&paths.file(), 0o600).write(text)
     }
 }
 
@@ -191,5 +190,13 @@ pub(super) fn wipe(paths: &Paths) -> io::Result<()> {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}
     }
-    files::remove_dir(&paths.dir)
+    remove_dir(&paths.dir)
+}
+
+/// Removes a directory recursively, if it exists.
+pub(super) fn remove_dir(path: &std::path::Path) -> io::Result<()> {
+    match rooted::remove_tree(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }

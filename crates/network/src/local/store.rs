@@ -41,22 +41,20 @@ pub(super) fn save(
     content: &impl Serialize,
     durably: bool,
 ) -> Result<(), KernelError> {
-    let new = path.with_extension(UNFINISHED);
+    let durability = match durably {
+        true => disk::Durability::Full,
+        false => disk::Durability::Process,
+    };
     let write = || {
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(&Stored {
+        let text = serde_json::to_vec(&Stored {
             format: FORMAT,
             content,
-        })?)?;
-        if durably {
-            file.sync_all()?;
-        }
-        fs::rename(&new, path)?;
-        if durably { sync_above(path) } else { Ok(()) }
+        })?;
+        disk::replace(path, disk::PUBLIC)
+            .durability(durability)
+            .write(text)
     };
-    write()
-        .inspect_err(|_| drop(fs::remove_file(&new)))
-        .tried(|| format!("write {}", path.display()))
+    write().tried(|| format!("write {}", path.display()))
 }
 
 /// Removes a file durably.

@@ -31,8 +31,9 @@ impl Record {
     /// Writes the record atomically.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), KernelError> {
         let path = namespace_path(dir, &self.joining.task).with_extension(EXTENSION);
-        let new = path.with_extension("new");
-        let saved = fs::write(&new, self.text()).and_then(|()| fs::rename(&new, &path));
+        let saved = disk::replace(&path, disk::PUBLIC)
+            .durability(disk::Durability::Process)
+            .write(self.text());
         saved.tried(|| format!("write {}", path.display()))
     }
 

@@ -265,7 +265,7 @@ fn rules_neighbours_and_routes_that_were_removed_by_hand_are_back() {
         ] {
             repairs.mark_unchanged();
             hosts[0].run(command).await;
-            let repaired = timeout(Duration::from_secs(5), repairs.changed()).await;
+            let repaired = timeout(test_support::DEADLINE, repairs.changed()).await;
             repaired.expect(command).unwrap();
             client.connect("10.99.0.1:8080").await;
         }

@@ -131,11 +131,10 @@ impl Saved {
                 return Ok(());
             }
         }
-        let path: PathBuf = dir.join(FILE);
-        let new = path.with_extension("new");
-        let (mut file, bytes) = (File::create(&new)?, wire::facts::write(&all()));
-        file.write_all(&bytes)?;
-        std::fs::rename(&new, &path)?;
+        let bytes = wire::facts::write(&all());
+        let file = disk::replace(&dir.join(FILE), disk::PUBLIC)
+            .durability(disk::Durability::Process)
+            .write_with(|file| file.write_all(&bytes))?;
         self.open = Some((file, bytes.len().max(LEAST_ROOM)));
         Ok(())
     }
