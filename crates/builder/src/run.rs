@@ -99,7 +99,7 @@ async fn execute(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Re
         Ok(Ended::Succeeded(files)) => Ok(files),
         Ok(Ended::Failed(state, files)) => Err(failure::explain(engine, step, &state, files).await),
         Err(StepError::Create(CreateError::Invalid(why))) => Err(Error::invalid(why)),
-        Err(error) => Err(Error::failed(engine::with_causes(&error))),
+        Err(error) => Err(Error::failed(notation::error::with_causes(&error))),
     }
 }
 

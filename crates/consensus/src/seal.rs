@@ -4,10 +4,9 @@
 //! only keeps secrets out of copies and backups of the log alone. A locked key can replace it later, since each sealed
 //! part names its key. Nonces are random: the mode's limit of 2^32 entries is far beyond a member's lifetime.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -242,7 +241,7 @@ fn read(file: File, path: &Path) -> Result<[u8; KEY_LEN], StartError> {
 }
 
 /// Generates a key and writes its file, which is durable before anything is sealed with it.
-fn create(dir: &Path, path: &PathBuf) -> Result<[u8; KEY_LEN], StartError> {
+fn create(dir: &Path, path: &Path) -> Result<[u8; KEY_LEN], StartError> {
     let mut key = [0; KEY_LEN];
     SystemRandom::new()
         .fill(&mut key)

@@ -6,9 +6,9 @@
 //! A snapshot from the leader is stored before openraft sees it ([`SnapshotStore::receive`]). openraft purges the log
 //! as soon as it has a snapshot, so a member that crashes then must find the purged state on disk.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -56,7 +56,7 @@ impl From<Errno> for FilesError {
 
 impl FilesError {
     fn host(error: impl std::error::Error) -> FilesError {
-        io::Error::other(crate::with_causes(&error)).into()
+        io::Error::other(notation::error::with_causes(&error)).into()
     }
 
     fn kernel_files() -> FilesError {

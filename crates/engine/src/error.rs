@@ -242,18 +242,6 @@ impl StartError {
     }
 }
 
-/// An error's text with those of its causes, each once.
-pub fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut message = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
-        let text = cause.to_string();
-        if !message.contains(&text) {
-            message = format!("{message}: {text}");
-        }
-    }
-    message
-}
-
 /// A container could not be restarted.
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {

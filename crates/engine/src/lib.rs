@@ -72,7 +72,7 @@ pub use end::WaitCondition;
 pub use engine::Engine;
 pub use error::{
     CreateError, FindError, LogError, OpenError, PauseError, RemoveError, RestartError, StartError,
-    StopError, VolumeError, with_causes,
+    StopError, VolumeError,
 };
 pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};

@@ -65,7 +65,7 @@ impl Engine {
             container.state.send_modify(|state| {
                 state.failed_starts += 1;
                 state.exit_code = error.exit_code();
-                state.error = crate::error::with_causes(error);
+                state.error = notation::error::with_causes(error);
             });
             container.write_later();
         } else if container.has_volumes() {

@@ -32,7 +32,7 @@ pub struct Tasks {
 }
 
 fn failure(permanent: bool, error: &dyn std::error::Error) -> ExecError {
-    let message = engine::with_causes(error);
+    let message = notation::error::with_causes(error);
     ExecError { message, permanent }
 }
 

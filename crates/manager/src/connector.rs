@@ -239,7 +239,7 @@ async fn connect(
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => Err(io::Error::other(format!(
             "cannot connect to {addr}: {}",
-            chain(&error)
+            notation::error::with_causes(&error)
         ))),
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
@@ -249,18 +249,4 @@ async fn connect(
             ),
         )),
     }
-}
-
-/// Formats an error with its causes, because tonic's own text is only "transport error".
-pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut texts = vec![error.to_string()];
-    let mut next = error.source();
-    while let Some(error) = next {
-        let text = error.to_string();
-        if texts.last() != Some(&text) {
-            texts.push(text);
-        }
-        next = error.source();
-    }
-    texts.join(": ")
 }

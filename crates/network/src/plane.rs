@@ -136,17 +136,6 @@ pub enum PlaneError {
 #[derive(Clone)]
 pub struct DataPlane(Arc<Shared>);
 
-impl PlaneError {
-    /// Formats the error and its causes on one line.
-    pub(crate) fn with_causes(&self) -> String {
-        let causes = std::iter::successors(Some(self as &dyn Error), |&error| error.source());
-        causes
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(": ")
-    }
-}
-
 impl Joining {
     /// Whether it needs only a loopback device, which works on any kernel.
     pub(crate) fn is_alone(&self) -> bool {

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+pub mod error;
 pub mod keys;
 pub mod reference;
 pub mod template;

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use reqwest::{Response, Url};
 
-use crate::error::{RegistryError, causes};
+use crate::error::RegistryError;
 use crate::registries::{Registries, shown};
+use notation::error::with_causes;
 
 /// A download in progress.
 pub struct Download {
@@ -23,7 +24,8 @@ impl Download {
     pub fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send {
         stream::try_unfold(self.answer, |mut answer| async move {
             let chunk = answer.chunk().await;
-            let chunk = chunk.map_err(|error| io::Error::other(causes(&error.without_url())))?;
+            let chunk =
+                chunk.map_err(|error| io::Error::other(with_causes(&error.without_url())))?;
             Ok(chunk.map(|chunk| (chunk, answer)))
         })
     }
@@ -63,7 +65,7 @@ impl Registries {
             .get(url)
             .send()
             .await
-            .map_err(|error| failed(causes(&error.without_url())))?;
+            .map_err(|error| failed(with_causes(&error.without_url())))?;
         if !answer.status().is_success() {
             return Err(failed(format!("the server returned {}", answer.status())));
         }

@@ -130,18 +130,3 @@ fn reason(message: &str) -> String {
         format!(": {message}")
     }
 }
-
-/// Formats an error with all its causes, because reqwest itself only prints "error sending request".
-pub(crate) fn causes(error: &dyn std::error::Error) -> String {
-    let mut texts: Vec<String> = Vec::new();
-    let mut next = Some(error);
-    while let Some(error) = next {
-        let text = error.to_string();
-        // Some errors already include their source in their message.
-        if !texts.iter().any(|known| known.contains(&text)) {
-            texts.push(text);
-        }
-        next = error.source();
-    }
-    texts.join(": ")
-}

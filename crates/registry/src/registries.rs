@@ -14,12 +14,13 @@ use crate::certificates;
 use crate::challenge::Challenge;
 use crate::credentials::Auth;
 use crate::digest::Digest;
-use crate::error::{Missing, RegistryError, SettingsError, causes};
+use crate::error::{Missing, RegistryError, SettingsError};
 use crate::insecure::Insecure;
 use crate::mirror::Mirror;
 use crate::reference::{DEFAULT_DOMAIN, Reference};
 use crate::repository::Repository;
 use crate::retry::{Attempts, OnWait, Wait};
+use notation::error::with_causes;
 
 /// A registry that does not accept a connection within this time is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -181,7 +182,7 @@ impl Registries {
         let client = certificates::add(&self.certificates, host, client)?;
         client
             .build()
-            .map_err(|error| RegistryError::Certificates(no_tls(&causes(&error))))
+            .map_err(|error| RegistryError::Certificates(no_tls(&with_causes(&error))))
     }
 }
 
@@ -247,7 +248,7 @@ impl Connection {
                 // A server that hangs up on plain HTTP may not be a registry at all. TLS proves its identity.
                 Err(error) if error.is_connect() || self.base.starts_with("http:") => {
                     return Err(RegistryError::Unreachable {
-                        why: not_reached(&self.registry, causes(&error)),
+                        why: not_reached(&self.registry, with_causes(&error)),
                         url,
                     });
                 }
@@ -359,7 +360,7 @@ impl Connection {
                 .and_then(|url| url.host_str())
                 .filter(|host| !self.base.contains(host))
                 .map_or_else(|| self.registry.clone(), str::to_owned),
-            why: causes(&CauseOf(error)),
+            why: with_causes(&CauseOf(error)),
         }
     }
 }

@@ -4,7 +4,6 @@
 //! expendable: the agent's journal is rebuilt from the complete assignments that the leader sends when a session
 //! starts.
 
-use crate::causes::with_causes;
 use crate::config::{self, Command, Config};
 use crate::dockerd;
 use crate::ending::{self, Signals};
@@ -31,6 +30,7 @@ use futures_util::StreamExt;
 use images::Images;
 use manager::Swarm;
 use manager::swarm::SwarmConfig;
+use notation::error::with_causes;
 use std::ffi::OsString;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -65,7 +65,7 @@ fn report(result: anyhow::Result<()>) -> i32 {
     match result {
         Ok(()) => 0,
         Err(error) => {
-            eprintln!("starling daemon: {}", with_causes(&error));
+            eprintln!("starling daemon: {}", with_causes(&*error));
             FAILURE
         }
     }

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-mod causes;
 mod config;
 mod daemon;
 mod dockerd;

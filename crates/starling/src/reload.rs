@@ -1,6 +1,5 @@
 //! Signals that do not stop the daemon. SIGHUP reloads the configuration, as in dockerd.
 
-use crate::causes::with_causes;
 use crate::config::{self, Config};
 use crate::glue::host::{Host, unix_nanos};
 use crate::log::Log;
@@ -10,6 +9,7 @@ use api::events::{EventHub, event};
 use api_types::StringMap;
 use engine::Engine;
 use manager::Swarm;
+use notation::error::with_causes;
 use std::ffi::OsString;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -55,7 +55,7 @@ impl Reloader {
                     match self.reload() {
                         Ok(()) => {}
                         Err(error) => tracing::error!(
-                            error = with_causes(&error),
+                            error = with_causes(&*error),
                             "cannot reload the configuration; keeping the current one"
                         ),
                     }

@@ -7,8 +7,8 @@
 
 mod disk;
 
-use crate::causes::with_causes;
 use disk::Disk;
+use notation::error::with_causes;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,7 +85,7 @@ impl Table {
             }
             Ok(None) => {}
             Err(error) => tracing::warn!(
-                error = with_causes(&error),
+                error = with_causes(&*error),
                 "the table {} is reset; the managers will send its contents again",
                 directory.display()
             ),
@@ -157,7 +157,7 @@ impl Table {
         let disk = match written {
             Ok(disk) => disk,
             Err(error) => {
-                tracing::debug!(error = with_causes(&error), "the table is rewritten");
+                tracing::debug!(error = with_causes(&*error), "the table is rewritten");
                 let (rows, sum) = {
                     let memory = lock(&self.0.memory);
                     let rows = memory.rows.iter();
@@ -168,7 +168,7 @@ impl Table {
                 };
                 let recreated =
                     Disk::recreate(&self.0.directory).and_then(|disk| disk.write(&rows, sum));
-                recreated.map_err(|error| io::Error::other(with_causes(&error)))?
+                recreated.map_err(|error| io::Error::other(with_causes(&*error)))?
             }
         };
         stored.disk = Some(disk);

@@ -138,6 +138,6 @@ impl From<CreateError> for ApiError {
             error if error.is_permanent() => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        ApiError::new(status, engine::with_causes(&error))
+        ApiError::new(status, notation::error::with_causes(&error))
     }
 }

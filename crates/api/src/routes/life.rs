@@ -9,9 +9,9 @@ use api_types::life::{ContainerPruneResponse, WaitError, WaitResponse};
 use engine::{
     ContainerRecord, ContainerView, CreateError, PauseError, RemoveError, RemoveOptions,
     RenameError, RestartError, StartError, StopError, StopOptions, WaitCondition, signal,
-    with_causes,
 };
 use http::{Response, StatusCode, header};
+use notation::error::with_causes;
 use std::time::Duration;
 
 type Answer = Result<Response<Body>, ApiError>;

@@ -63,7 +63,7 @@ pub(super) async fn explain(
         lines.push(match (&name, shell) {
             (Ok(name), Some(_)) => format!("the step is kept as a container; open it with: starling start -ai {name}"),
             (Ok(name), None) => format!("the step is kept as a container without a shell; get its files with: starling cp {name}:/ DIRECTORY"),
-            (Err(error), _) => format!("the step cannot be kept: {}", engine::with_causes(error)),
+            (Err(error), _) => format!("the step cannot be kept: {}", notation::error::with_causes(error)),
         });
     }
     Error::new(ErrorKind::Exited { command, code }, lines.join("\n"))

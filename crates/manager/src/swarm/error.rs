@@ -29,16 +29,7 @@ impl SwarmError {
 
     /// Includes all causes in the text, since "cannot create a file" is useless without "no space left on device".
     pub(super) fn refused(error: impl std::error::Error) -> SwarmError {
-        let mut text = error.to_string();
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            let why = error.to_string();
-            if !text.contains(&why) {
-                text = format!("{text}: {why}");
-            }
-            cause = error.source();
-        }
-        SwarmError::Refused(text)
+        SwarmError::Refused(notation::error::with_causes(&error))
     }
 }
 

@@ -36,7 +36,7 @@ impl NetworkError {
 
 impl From<PlaneError> for NetworkError {
     fn from(error: PlaneError) -> NetworkError {
-        NetworkError::Failed(error.with_causes())
+        NetworkError::Failed(notation::error::with_causes(&error))
     }
 }
 

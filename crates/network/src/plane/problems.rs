@@ -40,7 +40,7 @@ struct Failure {
 impl Failed {
     pub(super) fn note(&mut self, network: &NetworkId, error: &PlaneError) {
         let is_taken = matches!(error, PlaneError::TunnelTaken(_));
-        let cause = error.with_causes();
+        let cause = notation::error::with_causes(&error);
         self.0.insert(network.clone(), Failure { cause, is_taken });
     }
 
@@ -57,7 +57,7 @@ impl Failed {
             let problem = |error: &PlaneError| {
                 format!(
                     "the cluster's networks are not set up completely ({})",
-                    error.with_causes()
+                    notation::error::with_causes(&error)
                 )
             };
             return Vec::from_iter(
@@ -92,7 +92,11 @@ impl Problems {
     pub(super) fn note(&self, topic: Topic, error: Option<&PlaneError>, what: &str, remedy: &str) {
         let problem = |error: &PlaneError| Problem {
             severe: topic == Topic::Gateway,
-            ..Problem::warning("host", format!("{what} ({})", error.with_causes()), remedy)
+            ..Problem::warning(
+                "host",
+                format!("{what} ({})", notation::error::with_causes(&error)),
+                remedy,
+            )
         };
         self.set(topic, error.map(problem));
     }

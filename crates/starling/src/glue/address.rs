@@ -3,7 +3,6 @@
 use manager::swarm::{Addresses, Recover};
 use model::control::ControlError;
 use network::is_local;
-use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
 /// The remedy for a node that has lost its advertised address.
@@ -100,8 +99,7 @@ fn wrong(error: network::AddressError) -> ControlError {
 }
 
 fn no_interfaces(error: network::NetlinkError) -> ControlError {
-    let cause = error.source().map(|cause| format!(": {cause}"));
-    ControlError::NotManager(format!("{error}{}", cause.unwrap_or_default()))
+    ControlError::NotManager(notation::error::with_causes(&error))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use model::{Network, NetworkId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The name of the file, which is stored next to the containers' network state.
 const FILE: &str = "facts";

@@ -1,6 +1,5 @@
 //! Runs the agent while this node is in a swarm, and publishes cluster events while it is a manager.
 
-use crate::causes::with_causes;
 use crate::glue::events;
 use crate::glue::executor::{EngineExecutor, TableJournal};
 use crate::glue::garbage::Collector;
@@ -17,6 +16,7 @@ use executor::{TaskContainer, Tasks};
 use manager::swarm::Membership;
 use manager::{EventReader, EventsGone, Swarm};
 use model::NodeId;
+use notation::error::with_causes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -179,7 +179,7 @@ pub(crate) async fn follow(parts: Parts, stop: CancellationToken) {
                 }
                 Err(error) => {
                     tracing::error!(
-                        error = with_causes(&error),
+                        error = with_causes(&*error),
                         "the agent cannot start; retrying"
                     );
                     tokio::time::sleep(RETRY).await;
@@ -209,7 +209,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<Host>) {
     let dir = host.config().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(
-            error = with_causes(&error),
+            error = with_causes(&*error),
             "some devices of the cluster's networks are left"
         );
     }

@@ -9,7 +9,6 @@ use super::events;
 use super::facts::{self, Known, Saved};
 use super::host::Host;
 use super::sockets::SocketHolder;
-use crate::causes::with_causes;
 use agent::{ExecError, ProgressFn};
 use anyhow::Context;
 use api::events::EventHub;
@@ -18,6 +17,7 @@ use model::assignment::AssignedTask;
 use model::network::{Attachment, Facts, Port, Protocol, TunnelKey};
 use model::{NetworkId, NodeId, ServiceId, TaskId};
 use network::{DataPlane, Joining, PlaneError, Settings};
+use notation::error::with_causes;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -261,7 +261,7 @@ impl Networks {
         };
         let attached = match self.plane.attach(&joining).await {
             Err(error) if is_modest => {
-                let error = with_causes(&error.into());
+                let error = with_causes(&error);
                 tracing::warn!(%task, error, "the task has no external connectivity");
                 joining.outside = false;
                 self.plane.attach(&joining).await
@@ -397,7 +397,7 @@ impl Follower {
                 self.host.set_network_warnings(self.plane.warnings().await);
                 warned = Some(Instant::now());
             }
-            let failure = applied.err().map(|error| with_causes(&error.into()));
+            let failure = applied.err().map(|error| with_causes(&error));
             if let Some(error) = failure.as_ref().filter(|new| last.as_ref() != Some(new)) {
                 tracing::error!(%error, "this host's networks do not fully match the managers' configuration; retrying");
             }

@@ -1,6 +1,5 @@
 //! This host's volumes, as the HTTP API shows them.
 
-use crate::causes::with_causes;
 use crate::glue::claims::Claims;
 use api::ApiError;
 use api::backend::{ListedVolume, Volumes, WantedVolume};
@@ -10,6 +9,7 @@ use async_trait::async_trait;
 use engine::{Engine, LOCAL_DRIVER, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
 use manager::Swarm;
+use notation::error::with_causes;
 
 /// The engine behind the API's trait, and the swarm that may have claimed its volumes.
 pub(crate) struct EngineVolumes(pub(crate) Engine, pub(crate) Swarm);
@@ -22,7 +22,7 @@ fn refused(error: VolumeError) -> ApiError {
         VolumeError::Invalid(_) | VolumeError::Driver(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    ApiError::new(status, with_causes(&anyhow::Error::new(error)))
+    ApiError::new(status, with_causes(&error))
 }
 
 /// Docker prints maps that are empty as `null`.

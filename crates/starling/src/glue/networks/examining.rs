@@ -1,11 +1,11 @@
 //! The checks that this host runs for `swarm doctor`.
 
 use super::Networks;
-use crate::causes::with_causes;
 use crate::glue::host::unix_nanos;
 use model::Timestamp;
 use model::doctor::{Decrypted, Examination, Symptoms};
 use network::doctor::connect;
+use notation::error::with_causes;
 
 impl Networks {
     /// Runs all checks concurrently. It takes as long as the slowest one, which has a timeout.
@@ -27,7 +27,7 @@ impl Networks {
         );
         Symptoms {
             clock: Timestamp(unix_nanos()),
-            tunnels: tunnels.map_err(|error| with_causes(&error.into())),
+            tunnels: tunnels.map_err(|error| with_causes(&error)),
             encrypted,
             connections,
             resolvers,
