@@ -1,7 +1,7 @@
 //! What is going to happen, in the order of time.
 
 use agent::worker;
-use manager::leader::{Input, SessionId};
+use leader::{Input, SessionId};
 use model::assignment::Assignments;
 use model::control::{ControlError, Written};
 use model::network::Facts;

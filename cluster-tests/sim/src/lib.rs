@@ -1,7 +1,7 @@
 //! A cluster in one thread, from a seed: the real leader and the real worker on fake hosts, with an ideal log in
 //! the place of Raft, through ten simulated minutes of requests and faults.
 //!
-//! What is real: `store`, `orchestrator`, `allocator`, `scheduler`, `manager::leader`, `agent::worker`.
+//! What is real: `store`, `orchestrator`, `allocator`, `scheduler`, `leader`, `agent::worker`.
 //! What is ideal: the log keeps one order and never forgets what was committed; but proposals are lost or
 //! *unknown* when a leader goes, two managers believe in their leadership at once for a while, followers lag,
 //! managers restart from old snapshots. What is fake: hosts, containers, the network, clocks.

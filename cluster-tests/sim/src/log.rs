@@ -19,7 +19,7 @@ pub(super) struct Entry {
 pub(super) struct Author {
     pub(super) manager: Id,
     pub(super) life: u64,
-    pub(super) tokens: Vec<Option<manager::leader::ProposalToken>>,
+    pub(super) tokens: Vec<Option<leader::ProposalToken>>,
 }
 
 struct UnderWay {

@@ -4,7 +4,7 @@ use super::checks::Applied;
 use super::events::{DownMessage, Event, Id};
 use super::log::Entry;
 use super::world::World;
-use manager::leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
+use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::snapshot::Snapshot;
 use model::{Proposal, Timestamp};
 use std::collections::BTreeMap;
@@ -109,7 +109,7 @@ impl World {
                 session,
                 facts,
             } => self.send_down(manager, &node, session, DownMessage::Facts(facts)),
-            Output::AskHost { node, witness, .. } => self.ask_host(manager, node, witness),
+            Output::ProbeHost { node, target, .. } => self.ask_host(manager, node, target),
             Output::WakeAt(at) => {
                 let state = &mut self.managers[manager];
                 state.alarms += 1;

@@ -1,16 +1,16 @@
 //! Plans of scripts: what a dry run told is what the write then does.
 
 use super::world::World;
-use manager::leader::{Limits, plan};
+use leader::{Limits, plan};
 use model::control::Write;
-use model::plan::Plan;
+use model::plan::WritePlan;
 use model::{ServiceId, SlotKey, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// A plan, and the wanted task of each slot when it was made.
 pub(super) struct Foreseen {
-    plan: Plan,
+    plan: WritePlan,
     before: Slots,
 }
 

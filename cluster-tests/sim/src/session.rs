@@ -2,7 +2,7 @@
 
 use super::events::{DownMessage, Event, Id, Side, UpMessage, session_id};
 use super::world::World;
-use manager::leader::{Input, SessionId};
+use leader::{Input, SessionId};
 use model::{NodeId, SecretOrConfigId, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

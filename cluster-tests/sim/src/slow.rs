@@ -6,7 +6,7 @@
 use super::events::{Event, Id};
 use super::world::World;
 use super::{CALM, HOSTS};
-use manager::leader::{Input, Witness};
+use leader::{Input, ProbeTarget};
 use model::{Node, NodeId, NodeState, Timestamp};
 use std::time::Duration;
 
@@ -88,14 +88,14 @@ impl World {
     }
 
     /// A host's kernel answers however busy its daemon is.
-    pub(super) fn ask_host(&mut self, manager: Id, node: NodeId, witness: Witness) {
+    pub(super) fn ask_host(&mut self, manager: Id, node: NodeId, target: ProbeTarget) {
         let host = self.hosts.iter().position(|host| host.node == node);
         if host.is_some_and(|h| self.hosts[h].load.is_supervised && self.net.reaches(manager, h)) {
             let delay = self.net.latency(&mut self.rng) * 2;
-            let input = Box::new(Input::HostAnswers { node, witness });
+            let input = Box::new(Input::HostAnswers { node, target });
             self.after(delay, Event::HostAnswers { manager, input });
         } else {
-            let input = Box::new(Input::ProbeFailed { node, witness });
+            let input = Box::new(Input::ProbeFailed { node, target });
             self.after(PROBE_TIMEOUT, Event::HostAnswers { manager, input });
         }
     }

@@ -12,12 +12,12 @@ pub(crate) use handle::{DriverHandle, ProposalError};
 
 use crate::clock::Clock;
 use crate::dispatcher::{Sessions, probe_host};
-use crate::leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use crate::machine::{AppliedEntry, Machine};
 use crate::random::OsIds;
 use admission::Admission;
 use batch::{Batch, InFlight, Origin};
 use consensus::{Leadership, ProposeError, Raft};
+use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::control::{ControlError, Written};
 use model::node::ManagerStatus;
 use model::{Change, NodeId, Proposal, Refusal, Timestamp};

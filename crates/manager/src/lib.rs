@@ -11,7 +11,6 @@ mod credentials;
 mod dispatcher;
 mod doctor;
 mod driver;
-pub mod leader;
 mod logs;
 mod machine;
 mod manager;

@@ -6,7 +6,7 @@ use super::balance;
 use super::placement::{copies, most_per_node, satisfies, takes};
 use super::secrets_and_configs::needed;
 use super::updates::{config_of, is_dirty};
-use manager::leader::{Input, Leader, Limits, Output, SessionId};
+use leader::{Input, Leader, Limits, Output, SessionId};
 use model::network::{Fact, FactKey};
 use model::node::NodeState;
 use model::service::{Mode, Service, UpdateOrder, UpdateState};

@@ -1,6 +1,6 @@
 //! Probes whether a host is alive while its daemon is unreachable.
 
-use crate::leader::{Input, ProbeTarget};
+use leader::{Input, ProbeTarget};
 use model::NodeId;
 use std::io::ErrorKind;
 use std::net::SocketAddr;

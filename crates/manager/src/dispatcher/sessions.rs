@@ -1,7 +1,7 @@
 //! The sessions that are open on this manager.
 
 use super::unsent::Unsent;
-use crate::leader::SessionId;
+use leader::SessionId;
 use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};

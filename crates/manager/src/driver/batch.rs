@@ -1,8 +1,8 @@
 //! Proposals that are waiting for the next entry or are in flight.
 
 use super::ProposalError;
-use crate::leader::ProposalToken;
 use crate::random;
+use leader::ProposalToken;
 use model::{Change, Proposal, Refusal};
 use std::collections::VecDeque;
 use tokio::sync::oneshot;

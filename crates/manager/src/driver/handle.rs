@@ -1,6 +1,6 @@
 //! The handle through which other tasks use the driver.
 
-use crate::leader::{Input, Limits};
+use leader::{Input, Limits};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
 use tokio::sync::{mpsc, oneshot};

@@ -3,8 +3,8 @@
 use super::LogStream;
 use super::reader::Reader;
 use crate::dispatcher::Sessions;
-use crate::leader::SessionId;
 use crate::machine::Machine;
+use leader::SessionId;
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::BTreeMap;

@@ -24,7 +24,6 @@ pub use recover::{Addresses, Recover};
 
 use crate::connector::Connector;
 use crate::credentials::Credentials;
-use crate::leader;
 use crate::manager::{End, Manager};
 use local_node::LocalNode;
 use model::{ClusterId, NodeId, Role};

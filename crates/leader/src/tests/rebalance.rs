@@ -1,7 +1,7 @@
 //! Moves to nodes that joined.
 
 use super::*;
-use crate::leader::{LOOK_AGAIN, MOVES_AT_ONCE};
+use crate::{LOOK_AGAIN, MOVES_AT_ONCE};
 use model::task::ResourceRequirements;
 
 fn crowded(services: usize, auto_rebalance: bool) -> (Lab, Vec<ServiceId>) {

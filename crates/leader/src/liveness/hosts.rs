@@ -3,7 +3,7 @@
 //! A host's supervisor accepts connections as long as it runs. If no manager has reached it, for example because of a
 //! firewall, any response from the kernel means that containers may still be running.
 
-use crate::leader::ProbeTarget;
+use crate::ProbeTarget;
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -486,6 +486,6 @@ fn an_older_node_may_send_from_any_address_unless_it_was_given_one() {
             data_path,
             ..Default::default()
         });
-        assert_eq!(crate::leader::members::sends_from_host(&node), expected);
+        assert_eq!(crate::members::sends_from_host(&node), expected);
     }
 }

@@ -1,7 +1,7 @@
 //! A plan predicts the real outcome, provided that nothing else happens.
 
 use super::*;
-use crate::leader::plan::compare::{compare, leave_out};
+use crate::plan::compare::{compare, leave_out};
 use model::node::DrainConfig;
 use model::plan::WritePlan;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder};
@@ -12,7 +12,7 @@ use proptest::test_runner::RngSeed;
 
 /// Computes the plan for a write.
 fn made(lab: &Lab, write: Write) -> Result<WritePlan, ControlError> {
-    crate::leader::plan(lab.store.clone(), lab.now, &Limits::default(), write)
+    crate::plan(lab.store.clone(), lab.now, &Limits::default(), write)
 }
 
 fn spread_of(plan: &WritePlan) -> Vec<(String, String)> {

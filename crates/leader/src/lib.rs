@@ -6,23 +6,24 @@
 //!
 //! Proposals are applied or refused atomically. Each loop has at most one in flight, and no loop runs while another's
 //! is, so nothing is decided twice. Client requests and reports are proposed independently of the loops.
+#![forbid(unsafe_code)]
 
 mod assign;
 mod facts;
 mod io;
 mod leaving;
 mod liveness;
-pub(crate) mod loops;
+mod loops;
 mod members;
 mod plan;
 mod rebalance;
 mod reports;
-pub(crate) mod requests;
+mod requests;
 #[cfg(test)]
 mod tests;
 
 pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
-pub(crate) use liveness::silence;
+pub use liveness::silence;
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 

@@ -115,7 +115,7 @@ const SHUT_DOWN: &str = "the node has stopped its tasks and gone";
 const MASS_LOSS: &str = "silent with most of the nodes: its tasks stay for now, since the fault may lie between them and this manager";
 
 /// How long a node may be silent: three times the cluster's heartbeat period, as in Docker.
-pub(crate) fn silence(view: &Store, limits: &Limits) -> Duration {
+pub fn silence(view: &Store, limits: &Limits) -> Duration {
     let period = view.cluster().map(|cluster| cluster.spec.heartbeat_period);
     match period {
         None | Some(DOCKER_DEFAULT_PERIOD) => limits.node_silence,
