@@ -1,9 +1,9 @@
 //! Authorization of calls. TLS has verified the certificate; this module checks its cluster and role for each call.
 
-use crate::ca::{BACKDATE, NodeCertificate};
 use crate::machine::Machine;
 use consensus::Leadership;
 use model::{ClusterId, NodeId, Role, Timestamp};
+use pki::{BACKDATE, NodeCertificate};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};

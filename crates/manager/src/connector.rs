@@ -1,12 +1,12 @@
 //! Channels to other nodes: TCP, mutual TLS, HTTP/2 with keep-alive.
 
-use crate::ca::MANAGER_UNIT;
-use crate::credentials::Credentials;
 use crate::swarm::addr::is_local;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
+use pki::Credentials;
+use pki::MANAGER_UNIT;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;

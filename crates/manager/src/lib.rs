@@ -2,12 +2,11 @@
 #![forbid(unsafe_code)]
 
 mod auth;
-pub mod ca;
+mod ca_service;
 mod clock;
 mod connector;
 mod consensus_runtime;
 mod control;
-mod credentials;
 mod dispatcher;
 mod doctor;
 mod driver;
@@ -15,20 +14,17 @@ mod logs;
 mod machine;
 mod manager;
 mod membership;
-mod random;
 mod roles;
 mod server;
 mod standalone_containers;
 pub mod swarm;
 #[cfg(test)]
 mod tests;
-mod tls;
 mod tunnel;
 
 pub use connector::Connector;
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::Manager;
-pub use random::OsIds;
 pub use standalone_containers::StandaloneContainerClient;
 pub use swarm::Swarm;

@@ -3,12 +3,11 @@
 mod alone;
 
 use crate::auth::Gate;
-use crate::ca::CaService;
+use crate::ca_service::CaService;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::control::{
     self, ControlService, Failed, LEADER_WAIT, LeaderChannel, LocalControl, Route,
 };
-use crate::credentials::Credentials;
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
 use crate::driver::{Driver, ProposalError};
@@ -24,6 +23,7 @@ use leader::Limits;
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
 use model::{Change, Cluster, Node, NodeId};
+use pki::Credentials;
 use std::sync::Arc;
 use store::Store;
 use tokio::io::DuplexStream;

@@ -3,10 +3,10 @@
 //! Client certificates are optional at this level, since a node that joins has none; [`crate::auth`] checks each call.
 
 use crate::auth::Caller;
-use crate::ca::NodeCertificate;
 use crate::connector::{CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::consensus_runtime;
-use crate::credentials::Credentials;
+use pki::Credentials;
+use pki::NodeCertificate;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;

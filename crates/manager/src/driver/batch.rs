@@ -1,9 +1,9 @@
 //! Proposals that are waiting for the next entry or are in flight.
 
 use super::ProposalError;
-use crate::random;
 use leader::ProposalToken;
 use model::{Change, Proposal, Refusal};
+use pki::random;
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 

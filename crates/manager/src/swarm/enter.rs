@@ -1,10 +1,10 @@
 //! Node enrollment: fetch the root certificate, verify its digest, and request a node certificate.
 
 use super::SwarmError;
-use crate::ca::{Identity, JoinToken, new_key, signing_request};
 use crate::connector::connect_with;
-use crate::tls;
 use model::{Availability, Role};
+use pki::tls;
+use pki::{Identity, JoinToken, new_key, signing_request};
 use std::time::Duration;
 use tonic::transport::Channel;
 use wire::pb::ca as pb;

@@ -1,9 +1,9 @@
 //! This node's swarm status, from local information only.
 
 use super::{Phase, Swarm};
-use crate::ca::JoinToken;
 use model::cluster::LabelledToken;
 use model::{Cluster, NodeId, Role};
+use pki::JoinToken;
 use std::sync::Arc;
 
 /// This node's swarm state, with Docker's names.

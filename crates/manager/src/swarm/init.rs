@@ -3,8 +3,6 @@
 use super::local_node::{LocalNode, credentials};
 use super::state::{self, RaftState, State};
 use super::{Phase, Swarm, SwarmError};
-use crate::ca::{CertificateAuthority, Identity, Issued, new_key, signing_request};
-use crate::random::{self, OsIds};
 use crate::server;
 use model::cluster::{JoinSecret, RootCa};
 use model::node::{ManagerStatus, NodeStatus};
@@ -12,6 +10,8 @@ use model::{
     Availability, Cluster, ClusterId, ClusterSpec, IdSource, Meta, Node, NodeId, NodeSpec, Role,
     id, validate,
 };
+use pki::random::{self, OsIds};
+use pki::{CertificateAuthority, Identity, Issued, new_key, signing_request};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::TcpListener;

@@ -2,14 +2,14 @@
 
 use super::state::{Paths, RaftState, State};
 use super::{SwarmConfig, SwarmError};
-use crate::ca::Identity;
 use crate::connector::Connector;
 use crate::control::forward;
-use crate::credentials::Credentials;
 use crate::manager::{End, Manager, ManagerConfig};
 use crate::server;
 use consensus::Member;
 use model::{NodeId, Role};
+use pki::Credentials;
+use pki::Identity;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use store::Event;

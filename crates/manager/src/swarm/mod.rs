@@ -23,10 +23,10 @@ pub use join::Join;
 pub use recover::{Addresses, Recover};
 
 use crate::connector::Connector;
-use crate::credentials::Credentials;
 use crate::manager::{End, Manager};
 use local_node::LocalNode;
 use model::{ClusterId, NodeId, Role};
+use pki::Credentials;
 use restore::{Found, RAN_WELL};
 use state::{Paths, State};
 use std::net::IpAddr;

@@ -3,10 +3,10 @@
 use super::local_node::{LocalNode, TRY_AGAIN};
 use super::state::{Deposed, State};
 use super::{SwarmConfig, SwarmError};
-use crate::ca::Identity;
 use crate::manager::Manager;
 use consensus::{Member, force_new_group};
 use model::{NodeId, NodeState};
+use pki::Identity;
 use std::sync::Arc;
 use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;

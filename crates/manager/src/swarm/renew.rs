@@ -2,9 +2,9 @@
 
 use super::local_node::{LocalNode, TRY_AGAIN};
 use super::{SwarmError, enter};
-use crate::ca::{CertificateAuthority, Identity, Issued};
-use crate::random;
 use model::Role;
+use pki::random;
+use pki::{CertificateAuthority, Identity, Issued};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;

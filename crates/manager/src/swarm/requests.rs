@@ -3,11 +3,11 @@
 use super::{Phase, Swarm, SwarmError};
 use crate::logs::LogStream;
 use crate::manager::Manager;
-use crate::random;
 use model::NodeId;
 use model::change::RequestId;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
+use pki::random;
 use tokio::io::DuplexStream;
 
 const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm init --force-new-cluster` on a remaining manager.";

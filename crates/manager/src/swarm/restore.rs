@@ -3,9 +3,9 @@
 use super::local_node::{self, LocalNode};
 use super::state::{self, State};
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, enter, regroup};
-use crate::ca::Identity;
-use crate::credentials::Credentials;
-use crate::random;
+use pki::Credentials;
+use pki::Identity;
+use pki::random;
 use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, watch};

@@ -2,9 +2,9 @@
 //! first on leave, so any other files found without it are leftovers and are removed.
 
 use crate::Connector;
-use crate::credentials::Credentials;
 use consensus::{Compaction, Member};
 use model::ClusterSpec;
+use pki::Credentials;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::{IpAddr, SocketAddr};

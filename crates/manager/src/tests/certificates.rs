@@ -1,8 +1,8 @@
 //! Certificates and what they prove.
 
-use crate::ca::{CaError, CertificateAuthority, Identity, Issued, new_key, signing_request};
 use model::cluster::RootCa;
 use model::{ClusterId, NodeId, Role};
+use pki::{CaError, CertificateAuthority, Identity, Issued, new_key, signing_request};
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 

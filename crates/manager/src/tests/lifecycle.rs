@@ -1,10 +1,10 @@
 //! Init, join, leave, restart.
 
 use super::*;
-use crate::ca::JoinToken;
 use crate::swarm::{LocalState, SwarmError};
 use model::cluster::JoinSecret;
 use model::control::ControlError;
+use pki::JoinToken;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_finds_its_state_again_after_a_restart() {

@@ -1,10 +1,10 @@
 //! Workers become managers, and managers workers.
 
 use super::*;
-use crate::ca::JoinToken;
 use crate::swarm::LocalState;
 use model::control::ControlError;
 use model::{Labels, NodeId};
+use pki::JoinToken;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::connector::{Connector, connect_with};
-use crate::credentials::Credentials;
-use crate::tls;
+use pki::Credentials;
+use pki::tls;
 use std::os::unix::fs::PermissionsExt;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -145,7 +145,7 @@ async fn a_removed_node_is_refused_with_the_certificate_that_it_has() {
         error.message(),
         format!("Permission denied: node {id} was removed from swarm")
     );
-    let identity = crate::ca::Identity::load(&worker.dir.path().join("swarm/certificates"));
+    let identity = pki::Identity::load(&worker.dir.path().join("swarm/certificates"));
     let identity = identity.unwrap().unwrap();
     let renew = RenewRequest {
         csr_pem: identity.signing_request().unwrap(),
@@ -167,7 +167,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
     let founder = TestNode::founder().await;
     let worker = TestNode::joined(&founder, Role::Worker).await;
     let dir = worker.dir.path().join("swarm/certificates");
-    let identity = crate::ca::Identity::load(&dir).unwrap().unwrap();
+    let identity = pki::Identity::load(&dir).unwrap().unwrap();
     let root = identity.root_pem().to_owned();
     let renew = RenewRequest {
         csr_pem: identity.signing_request().unwrap(),

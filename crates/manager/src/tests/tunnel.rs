@@ -3,9 +3,9 @@
 use super::agent::FakeAgent;
 use super::*;
 use crate::connector::connect_with;
-use crate::tls;
 use crate::tunnel::{Side, call};
 use model::control::ControlError;
+use pki::tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tonic::Code;

@@ -53,13 +53,13 @@ impl fmt::Debug for Identity {
 }
 
 /// Generates a key, in PEM.
-pub(crate) fn new_key() -> Result<String, IdentityError> {
+pub fn new_key() -> Result<String, IdentityError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(IdentityError::Key)?;
     Ok(key.serialize_pem())
 }
 
 /// Creates a certificate signing request for this key. The CA sets all other fields.
-pub(crate) fn signing_request(key_pem: &str) -> Result<String, IdentityError> {
+pub fn signing_request(key_pem: &str) -> Result<String, IdentityError> {
     let key = KeyPair::from_pem(key_pem).map_err(IdentityError::Key)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -180,13 +180,13 @@ impl Identity {
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
-    pub(crate) fn key_pem(&self) -> &str {
+    pub fn key_pem(&self) -> &str {
         &self.key_pem
     }
 
     /// The time until the certificate should be renewed, or zero if renewal is due. `fraction`, in `[0, 1)`, adds
     /// jitter.
-    pub(crate) fn renew_in(&self, now: SystemTime, fraction: f64) -> Duration {
+    pub fn renew_in(&self, now: SystemTime, fraction: f64) -> Duration {
         let NodeCertificate {
             not_before,
             not_after,

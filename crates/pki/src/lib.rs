@@ -2,20 +2,23 @@
 //!
 //! A node's identity is its key. Its certificate holds the node ID (CN), the role (OU) and the cluster ID (O). A node
 //! can get a new certificate at any time by presenting the last one and proving that it has the key.
+#![forbid(unsafe_code)]
 
+mod credentials;
 mod identity;
+pub mod random;
 mod root;
-mod service;
+pub mod tls;
 mod token;
 mod x509;
 
+pub use credentials::{Credentials, Current};
 pub use identity::{Identity, IdentityError};
-pub(crate) use identity::{new_key, signing_request};
-pub(crate) use root::BACKDATE;
+pub use identity::{new_key, signing_request};
+pub use root::BACKDATE;
 pub use root::{CaError, CertificateAuthority, Issued};
-pub(crate) use service::CaService;
 pub use token::{InvalidToken, JoinToken};
-pub(crate) use x509::{Certificate, NodeCertificate};
+pub use x509::{Certificate, NodeCertificate};
 
 use model::Role;
 

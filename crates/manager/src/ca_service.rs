@@ -1,6 +1,5 @@
 //! The CA's gRPC service. Callers need no client certificate, because each request carries its own proof.
 
-use super::{CertificateAuthority, Issued, JoinToken};
 use crate::control::forward::{self, status};
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::dispatcher::Sessions;
@@ -12,6 +11,7 @@ use model::node::NodeStatus;
 use model::{
     Availability, Change, Cluster, Labels, Meta, Node, NodeId, NodeSpec, Refusal, Role, id,
 };
+use pki::{CertificateAuthority, Issued, JoinToken};
 use ring::digest::{SHA256, digest};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};

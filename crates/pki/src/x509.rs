@@ -8,35 +8,35 @@ use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
 /// A certificate in DER.
-pub(crate) struct Certificate {
+pub struct Certificate {
     der: CertificateDer<'static>,
 }
 
 /// The contents of a node certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NodeCertificate {
-    pub(crate) node: NodeId,
-    pub(crate) role: Role,
-    pub(crate) cluster: ClusterId,
-    pub(crate) not_before: SystemTime,
-    pub(crate) not_after: SystemTime,
+pub struct NodeCertificate {
+    pub node: NodeId,
+    pub role: Role,
+    pub cluster: ClusterId,
+    pub not_before: SystemTime,
+    pub not_after: SystemTime,
     /// The raw public key from the certificate.
-    pub(crate) public_key: Vec<u8>,
+    pub public_key: Vec<u8>,
 }
 
 impl Certificate {
-    pub(crate) fn from_pem(pem: &str) -> Option<Certificate> {
+    pub fn from_pem(pem: &str) -> Option<Certificate> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
         X509Certificate::from_der(&der).ok()?;
         Some(Certificate { der })
     }
 
-    pub(crate) fn der(&self) -> &CertificateDer<'static> {
+    pub fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }
 
     /// Whether `root` signed this certificate. Does not check the validity period.
-    pub(crate) fn is_signed_by(&self, root: &Certificate) -> bool {
+    pub fn is_signed_by(&self, root: &Certificate) -> bool {
         let (Ok((_, certificate)), Ok((_, root))) = (
             X509Certificate::from_der(&self.der),
             X509Certificate::from_der(&root.der),
@@ -52,7 +52,7 @@ impl Certificate {
 
 impl NodeCertificate {
     /// Reads a certificate that was checked by TLS or by [`Certificate::is_signed_by`].
-    pub(crate) fn read(der: &[u8]) -> Option<NodeCertificate> {
+    pub fn read(der: &[u8]) -> Option<NodeCertificate> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let subject = certificate.subject();
         let validity = certificate.validity();

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 /// Validity of the root certificate, as in Docker Swarm: 20 years.
 const ROOT_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 /// Certificates are backdated by this much to tolerate clock skew between nodes.
-pub(crate) const BACKDATE: Duration = Duration::from_secs(3600);
+pub const BACKDATE: Duration = Duration::from_secs(3600);
 
 /// The reason a certificate was not issued.
 #[derive(Debug, thiserror::Error)]

@@ -15,7 +15,7 @@ impl IdSource for OsIds {
 }
 
 /// Random bytes.
-pub(crate) fn bytes<const N: usize>() -> [u8; N] {
+pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new()
         .fill(&mut bytes)
@@ -24,11 +24,11 @@ pub(crate) fn bytes<const N: usize>() -> [u8; N] {
 }
 
 /// A random number that is not zero.
-pub(crate) fn number() -> u64 {
+pub fn number() -> u64 {
     u64::from_ne_bytes(bytes()).max(1)
 }
 
 /// A random number in `[0, 1)`.
-pub(crate) fn fraction() -> f64 {
+pub fn fraction() -> f64 {
     f64::from(u32::from_ne_bytes(bytes())) / (f64::from(u32::MAX) + 1.0)
 }

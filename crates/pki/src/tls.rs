@@ -3,7 +3,7 @@
 //! Only TLS 1.3 is used, since all peers are Starling. Resumption is disabled, so that each connection presents the
 //! peer's current certificate.
 
-use crate::ca::Identity;
+use crate::Identity;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
@@ -20,7 +20,7 @@ const ALPN: &[u8] = b"h2";
 
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TlsError {
+pub enum TlsError {
     /// A certificate or key is invalid.
     #[error("cannot set up TLS: {0}")]
     Config(String),
@@ -51,7 +51,7 @@ fn chain(identity: &Identity) -> Result<Chain, TlsError> {
 }
 
 /// A server that accepts clients with a certificate of this cluster or with none. Each call is authorized separately.
-pub(crate) fn server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError> {
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots(identity.root_pem())?, provider())
             .allow_unauthenticated()
@@ -71,7 +71,7 @@ pub(crate) fn server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError>
 }
 
 /// A client that presents this identity.
-pub(crate) fn client(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError> {
+pub fn client(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError> {
     let (certificates, key) = chain(identity)?;
     let config = client_builder()?
         .with_root_certificates(roots(identity.root_pem())?)
@@ -81,7 +81,7 @@ pub(crate) fn client(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError>
 }
 
 /// A client without a certificate that knows the cluster's root: a joiner, or a node whose certificate has expired.
-pub(crate) fn anonymous(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
+pub fn anonymous(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
     let config = client_builder()?
         .with_root_certificates(roots(root_pem)?)
         .with_no_client_auth();
@@ -90,7 +90,7 @@ pub(crate) fn anonymous(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
 
 /// A client that does not verify the server. Use it only to fetch the root certificate, which is then checked against
 /// the digest in a join token.
-pub(crate) fn unverified() -> Result<Arc<ClientConfig>, TlsError> {
+pub fn unverified() -> Result<Arc<ClientConfig>, TlsError> {
     let config = client_builder()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(NoVerification(provider())))
