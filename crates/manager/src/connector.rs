@@ -1,6 +1,5 @@
 //! Channels to other nodes: TCP, mutual TLS, HTTP/2 with keep-alive.
 
-use crate::swarm::addr::is_local;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -97,7 +96,8 @@ pub struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(credentials: Arc<Credentials>) -> Connector {
+    /// Creates a connector that presents `credentials`.
+    pub fn new(credentials: Arc<Credentials>) -> Connector {
         Connector {
             credentials,
             own: None,
@@ -106,7 +106,7 @@ impl Connector {
 
     /// Allows reaching this node's own manager even if the host does not have the advertised address, because the
     /// address changed or the host is behind NAT.
-    pub(crate) fn with_own(self, advertised: &str, listen: &str) -> Connector {
+    pub fn with_own(self, advertised: &str, listen: &str) -> Connector {
         let own = advertised.parse().ok().zip(listen.parse().ok());
         Connector { own, ..self }
     }
@@ -142,8 +142,7 @@ impl Connector {
     }
 
     /// The certificate that is presented to managers, in PEM.
-    #[cfg(test)]
-    pub(crate) fn certificate(&self) -> String {
+    pub fn certificate(&self) -> String {
         self.credentials.get().identity.certificate_pem().to_owned()
     }
 
@@ -177,7 +176,7 @@ impl consensus::Connector for Connector {
 }
 
 /// Connects without a client certificate to a manager whose root certificate is known.
-pub(crate) async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<Channel> {
+pub async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<Channel> {
     connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await
 }
 
@@ -249,4 +248,9 @@ async fn connect(
             ),
         )),
     }
+}
+
+/// Whether this host has the address. The kernel only binds sockets to local addresses.
+pub fn is_local(address: std::net::IpAddr) -> bool {
+    std::net::UdpSocket::bind((address, 0)).is_ok()
 }

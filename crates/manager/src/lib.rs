@@ -1,4 +1,4 @@
-//! A manager node: the leader loops, the control interface, the dispatcher, the CA.
+//! A manager node: it runs the leader on Raft, and serves the control interface, the dispatcher and the CA.
 #![forbid(unsafe_code)]
 
 mod auth;
@@ -17,14 +17,12 @@ mod membership;
 mod roles;
 mod server;
 mod standalone_containers;
-pub mod swarm;
-#[cfg(test)]
-mod tests;
-mod tunnel;
+pub mod tunnel;
 
-pub use connector::Connector;
+pub use connector::{Connector, connect_with, is_local};
+pub use control::forward::{control as control_client, membership as membership_client};
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
-pub use manager::Manager;
+pub use manager::{End, Manager, ManagerConfig};
+pub use server::{ListenError, listen};
 pub use standalone_containers::StandaloneContainerClient;
-pub use swarm::Swarm;

@@ -66,16 +66,20 @@ struct Running {
 }
 
 /// The configuration of a manager.
-pub(crate) struct ManagerConfig {
-    pub(crate) raft: consensus::Config,
-    pub(crate) listener: TcpListener,
-    pub(crate) credentials: Arc<Credentials>,
-    pub(crate) limits: Limits,
+pub struct ManagerConfig {
+    /// The settings of this Raft member.
+    pub raft: consensus::Config,
+    /// The cluster port.
+    pub listener: TcpListener,
+    /// This node's identity.
+    pub credentials: Arc<Credentials>,
+    /// The leader's limits.
+    pub limits: Limits,
 }
 
 /// The reason a manager stopped participating.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub enum End {
     /// It was removed from the Raft group.
     Removed(String),
     /// Its disk or its state failed. It can be restarted.
@@ -84,7 +88,7 @@ pub(crate) enum End {
 
 impl Manager {
     /// Recovers the state from disk, serves the node port and takes part in the Raft group.
-    pub(crate) async fn start(config: ManagerConfig) -> Result<Manager, consensus::StartError> {
+    pub async fn start(config: ManagerConfig) -> Result<Manager, consensus::StartError> {
         let ManagerConfig {
             raft: mut raft_config,
             listener,
@@ -218,11 +222,7 @@ impl Manager {
     }
 
     /// Forms a new cluster with this manager as its only member.
-    pub(crate) async fn initialize(
-        &self,
-        cluster: Cluster,
-        node: Node,
-    ) -> Result<(), ControlError> {
+    pub async fn initialize(&self, cluster: Cluster, node: Node) -> Result<(), ControlError> {
         let failed = |text: String| ControlError::FailedPrecondition(text);
         let raft = &self.inner.here.raft;
         raft.initialize().await.map_err(|e| failed(e.to_string()))?;
@@ -279,7 +279,8 @@ impl Manager {
         source.read(selector, options).await
     }
 
-    pub(crate) async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
+    /// Opens a connection to the API of `node`, through the leader.
+    pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
         tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await
     }
 
@@ -299,12 +300,12 @@ impl Manager {
     }
 
     /// Like [`Manager::events`], but includes the events that are replayed after a restart.
-    pub(crate) fn all_events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
+    pub fn all_events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.inner.here.machine.events()
     }
 
     /// Completes with the reason when this manager can no longer participate.
-    pub(crate) async fn halted(&self) -> End {
+    pub async fn halted(&self) -> End {
         let mut leadership = self.leadership();
         let halted = async {
             let halted = leadership.wait_for(|state| state.halted.is_some()).await;
@@ -345,11 +346,13 @@ impl Manager {
         self.inner.here.raft.members()
     }
 
-    pub(crate) fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
+    /// Watches the members of the Raft group.
+    pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
         self.inner.here.machine.members()
     }
 
-    pub(crate) fn raft_id(&self) -> u64 {
+    /// This manager's ID in the Raft group.
+    pub fn raft_id(&self) -> u64 {
         self.inner.raft_id
     }
 
@@ -358,11 +361,19 @@ impl Manager {
         &self.inner.node
     }
 
-    pub(crate) fn membership(&self) -> &MembershipService {
-        &self.inner.membership
+    /// Removes a manager from the Raft group.
+    ///
+    /// # Errors
+    /// If there is no leader, or the group would lose its quorum.
+    pub async fn remove_member(
+        &self,
+        request: &wire::pb::membership::LeaveRequest,
+    ) -> Result<(), ControlError> {
+        self.inner.membership.leave(request).await
     }
 
-    pub(crate) fn raft(&self) -> &Raft {
+    /// The Raft member.
+    pub fn raft(&self) -> &Raft {
         &self.inner.here.raft
     }
 

@@ -1,5 +1,5 @@
 //! Reconciles node roles with the roles that the operator requested. The leader decides when a role changes; the node
-//! then requests a certificate for its new role. See [`crate::swarm`].
+//! then requests a certificate for its new role. See `node::swarm`.
 
 use crate::control::LocalControl;
 use crate::driver::ProposalError;

@@ -44,14 +44,15 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 #[error(
     "cannot listen on {addr} for cluster traffic: {source}; choose another --listen-addr or stop what uses it"
 )]
-pub(crate) struct ListenError {
+/// The cluster port could not be opened.
+pub struct ListenError {
     addr: String,
     #[source]
     source: io::Error,
 }
 
 /// Binds the port. This is done first, so that a port in use cannot cause a failure later.
-pub(crate) async fn listen(addr: &str) -> Result<TcpListener, ListenError> {
+pub async fn listen(addr: &str) -> Result<TcpListener, ListenError> {
     TcpListener::bind(addr).await.map_err(|source| ListenError {
         addr: addr.into(),
         source,

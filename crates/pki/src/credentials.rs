@@ -10,24 +10,31 @@ pub struct Credentials {
     current: RwLock<Arc<Current>>,
 }
 
+/// One identity and its TLS settings.
 pub struct Current {
+    /// The key and the certificates.
     pub identity: Identity,
+    /// For connections that this node accepts.
     pub server: Arc<ServerConfig>,
+    /// For connections that this node opens.
     pub client: Arc<ClientConfig>,
 }
 
 impl Credentials {
+    /// Builds the TLS settings for `identity`.
     pub fn new(identity: Identity) -> Result<Credentials, TlsError> {
         Ok(Credentials {
             current: RwLock::new(Arc::new(Current::new(identity)?)),
         })
     }
 
+    /// Returns the newest identity.
     pub fn get(&self) -> Arc<Current> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(&current)
     }
 
+    /// Uses a renewed identity for new connections.
     pub fn replace(&self, identity: Identity) -> Result<(), TlsError> {
         let new = Arc::new(Current::new(identity)?);
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;

@@ -180,6 +180,7 @@ impl Identity {
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
+    /// The private key, in PEM.
     pub fn key_pem(&self) -> &str {
         &self.key_pem
     }

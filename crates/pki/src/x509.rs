@@ -15,22 +15,29 @@ pub struct Certificate {
 /// The contents of a node certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeCertificate {
+    /// The common name.
     pub node: NodeId,
+    /// The organizational unit.
     pub role: Role,
+    /// The organization.
     pub cluster: ClusterId,
+    /// The start of its validity.
     pub not_before: SystemTime,
+    /// The end of its validity.
     pub not_after: SystemTime,
     /// The raw public key from the certificate.
     pub public_key: Vec<u8>,
 }
 
 impl Certificate {
+    /// Parses the first certificate of a PEM text.
     pub fn from_pem(pem: &str) -> Option<Certificate> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
         X509Certificate::from_der(&der).ok()?;
         Some(Certificate { der })
     }
 
+    /// Its DER encoding.
     pub fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }

@@ -6,14 +6,13 @@ mod config;
 mod daemon;
 mod dockerd;
 mod ending;
-mod glue;
+mod host;
 mod kept_sockets;
 mod lock;
 mod log;
 mod notify;
 mod reload;
 mod socket;
-mod table;
 mod tcp;
 
 use std::ffi::OsString;

@@ -1,14 +1,15 @@
 //! Signals that do not stop the daemon. SIGHUP reloads the configuration, as in dockerd.
 
 use crate::config::{self, Config};
-use crate::glue::host::{Host, unix_nanos};
+use crate::host::Host;
 use crate::log::Log;
 use crate::notify::{self, DaemonState};
 use anyhow::Context;
 use api::events::{EventHub, event};
 use api_types::StringMap;
 use engine::Engine;
-use manager::Swarm;
+use node::Swarm;
+use node::unix_nanos;
 use notation::error::with_causes;
 use std::ffi::OsString;
 use std::sync::Arc;

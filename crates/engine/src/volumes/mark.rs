@@ -5,7 +5,7 @@
 use super::store::MODE;
 use crate::engine::Engine;
 use crate::files;
-use std::io::{self, Write as _};
+use std::io;
 
 const MARK: &str = "claim";
 

@@ -320,7 +320,8 @@ pub(crate) fn status(error: &ControlError) -> Status {
     Status::new(code, error.to_string())
 }
 
-pub(crate) fn control(channel: Channel) -> ControlClient<Channel> {
+/// A client of the control service, with the message size limit between nodes.
+pub fn control(channel: Channel) -> ControlClient<Channel> {
     ControlClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
@@ -334,7 +335,8 @@ pub(crate) fn logs(channel: Channel) -> LogsClient<Channel> {
     LogsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-pub(crate) fn membership(channel: Channel) -> MembershipClient<Channel> {
+/// A client of the membership service.
+pub fn membership(channel: Channel) -> MembershipClient<Channel> {
     MembershipClient::new(channel)
 }
 

@@ -13,7 +13,7 @@ const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
 
 impl Manager {
     /// Waits to become the leader as the only manager, and demotes all other managers.
-    pub(crate) async fn lead_alone(&self) -> Result<(), ControlError> {
+    pub async fn lead_alone(&self) -> Result<(), ControlError> {
         let led = async {
             let mut leadership = self.leadership();
             // The sender lives as long as this manager.

@@ -23,7 +23,7 @@ use wire::pb::tunnel::Chunk;
 use wire::pb::tunnel::tunnel_client::TunnelClient;
 
 /// Which end of a tunnel calls the leader.
-pub(crate) enum Side<'a> {
+pub enum Side<'a> {
     /// A manager that wants to reach this node.
     Open(&'a NodeId),
     /// The node, with its ticket.
@@ -65,7 +65,8 @@ impl Connector {
     }
 }
 
-pub(crate) async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStream, Status> {
+/// Calls the leader's tunnel service as one side of a tunnel.
+pub async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStream, Status> {
     let mut client = TunnelClient::new(channel);
     let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
     let after = |first| tokio_stream::once(first).chain(ReceiverStream::new(chunks));

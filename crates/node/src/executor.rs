@@ -1,0 +1,224 @@
+//! The agent's executor, built on tasks and their networks, and the agent's journal.
+
+use crate::Swarm;
+use crate::host::Host;
+use crate::networks::Networks;
+use crate::problems;
+use crate::table::Table;
+use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
+use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
+use async_trait::async_trait;
+use engine::host;
+use executor::outcome::existing;
+use executor::{NodeContext, Tasks};
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use model::assignment::AssignedTask;
+use model::doctor::{Examination, Symptoms};
+use model::logs::LogOptions;
+use model::network::Facts;
+use model::{NodeDescription, NodeId, TaskId};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Runs tasks of one membership.
+pub(crate) struct EngineExecutor {
+    tasks: Tasks,
+    host: Arc<dyn Host>,
+    swarm: Swarm,
+    node: NodeId,
+    networks: Networks,
+    presence_port: Option<u16>,
+}
+
+impl EngineExecutor {
+    pub(crate) fn new(
+        tasks: Tasks,
+        host: Arc<dyn Host>,
+        swarm: Swarm,
+        node: NodeId,
+        networks: Networks,
+        presence_port: Option<u16>,
+    ) -> EngineExecutor {
+        EngineExecutor {
+            tasks,
+            host,
+            swarm,
+            node,
+            networks,
+            presence_port,
+        }
+    }
+}
+
+#[async_trait]
+impl Executor for EngineExecutor {
+    fn describe(&self) -> NodeDescription {
+        NodeDescription {
+            tunnel_key: self.networks.tunnel_key(),
+            data_path: self.networks.data_path(),
+            ..self.host.describe()
+        }
+    }
+
+    fn absence_limit(&self) -> Option<Duration> {
+        Some(self.tasks.engine().absence_limit())
+    }
+
+    fn presence_port(&self) -> Option<u16> {
+        self.presence_port
+    }
+
+    fn inform(&self, facts: Facts) {
+        self.networks.inform(facts);
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        self.networks.facts()
+    }
+
+    fn follows(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.networks.follows())
+    }
+
+    async fn examine(&self, examination: Examination) -> Option<Symptoms> {
+        let problems = problems::of_host(&self.host, self.tasks.engine(), &self.swarm);
+        let (symptoms, problems) = tokio::join!(self.networks.examine(&examination), problems);
+        Some(Symptoms {
+            problems: Some(problems),
+            ..symptoms
+        })
+    }
+
+    async fn prepare(
+        &self,
+        task: &AssignedTask,
+        secrets_and_configs: &SecretsAndConfigs,
+        say: &ProgressFn,
+    ) -> Result<(), ExecError> {
+        let config = self.host.settings();
+        let context = NodeContext {
+            id: self.node.clone(),
+            hostname: host::hostname(),
+            platform: host::platform(),
+            allows_privileged: config.allow_privileged_services,
+            namespaces: self.networks.dir().to_owned(),
+            networks: self.networks.names(&task.attachments),
+            ingress: self.networks.facts_view().ingress_among(&task.attachments),
+        };
+        self.networks.note(task, &config.defaults.dns.nameservers);
+        self.tasks
+            .prepare(task, &context, secrets_and_configs, say)
+            .await
+    }
+
+    async fn networks_ready(&self, task: &TaskId, say: &ProgressFn) {
+        self.networks.ready(task, say).await;
+    }
+
+    async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {
+        self.networks.attach(task).await?;
+        let container = self.tasks.start(task).await?;
+        let view = self.tasks.find(task);
+        let checked = view.is_some_and(|view| view.record.process.probe.is_some());
+        Ok(Started { container, checked })
+    }
+
+    async fn reachable(&self, task: &TaskId) -> bool {
+        // Report an immediate exit without waiting for the ports.
+        tokio::select! {
+            () = self.networks.reachable(task) => true,
+            _ = self.tasks.wait(task) => false,
+        }
+    }
+
+    fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
+        self.tasks.health(task)
+    }
+
+    async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError> {
+        let ended = self.tasks.wait(task).await;
+        // Leave before reporting the exit, after which another task may get its addresses and ports.
+        self.networks.leave(task).await;
+        ended
+    }
+
+    async fn stop(&self, task: &TaskId) -> Result<(), ExecError> {
+        let view = self.tasks.find(task);
+        let drain_period = view.and_then(|view| view.record.config.drain_period);
+        self.networks.at_rest(task, drain_period).await;
+        self.tasks.stop(task).await?;
+        self.networks.leave(task).await;
+        Ok(())
+    }
+
+    async fn remove(&self, task: &TaskId) -> Result<(), ExecError> {
+        self.tasks.remove(task).await?;
+        self.networks.forget(task).await;
+        Ok(())
+    }
+
+    async fn existing(&self) -> Vec<(TaskId, Existing)> {
+        let found = self.tasks.containers().into_iter();
+        let found = found.filter_map(|c| Some((c.task, existing(&c.container)?)));
+        let found: Vec<_> = found.collect();
+        // Some containers exited while no daemon was running.
+        for (task, container) in &found {
+            if matches!(container, Existing::Exited(..)) {
+                self.networks.leave(task).await;
+            }
+        }
+        found
+    }
+
+    async fn logs(
+        &self,
+        task: &TaskId,
+        options: &LogOptions,
+    ) -> Result<BoxStream<'static, LogFrame>, ExecError> {
+        let lines = self
+            .tasks
+            .logs(task, options)
+            .await
+            .map_err(|e| ExecError::permanent(e.to_string()))?;
+        let frame = |line: engine::logs::LogLine| LogFrame {
+            stream: line.stream,
+            time: line.time,
+            data: line.data,
+        };
+        Ok(lines.map(frame).boxed())
+    }
+}
+
+/// The agent's journal as a table.
+pub(crate) struct TableJournal(pub(crate) Table);
+
+impl Journal for TableJournal {
+    fn load(&self) -> io::Result<Vec<JournalRecord>> {
+        let mut records = Vec::new();
+        for (key, value) in self.0.scan() {
+            match agent::decode_row(&key, &value) {
+                Ok(record) => records.push(record),
+                Err(error) => {
+                    tracing::error!(%error, "skipping an invalid record in the agent's journal")
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    fn write(&self, writes: &[JournalWrite]) -> io::Result<()> {
+        for write in writes {
+            match write {
+                JournalWrite::Put(record) => {
+                    let (key, value) = agent::encode_record(record);
+                    self.0.put(&key, &value);
+                }
+                JournalWrite::Delete(task) => self.0.delete(&agent::task_key(task)),
+            }
+        }
+        self.0.flush()
+    }
+}

@@ -1,0 +1,29 @@
+//! A daemon as a member of a swarm: it initializes, joins or leaves one, starts its manager and its agent, and connects
+//! the agent to this host's engine and networks.
+#![forbid(unsafe_code)]
+
+mod address;
+mod claims;
+pub mod events;
+mod executor;
+mod facts;
+pub mod garbage;
+mod host;
+pub mod membership;
+mod networks;
+mod presence;
+mod problems;
+mod sockets;
+mod standalone_containers;
+pub mod swarm;
+mod swarm_backend;
+mod table;
+#[cfg(test)]
+mod tests;
+mod volumes;
+
+pub use host::{Host, HostSettings, unix_nanos};
+pub use swarm::Swarm;
+pub use swarm_backend::SwarmBackend;
+pub use table::Table;
+pub use volumes::EngineVolumes;

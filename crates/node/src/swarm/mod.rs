@@ -1,0 +1,315 @@
+//! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
+
+mod addr;
+mod enter;
+mod error;
+mod info;
+mod init;
+mod join;
+mod leave;
+mod local_node;
+mod recover;
+mod regroup;
+mod renew;
+mod requests;
+mod restore;
+mod role;
+mod state;
+
+pub use api::backend::LocalState;
+pub use error::SwarmError;
+pub use info::{Info, join_tokens, labelled_token};
+pub use init::Init;
+pub use join::Join;
+pub use recover::{Addresses, Recover};
+
+use local_node::LocalNode;
+use manager::Connector;
+use manager::{End, Manager};
+use model::{ClusterId, NodeId, Role};
+use pki::Credentials;
+use restore::{Found, RAN_WELL};
+use state::{Paths, State};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex as Lock, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+
+/// The configuration of a swarm node.
+#[derive(Clone, Debug)]
+pub struct SwarmConfig {
+    /// The directory for all swarm state: `data-root/swarm`.
+    pub dir: PathBuf,
+    /// The Raft timeouts.
+    pub raft: RaftTiming,
+    /// The leader's limits.
+    pub limits: leader::Limits,
+}
+
+/// The Raft timeouts, which must be the same on all managers.
+#[derive(Clone, Copy, Debug)]
+pub struct RaftTiming {
+    /// Time between heartbeats of the leader.
+    pub heartbeat: Duration,
+    /// The minimum election timeout.
+    pub election_min: Duration,
+    /// The maximum election timeout.
+    pub election_max: Duration,
+}
+
+impl Default for RaftTiming {
+    fn default() -> RaftTiming {
+        RaftTiming {
+            heartbeat: consensus::HEARTBEAT,
+            election_min: consensus::ELECTION_MIN,
+            election_max: consensus::ELECTION_MAX,
+        }
+    }
+}
+
+impl SwarmConfig {
+    /// The default configuration, with state stored in `dir`.
+    pub fn new(dir: impl Into<PathBuf>) -> SwarmConfig {
+        SwarmConfig {
+            dir: dir.into(),
+            raft: RaftTiming::default(),
+            limits: leader::Limits::default(),
+        }
+    }
+
+    fn paths(&self) -> Paths {
+        Paths {
+            dir: self.dir.clone(),
+        }
+    }
+}
+
+/// The information that an agent needs about its node's swarm.
+#[derive(Clone)]
+pub struct Membership {
+    /// The node's ID.
+    pub node: NodeId,
+    /// The node's role.
+    pub role: Role,
+    /// The cluster's ID.
+    pub cluster: ClusterId,
+    /// The initial managers, as `host:port`.
+    pub managers: Vec<String>,
+    /// Opens connections to managers.
+    pub connector: Connector,
+}
+
+/// A handle to this node's swarm membership, whether or not it is in a swarm. Cheap to clone.
+#[derive(Clone)]
+pub struct Swarm {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    config: SwarmConfig,
+    /// Held while the membership changes, so that only one init, join or leave runs at a time.
+    changing: Mutex<()>,
+    phase: watch::Sender<Phase>,
+    membership: watch::Sender<Option<Membership>>,
+    /// The role that the leader assigned to this node.
+    role: watch::Sender<Option<Role>>,
+    /// The reason the node has not yet taken its assigned role, if any.
+    held_back: Lock<Option<String>>,
+    /// The delay before the next attempt to start a node that failed to start or whose manager stopped.
+    pause: Lock<Duration>,
+}
+
+#[derive(Clone, Default)]
+enum Phase {
+    #[default]
+    Outside,
+    /// Creating or joining a swarm.
+    Pending,
+    Inside(Arc<LocalNode>),
+    /// There is swarm state on disk, but the node cannot start from it or has lost its membership.
+    Failed {
+        error: String,
+        /// The failed node, whose manager no longer runs.
+        local_node: Option<Arc<LocalNode>>,
+        /// Identifies the [`Swarm::restore_later`] task that is retrying, if any.
+        again: Option<u64>,
+    },
+}
+
+impl Swarm {
+    /// Makes a started node the active one.
+    fn enter(&self, local_node: Arc<LocalNode>) {
+        local_node.keep();
+        let before = self
+            .inner
+            .phase
+            .send_replace(Phase::Inside(Arc::clone(&local_node)));
+        if let Phase::Failed {
+            local_node: Some(old),
+            ..
+        } = before
+        {
+            old.retire();
+        }
+        let state = local_node.state().clone();
+        self.publish(local_node.credentials(), &state);
+        let swarm = self.clone();
+        tokio::spawn(async move {
+            let mut phase = swarm.inner.phase.subscribe();
+            let moved_on =
+                |now: &Phase| !matches!(now, Phase::Inside(p) if Arc::ptr_eq(p, &local_node));
+            tokio::select! {
+                end = local_node.halted() => swarm.manager_ended(&local_node, end).await,
+                () = async { drop(phase.wait_for(moved_on).await) } => {}
+            }
+        });
+    }
+
+    /// Handles a stopped manager. A removed one loses its membership; one whose disk or state failed is restarted.
+    async fn manager_ended(&self, local_node: &Arc<LocalNode>, end: End) {
+        match end {
+            End::Removed(reason) => {
+                if !self.was_demoted(local_node).await {
+                    self.fail(reason, Some(Arc::clone(local_node)), None);
+                    local_node.stop().await;
+                }
+            }
+            End::Failed(reason) => {
+                let _turn = self.inner.changing.lock().await;
+                if self.is_taken(local_node) {
+                    tracing::error!(reason, "the manager of this node stopped; restarting it");
+                    local_node.stop_manager().await;
+                    if local_node.ran_for() > RAN_WELL {
+                        self.reset_pause();
+                    }
+                    self.try_later(
+                        reason,
+                        Some(Arc::clone(local_node)),
+                        Some(Found::of(local_node)),
+                    );
+                }
+            }
+        }
+    }
+
+    fn is_taken(&self, local_node: &Arc<LocalNode>) -> bool {
+        matches!(&*self.inner.phase.borrow(), Phase::Inside(p) if Arc::ptr_eq(p, local_node))
+    }
+
+    /// Publishes the membership to the agent.
+    fn publish(&self, credentials: &Arc<Credentials>, state: &State) {
+        let identity = &credentials.get().identity;
+        self.inner.membership.send_replace(Some(Membership {
+            node: identity.node().clone(),
+            role: identity.role(),
+            cluster: identity.cluster().clone(),
+            managers: state.managers.clone(),
+            connector: state.connector(credentials),
+        }));
+    }
+
+    /// Records a failure. The node stays in the swarm, and its agent connects to other managers.
+    fn fail(&self, error: String, local_node: Option<Arc<LocalNode>>, again: Option<u64>) {
+        self.inner.phase.send_replace(Phase::Failed {
+            error,
+            local_node,
+            again,
+        });
+    }
+
+    /// Runs `work` to completion even if the caller is canceled, so that a membership change is never left half done.
+    async fn uninterrupted<T: Send + 'static>(
+        work: impl Future<Output = Result<T, SwarmError>> + Send + 'static,
+    ) -> Result<T, SwarmError> {
+        let done = tokio::spawn(work).await;
+        done.unwrap_or_else(|error| Err(SwarmError::refused(error)))
+    }
+
+    /// The address for overlay traffic, if it differs from the address at which managers reach this host.
+    pub fn data_path(&self) -> Option<IpAddr> {
+        let state = State::load(&self.inner.config.paths());
+        let state = state.ok().flatten()?;
+        // A sole manager whose advertised address is gone continues with any address.
+        let is_alone = state.managers == [state.advertise_addr.as_str()];
+        let is_gone =
+            |own: &IpAddr| is_alone && state.advertised() == Some(*own) && !manager::is_local(*own);
+        state.data_path.filter(|own| !is_gone(own))
+    }
+
+    fn local_node(&self) -> Option<Arc<LocalNode>> {
+        match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
+            _ => None,
+        }
+    }
+
+    /// Watches the membership, which is `None` outside a swarm. It changes when the node joins, leaves or is removed,
+    /// but not at [`Swarm::shutdown`]. It may be sent again for the same node once its manager has started.
+    pub fn membership(&self) -> watch::Receiver<Option<Membership>> {
+        self.inner.membership.subscribe()
+    }
+
+    /// Makes the agent open a new session to send a changed node description. Tasks keep running.
+    pub fn introduce_again(&self) {
+        let membership = &self.inner.membership;
+        membership.send_if_modified(|membership| membership.is_some());
+    }
+
+    /// The manager that runs on this node, if it is one.
+    pub fn manager(&self) -> Option<Manager> {
+        self.local_node()?.manager.clone()
+    }
+
+    /// Stores the agent's list of managers for the next start. On workers it is the most recent one.
+    pub fn note_managers(&self, addrs: Vec<String>) {
+        if let Some(local_node) = self.local_node()
+            && !addrs.is_empty()
+        {
+            local_node.update(|state| state.managers = addrs);
+        }
+    }
+
+    /// Records that the managers have permanently refused this node because it was removed from the swarm.
+    pub fn note_removed(&self, reason: &str) {
+        if let Some(local_node) = self.local_node() {
+            self.fail(reason.into(), Some(Arc::clone(&local_node)), None);
+            self.inner.membership.send_replace(None);
+            tokio::spawn(async move { local_node.stop().await });
+        }
+    }
+
+    /// Stops the node; call this after the agent has stopped. A leader steps down, and the Raft log is closed.
+    /// [`Swarm::open`] restores the node.
+    pub async fn shutdown(&self) {
+        let _turn = self.inner.changing.lock().await;
+        let local_node = match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
+            Phase::Failed { local_node, .. } => local_node.clone(),
+            Phase::Outside | Phase::Pending => None,
+        };
+        if let Some(local_node) = local_node {
+            if let Some(manager) = &local_node.manager {
+                manager.raft().step_down().await;
+            }
+            local_node.stop().await;
+        }
+        self.inner.phase.send_replace(Phase::Outside);
+    }
+}
+
+#[cfg(test)]
+impl Swarm {
+    /// Renews the certificate as if renewal were due.
+    pub(crate) async fn renew_now(&self) -> Result<(), SwarmError> {
+        let local_node = match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node)
+            | Phase::Failed {
+                local_node: Some(local_node),
+                ..
+            } => Arc::clone(local_node),
+            Phase::Outside | Phase::Pending | Phase::Failed { .. } => panic!("in no swarm"),
+        };
+        local_node.renew().await
+    }
+}

@@ -1,0 +1,89 @@
+//! Client requests to the cluster through this node.
+
+use super::{Phase, Swarm, SwarmError};
+use manager::LogStream;
+use manager::Manager;
+use model::NodeId;
+use model::change::RequestId;
+use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
+use model::logs::{LogOptions, LogSelector};
+use pki::random;
+use tokio::io::DuplexStream;
+
+const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm init --force-new-cluster` on a remaining manager.";
+
+impl Swarm {
+    /// This node's manager, or the reason it has none, with Docker's text where one exists.
+    fn control(&self) -> Result<Manager, ControlError> {
+        let text = match &*self.inner.phase.borrow() {
+            Phase::Inside(local_node) => match &local_node.manager {
+                Some(manager) => return Ok(manager.clone()),
+                None => SwarmError::WORKER.into(),
+            },
+            Phase::Outside | Phase::Pending => SwarmError::NO_SWARM.into(),
+            Phase::Failed { error, again, .. } => {
+                let again = if again.is_some() {
+                    "; it retries automatically"
+                } else {
+                    ""
+                };
+                format!("This node is in a swarm, but cannot take part now: {error}{again}")
+            }
+        };
+        Err(ControlError::NotManager(text))
+    }
+
+    /// Applies a change under a new request ID. See [`Manager::write`].
+    ///
+    /// # Errors
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
+    pub async fn write(&self, write: Write) -> Result<Written, ControlError> {
+        let id = RequestId(u128::from_ne_bytes(random::bytes()));
+        let written = self.control()?.write(WriteRequest { id, write }).await;
+        written.map_err(with_recovery_hint)
+    }
+
+    /// Runs a query. See [`Manager::query`].
+    ///
+    /// # Errors
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
+    pub async fn query(&self, query: Query) -> Result<Found, ControlError> {
+        let found = self.control()?.query(query).await;
+        found.map_err(with_recovery_hint)
+    }
+
+    /// Opens a connection to the API of `node`, for requests about its tasks.
+    ///
+    /// # Errors
+    /// [`ControlError::NotManager`] if this node is not a manager; [`ControlError::FailedPrecondition`] if `node` is
+    /// down, silent or runs an older version.
+    pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
+        self.control()?
+            .tunnel(node)
+            .await
+            .map_err(with_recovery_hint)
+    }
+
+    /// Logs of tasks: see [`Manager::logs`].
+    ///
+    /// # Errors
+    /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
+    pub async fn logs(
+        &self,
+        selector: LogSelector,
+        options: LogOptions,
+    ) -> Result<LogStream, ControlError> {
+        let logs = self.control()?.logs(selector, options).await;
+        logs.map_err(with_recovery_hint)
+    }
+}
+
+/// Adds advice on how to recover if the missing managers do not return.
+fn with_recovery_hint(error: ControlError) -> ControlError {
+    match error {
+        ControlError::Unavailable(text) if text.starts_with(ControlError::NO_LEADER) => {
+            ControlError::Unavailable(format!("{text} {RECOVERY_HINT}"))
+        }
+        error => error,
+    }
+}

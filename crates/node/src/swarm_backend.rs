@@ -1,0 +1,202 @@
+//! The swarm, as the HTTP API uses it.
+
+use crate::Swarm;
+use crate::address;
+use crate::host::Host;
+use crate::membership::leave_nothing;
+use crate::swarm;
+use api::backend::{self, Init, Join, Local, LocalState};
+use api_types::swarm::TlsInfo;
+use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use executor::Tasks;
+use futures_util::stream::BoxStream;
+use model::cluster::LabelledToken;
+use model::control::{ControlError, Found, Query, Write, Written};
+use model::logs::{LogMessage, LogOptions, LogSelector};
+use model::{Cluster, NodeId};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use x509_parser::pem::parse_x509_pem;
+
+/// The swarm, and the tasks to remove when the node leaves it.
+pub struct SwarmBackend {
+    swarm: Swarm,
+    tasks: Tasks,
+    host: Arc<dyn Host>,
+    agent_runs: watch::Receiver<bool>,
+}
+
+/// An agent stops within milliseconds, or a little longer if it is starting a container.
+const AGENT_END: Duration = Duration::from_secs(10);
+
+impl SwarmBackend {
+    /// `agent_runs` says whether the agent of a membership still runs.
+    pub fn new(
+        swarm: Swarm,
+        tasks: Tasks,
+        host: Arc<dyn Host>,
+        agent_runs: watch::Receiver<bool>,
+    ) -> SwarmBackend {
+        SwarmBackend {
+            swarm,
+            tasks,
+            host,
+            agent_runs,
+        }
+    }
+
+    /// The advertise address from the request, or else from the daemon's configuration.
+    fn advertised(&self, asked: String) -> String {
+        if asked.is_empty() {
+            self.host.settings().advertise_addr
+        } else {
+            asked
+        }
+    }
+}
+
+#[async_trait]
+impl backend::Swarm for SwarmBackend {
+    async fn write(&self, write: Write) -> Result<Written, ControlError> {
+        self.swarm.write(write).await
+    }
+
+    async fn query(&self, query: Query) -> Result<Found, ControlError> {
+        self.swarm.query(query).await
+    }
+
+    async fn init(&self, request: Init) -> Result<NodeId, ControlError> {
+        let Init {
+            force_new_cluster,
+            listen_addr,
+            advertise_addr,
+            data_path_addr,
+            spec,
+            availability,
+        } = request;
+        if force_new_cluster && let Some(known) = self.swarm.addresses()? {
+            if !data_path_addr.is_empty() {
+                let text = "the data path address cannot be changed: omit --data-path-addr";
+                return Err(ControlError::InvalidArgument(text.into()));
+            }
+            let recover = address::at_recovery(&listen_addr, &advertise_addr, &known).await?;
+            return Ok(self.swarm.force_new_cluster(recover).await?);
+        }
+        self.swarm.must_be_outside()?;
+        let advertise_addr = self.advertised(advertise_addr);
+        let (listen, advertise) = address::at_init(&listen_addr, &advertise_addr).await?;
+        // An explicit advertise address also carries overlay traffic, unless it belongs to a router.
+        let is_own = |own: &IpAddr| {
+            !advertise_addr.is_empty() && !own.is_loopback() && network::is_local(*own)
+        };
+        let named = Some(advertise.ip()).filter(is_own);
+        let init = swarm::Init {
+            listen,
+            advertise,
+            data_path: address::data_path(&data_path_addr).await?.or(named),
+            spec,
+            availability,
+        };
+        Ok(self.swarm.init(init).await?)
+    }
+
+    async fn join(&self, request: Join) -> Result<(), ControlError> {
+        let Join {
+            listen_addr,
+            advertise_addr,
+            data_path_addr,
+            remote_addrs,
+            token,
+            availability,
+        } = request;
+        self.swarm.must_be_outside()?;
+        let advertise_addr = self.advertised(advertise_addr);
+        let (listen, advertise) = address::at_join(&listen_addr, &advertise_addr).await?;
+        let join = swarm::Join {
+            listen,
+            advertise,
+            data_path: address::data_path(&data_path_addr).await?,
+            remote_addrs: remote_addrs
+                .iter()
+                .map(|remote| network::resolve_remote(remote))
+                .collect(),
+            token,
+            availability,
+        };
+        Ok(self.swarm.join(join).await?)
+    }
+
+    /// Runs in a separate task, so that it completes even if the client disconnects.
+    async fn leave(&self, force: bool) -> Result<(), ControlError> {
+        let (swarm, tasks) = (self.swarm.clone(), self.tasks.clone());
+        let host = Arc::clone(&self.host);
+        let mut agent_runs = self.agent_runs.clone();
+        let left = tokio::spawn(async move {
+            swarm.leave(force).await?;
+            // The agent stops with the membership, which leaves its containers without an owner.
+            if tokio::time::timeout(AGENT_END, agent_runs.wait_for(|runs| !runs))
+                .await
+                .is_err()
+            {
+                tracing::warn!("the agent did not stop; removing its containers anyway");
+            }
+            leave_nothing(&tasks, &host).await;
+            Ok::<_, ControlError>(())
+        });
+        left.await
+            .unwrap_or_else(|error| Err(ControlError::Unavailable(error.to_string())))
+    }
+
+    fn local(&self) -> Local {
+        let info = self.swarm.info();
+        Local {
+            state: info.state,
+            error: info.error,
+            node_id: info.node.map(|id| id.to_string()).unwrap_or_default(),
+            warnings: address::warnings(&info.addr),
+            node_addr: info.addr,
+            control_available: info.control_available,
+            managers: info.managers,
+        }
+    }
+
+    async fn logs(
+        &self,
+        selector: LogSelector,
+        options: LogOptions,
+    ) -> Result<BoxStream<'static, Result<LogMessage, String>>, ControlError> {
+        self.swarm.logs(selector, options).await
+    }
+
+    async fn tunnel(&self, node: &NodeId) -> Result<tokio::io::DuplexStream, ControlError> {
+        self.swarm.tunnel(node).await
+    }
+
+    fn join_tokens(&self, cluster: &Cluster) -> (String, String) {
+        swarm::join_tokens(cluster)
+    }
+
+    fn labelled_token(&self, cluster: &Cluster, token: &LabelledToken) -> String {
+        swarm::labelled_token(cluster, token)
+    }
+
+    /// Clients compare these texts to see whether a node has a certificate of the cluster's root.
+    fn tls_info(&self, cluster: &Cluster) -> TlsInfo {
+        let root = &cluster.ca.cert_pem;
+        let mut info = TlsInfo {
+            trust_root: root.clone(),
+            ..Default::default()
+        };
+        if let Ok((_, pem)) = parse_x509_pem(root.as_bytes())
+            && let Ok(certificate) = pem.parse_x509()
+        {
+            info.cert_issuer_subject = STANDARD.encode(certificate.subject().as_raw());
+            info.cert_issuer_public_key = STANDARD.encode(certificate.public_key().raw);
+        }
+        info
+    }
+}

@@ -1,0 +1,98 @@
+//! Tunnels to nodes, over real TLS.
+
+use super::agent::FakeAgent;
+use super::*;
+use manager::connect_with;
+use manager::tunnel::{Side, call};
+use model::control::ControlError;
+use pki::tls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+use tonic::Code;
+use wire::pb::dispatcher::{Hello, to_agent};
+
+async fn ticket(agent: &mut FakeAgent) -> u64 {
+    loop {
+        if let to_agent::Message::OpenTunnel(open) = agent.next().await {
+            return open.ticket;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
+    let leader = TestNode::founder().await;
+    let worker = TestNode::joined(&leader, Role::Worker).await;
+    let (me, addr) = (worker.membership(), leader.addr());
+    let hello = Hello {
+        tunnels: true,
+        ..Hello::default()
+    };
+    let mut agent = FakeAgent::open_with(&me.connector, &addr, hello).await;
+    let manager = leader.membership().connector;
+    let mut open = async || {
+        let answer = async {
+            let ticket = ticket(&mut agent).await;
+            assert!(manager.answer_tunnel(&addr, ticket).await.is_err());
+            let tunnel = me.connector.answer_tunnel(&addr, ticket).await.unwrap();
+            assert!(me.connector.answer_tunnel(&addr, ticket).await.is_err());
+            tunnel
+        };
+        // As a follower does.
+        let asked = call(
+            manager.bulk_channel(&addr).await.unwrap(),
+            Side::Open(&me.node),
+        );
+        let (near, far) = tokio::join!(asked, answer);
+        (near.unwrap(), far)
+    };
+    let ((mut near, mut far), (gone, mut left)) = (open().await, open().await);
+    // More than all flow control windows on the path can hold.
+    let sent: Vec<u8> = (0..3u32 << 20).map(|at| (at % 251) as u8).collect();
+    tokio::spawn(async move {
+        let mut all = Vec::new();
+        far.read_to_end(&mut all).await.unwrap();
+        far.write_all(&all).await.unwrap();
+    });
+    let talk = async {
+        near.write_all(&sent).await.unwrap();
+        near.shutdown().await.unwrap();
+        let mut back = Vec::new();
+        near.read_to_end(&mut back).await.unwrap();
+        assert!(back == sent, "{} bytes came back", back.len());
+        drop(gone);
+        while left.write_all(&sent).await.is_ok() {}
+    };
+    timeout(DEADLINE, talk).await.unwrap();
+    for node in [leader, worker] {
+        node.swarm.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_managers_get_tunnels_and_older_nodes_are_named() {
+    let leader = TestNode::founder().await;
+    let worker = TestNode::joined(&leader, Role::Worker).await;
+    let (me, addr) = (worker.membership(), leader.addr());
+    let root = leader.swarm.info().cluster.unwrap().ca.cert_pem.clone();
+    let stranger = connect_with(&addr, tls::anonymous(&root).unwrap()).await;
+    for (channel, code) in [
+        (
+            me.connector.bulk_channel(&addr).await,
+            Code::PermissionDenied,
+        ),
+        (stranger, Code::Unauthenticated),
+    ] {
+        let refusal = call(channel.unwrap(), Side::Open(&leader.membership().node)).await;
+        assert_eq!(refusal.unwrap_err().code(), code);
+    }
+    let refusal = worker.swarm.tunnel(&me.node).await.unwrap_err();
+    assert!(matches!(refusal, ControlError::NotManager(_)), "{refusal}");
+
+    let _old = FakeAgent::open(&me.connector, &addr).await;
+    let refusal = leader.swarm.tunnel(&me.node).await.unwrap_err().to_string();
+    assert!(refusal.contains("runs an older version"), "{refusal}");
+    for node in [leader, worker] {
+        node.swarm.shutdown().await;
+    }
+}

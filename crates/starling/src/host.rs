@@ -1,0 +1,314 @@
+//! Information about this host, for `/info`, `/version` and the node's description.
+
+use crate::config::Config;
+use api_types::StringMap;
+use api_types::system::{
+    Commit, ComponentVersion, IndexInfo, Info, PlatformName, PluginsInfo, RegistryConfig, Runtime,
+    VersionInfo,
+};
+use async_trait::async_trait;
+use engine::host;
+use model::NodeDescription;
+use model::task::GenericResource;
+use nix::sys::utsname::uname;
+use node::{HostSettings, unix_nanos};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// Starling's own version.
+const VERSION: &str = api::ENGINE_VERSION;
+/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases,
+/// and Testcontainers for Java refuses one below 1.6.0.
+const DOCKER_VERSION: &str = "28.2.0";
+
+/// Information about this host. Its configuration may change while the daemon runs.
+pub(crate) struct Host {
+    id: String,
+    config: RwLock<Arc<Config>>,
+    /// The network warnings that were most recently logged.
+    network_warnings: RwLock<Vec<String>>,
+}
+
+impl Host {
+    /// `id` is the engine's permanent ID.
+    pub(crate) fn new(id: String, config: Config) -> Host {
+        Host {
+            id,
+            config: RwLock::new(Arc::new(config)),
+            network_warnings: RwLock::default(),
+        }
+    }
+
+    /// The current configuration.
+    pub(crate) fn config(&self) -> Arc<Config> {
+        let config = self.config.read().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(&config)
+    }
+
+    pub(crate) fn set_config(&self, config: Config) {
+        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+    }
+
+    /// The engine's permanent ID.
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl node::Host for Host {
+    fn settings(&self) -> HostSettings {
+        let config = self.config();
+        HostSettings {
+            data_root: config.data_root.clone(),
+            exec_root: config.exec_root.clone(),
+            advertise_addr: config.advertise_addr.clone(),
+            allow_privileged_services: config.allow_privileged_services,
+        }
+    }
+
+    fn unused_images_limit(&self, in_swarm: bool) -> Option<u64> {
+        self.config().unused_images_limit.bytes(in_swarm)
+    }
+
+    fn set_network_warnings(&self, warnings: Vec<String>) {
+        let known = self.network_warnings.write();
+        let mut known = known.unwrap_or_else(PoisonError::into_inner);
+        for new in warnings.iter().filter(|new| !known.contains(new)) {
+            tracing::warn!("{new}");
+        }
+        *known = warnings;
+    }
+
+    fn describe(&self) -> NodeDescription {
+        let config = self.config();
+        NodeDescription {
+            hostname: host::hostname(),
+            platform: host::platform(),
+            resources: host::resources(),
+            engine_version: VERSION.into(),
+            engine_labels: config.labels.clone(),
+            generic: config.generic_resources.clone(),
+            allows_privileged: config.allow_privileged_services,
+            has_networks: true,
+            has_claims: true,
+            // These depend on the node's cluster, if any.
+            tunnel_key: None,
+            data_path: None,
+            lacks_ipv6: !network::has_ipv6(),
+        }
+    }
+}
+
+fn kernel_release() -> String {
+    uname().map_or_else(
+        |_| String::new(),
+        |uts| uts.release().to_string_lossy().into_owned(),
+    )
+}
+
+/// Docker's name for the architecture in `/version`.
+fn go_arch() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+/// `PRETTY_NAME` and `VERSION_ID` of the distribution.
+fn operating_system() -> (String, String) {
+    let text = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let field = |name: &str| {
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        value.map_or_else(String::new, |v| v.trim_matches('"').to_owned())
+    };
+    (field("PRETTY_NAME"), field("VERSION_ID"))
+}
+
+/// Formats the registry configuration as Docker does: CIDRs in a list, and each name as its own registry.
+fn registries(insecure: &[String], mirrors: &[images::Mirror]) -> RegistryConfig {
+    let (networks, names): (Vec<_>, Vec<_>) = insecure
+        .iter()
+        .cloned()
+        .partition(|text| text.contains('/'));
+    let index = |name: String| {
+        let index = IndexInfo {
+            name: name.clone(),
+            ..Default::default()
+        };
+        (name, index)
+    };
+    let always = ["::1/128", "127.0.0.0/8"].map(str::to_owned);
+    RegistryConfig {
+        insecure_registry_cidrs: always.into_iter().chain(networks).collect(),
+        index_configs: names.into_iter().map(index).collect(),
+        mirrors: Some(mirrors.iter().map(ToString::to_string).collect()),
+    }
+}
+
+/// The cgroup version: 2 for a pure v2 hierarchy, otherwise 1, including hybrid mode.
+fn cgroup_version() -> &'static str {
+    if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+        "2"
+    } else {
+        "1"
+    }
+}
+
+#[async_trait]
+impl api::backend::Host for Host {
+    fn info(&self) -> Info {
+        let (platform, resources) = (host::platform(), host::resources());
+        let (operating_system, os_version) = operating_system();
+        let forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward");
+        let config = self.config();
+        let storage = sandbox::overlay_obstacle(&config.data_root);
+        let support = engine::Support::of_host();
+        let mut of_host = support.warnings();
+        of_host.extend(
+            storage
+                .into_iter()
+                .chain(crate::dockerd::warning(&config.data_root)),
+        );
+        let own = config.warnings.iter().chain(&of_host);
+        let own = own.map(|text| format!("WARNING: {text}"));
+        let labels = config
+            .labels
+            .iter()
+            .map(|(k, v)| format!("{k}={v}"))
+            .collect();
+        let mut confinement = sandbox::Confinement::of_host();
+        confinement
+            .options
+            .extend(config.defaults.remap.map(|_| "name=userns".into()));
+        let open_files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+        Info {
+            id: self.id.clone(),
+            driver: "overlay2".into(),
+            plugins: PluginsInfo {
+                volume: vec![engine::LOCAL_DRIVER.into()],
+                network: ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]
+                    .map(Into::into)
+                    .into(),
+                authorization: None,
+                log: model::validate::LOG_DRIVERS.map(Into::into).into(),
+            },
+            memory_limit: support.memory,
+            cpu_cfs_period: support.cpu,
+            cpu_cfs_quota: support.cpu,
+            pids_limit: support.pids,
+            cpu_shares: support.cpu,
+            cpu_set: support.cpuset,
+            swap_limit: support.swap,
+            oom_kill_disable: support.memory_switches,
+            ipv4_forwarding: forwarding.is_ok_and(|text| text.trim() == "1"),
+            debug: matches!(config.log_level.as_str(), "debug" | "trace"),
+            n_fd: i64::try_from(open_files).unwrap_or(0),
+            system_time: api_types::Timestamp::from_unix_nanos(unix_nanos()).to_string(),
+            logging_driver: config.defaults.log.name().into(),
+            cgroup_driver: "cgroupfs".into(),
+            cgroup_version: cgroup_version().into(),
+            kernel_version: kernel_release(),
+            operating_system,
+            os_version,
+            os_type: platform.os,
+            architecture: platform.architecture,
+            index_server_address: "https://index.docker.io/v1/".into(),
+            registry_config: Some(registries(
+                &config.insecure_registries,
+                &config.registry_mirrors,
+            )),
+            ncpu: resources.nano_cpus / host::NANOS_PER_CPU,
+            mem_total: resources.memory_bytes,
+            docker_root_dir: config.data_root.display().to_string(),
+            name: host::hostname(),
+            labels,
+            server_version: VERSION.into(),
+            runtimes: BTreeMap::from([(
+                "starling".to_owned(),
+                Runtime {
+                    path: "starling".into(),
+                    ..Default::default()
+                },
+            )]),
+            default_runtime: "starling".into(),
+            live_restore_enabled: true,
+            runc_commit: Commit {
+                id: "N/A".into(),
+                ..Default::default()
+            },
+            containerd_commit: Commit {
+                id: "N/A".into(),
+                ..Default::default()
+            },
+            init_commit: Commit {
+                id: "N/A".into(),
+                ..Default::default()
+            },
+            security_options: confinement.options,
+            warnings: Some(confinement.warnings.into_iter().chain(own).collect()),
+            ..Default::default()
+        }
+    }
+
+    fn generic_resources(&self) -> Vec<GenericResource> {
+        self.config().generic_resources.clone()
+    }
+
+    fn version(&self) -> VersionInfo {
+        let details = StringMap::from([
+            ("ApiVersion".to_owned(), api_types::API_VERSION.to_owned()),
+            (
+                "MinAPIVersion".to_owned(),
+                api_types::MIN_API_VERSION.to_owned(),
+            ),
+            ("Arch".to_owned(), go_arch().to_owned()),
+            ("Os".to_owned(), "linux".to_owned()),
+            ("KernelVersion".to_owned(), kernel_release()),
+            ("Experimental".to_owned(), "false".to_owned()),
+        ]);
+        VersionInfo {
+            platform: PlatformName {
+                name: "Starling".into(),
+            },
+            components: vec![ComponentVersion {
+                name: "Engine".into(),
+                version: VERSION.into(),
+                details,
+            }],
+            version: DOCKER_VERSION.into(),
+            api_version: api_types::API_VERSION.into(),
+            min_api_version: api_types::MIN_API_VERSION.into(),
+            os: "linux".into(),
+            arch: go_arch().into(),
+            kernel_version: kernel_release(),
+            ..Default::default()
+        }
+    }
+
+    fn random(&self) -> u128 {
+        random()
+    }
+
+    fn now(&self) -> i64 {
+        unix_nanos()
+    }
+}
+
+/// Random bits from the kernel.
+pub(crate) fn random() -> u128 {
+    let mut bytes = [0; 16];
+    getrandom(&mut bytes);
+    u128::from_le_bytes(bytes)
+}
+
+/// Fills `bytes` from the kernel's generator. It cannot fail for so few bytes once the system has booted.
+pub(crate) fn getrandom(bytes: &mut [u8]) {
+    use ring::rand::{SecureRandom, SystemRandom};
+    SystemRandom::new()
+        .fill(bytes)
+        .expect("the kernel's random numbers");
+}
