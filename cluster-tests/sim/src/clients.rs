@@ -1,4 +1,4 @@
-//! Clients: what they ask for, and how they insist.
+//! Clients: their requests and retries.
 
 use super::events::{Event, Id};
 use super::world::World;
@@ -11,9 +11,9 @@ use model::{Node, NodeSpec, secret_or_config};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An answer that does not come within this time is not waited for: the same request is sent again.
+/// A request that gets no reply within this time is sent again.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between a refusal for want of a leader and the next try.
+/// The delay before a retry when there is no leader.
 const RETRY_MS: (u64, u64) = (200, 1000);
 /// How often a client sends a request twice at once, in percent.
 const TWICE: u64 = 5;
@@ -60,7 +60,7 @@ impl World {
             1
         };
         for _ in 0..burst {
-            if let Some(write) = self.think() {
+            if let Some(write) = self.random_write() {
                 self.ask(write);
             }
         }
@@ -103,7 +103,7 @@ impl World {
         self.after(PATIENCE, Event::Try { request, attempt });
     }
 
-    /// Any manager takes a request and forwards it to whom it holds for the leader.
+    /// Sends a request to any manager, which forwards it to the leader that it knows.
     fn send(&mut self, request: usize) {
         let manager = self.rng.below(MANAGERS);
         let Some(leader) = self.leader_known_to(manager) else {
@@ -137,7 +137,7 @@ impl World {
             .filter(|leader| self.net.reaches(manager, *leader))
     }
 
-    /// Not to know is no answer: the same request is sent again.
+    /// Handles a reply. If the outcome is unknown, the same request is sent again.
     pub(super) fn answer(&mut self, request: usize, result: Result<Written, ControlError>) {
         if self.clients.is_done(request) {
             return;
@@ -153,7 +153,7 @@ impl World {
         self.clients.requests[request].answer = Some(result);
     }
 
-    /// The operator makes all nodes active again, and keeps at it.
+    /// The operator makes all nodes active again, retrying periodically.
     pub(super) fn tidy(&mut self) {
         let nodes: Vec<Arc<Node>> = self.checker.reference.nodes().cloned().collect();
         for node in nodes {

@@ -9,9 +9,9 @@ use model::assignment::{AssignmentChange, Assignments};
 use model::{DesiredState, TaskId, TaskState, TaskStatus, Timestamp};
 use std::time::Duration;
 
-/// The first pause after a connection that did not come about; it doubles.
+/// The initial backoff after a failed connection. It doubles with each failure.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// The longest such pause.
+/// The maximum backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// An agent that is not welcomed for this long tries another manager.
 const WELCOME: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(super) struct Daemon {
     alarms: u64,
     pub(super) session: Option<usize>,
     welcomed: bool,
-    /// A complete set of assignments, not older than what is known, came in.
+    /// Whether a complete, up-to-date set of assignments has arrived.
     pub(super) synced: bool,
     backoff: Duration,
     /// It dies at the nth journal write from now, before or after it.
@@ -44,8 +44,8 @@ impl Journal {
         }
     }
 
-    /// What is wanted of each task, as far as it was ever heard.
-    fn wishes(&self) -> Vec<(TaskId, DesiredState, bool)> {
+    /// The desired state of each task, as last received.
+    fn desired_states(&self) -> Vec<(TaskId, DesiredState, bool)> {
         let tasks = self.tasks.iter();
         tasks
             .map(|(id, record)| (id.clone(), record.task.desired, record.listed))
@@ -141,7 +141,7 @@ impl World {
         self.hosts[host].life == life && self.hosts[host].daemon.is_some()
     }
 
-    /// Gives a worker an input and does what it says, in order.
+    /// Gives a worker an input and executes its outputs in order.
     pub(super) fn step_worker(&mut self, host: Id, input: Input) {
         let now = self.host_clock(host);
         let life = self.hosts[host].life;
@@ -235,7 +235,8 @@ impl World {
         }
     }
 
-    /// Journal before report; what is told to run was started, what is told to be over does not run.
+    /// Checks that a status is journaled before it is reported, that a task reported as running was started, and that
+    /// a task reported as terminal is not running.
     fn check_report(&mut self, host: Id, id: &TaskId, status: &TaskStatus) {
         let state = &self.hosts[host];
         if status.state >= TaskState::Running {
@@ -245,7 +246,7 @@ impl World {
                 .get(id)
                 .map(|record| record.status.state);
             if written.is_none_or(|written| written < status.state) {
-                self.fail(|| format!("journal before report: host {host} told {} of {id}, its journal says {written:?}", status.state));
+                self.fail(|| format!("journal before report: host {host} reported {} of {id}, its journal says {written:?}", status.state));
                 return;
             }
         }
@@ -253,15 +254,15 @@ impl World {
         let runs = container.is_some_and(|c| c.is_running());
         let unchecked = container.is_some_and(|c| c.health.is_some() && !c.was_healthy);
         if status.state == TaskState::Running && !state.started.contains(id) {
-            self.fail(|| format!("host {host} told that {id} runs, which it never started"));
+            self.fail(|| format!("host {host} reported that {id} runs, which it never started"));
         } else if status.state == TaskState::Running && runs && unchecked {
             self.fail(|| {
-                format!("host {host} told that {id} runs, whose health check never succeeded")
+                format!("host {host} reported that {id} runs, whose health check never succeeded")
             });
         } else if status.state.is_terminal() && runs {
             self.fail(|| {
                 format!(
-                    "host {host} told that {id} is {}, and it runs",
+                    "host {host} reported that {id} is {}, and it runs",
                     status.state
                 )
             });
@@ -280,7 +281,7 @@ impl World {
         }
     }
 
-    /// Tries a manager: the leader when it is heard of, else any.
+    /// Tries to connect to the leader if it is known, otherwise to any manager.
     pub(super) fn connect(&mut self, host: Id, life: u64) {
         if !self.lives(host, life) || self.open_session_of(host).is_some() {
             return;
@@ -344,11 +345,11 @@ impl World {
             self.send_up(session, UpMessage::Follows { index });
         }
         let stale = self.note_assignments(host, &message);
-        let before = stale.then(|| self.hosts[host].journal.wishes());
+        let before = stale.then(|| self.hosts[host].journal.desired_states());
         if let Some(input) = message.input(node) {
             self.step_worker(host, input);
         }
-        if before.is_some_and(|before| before != self.hosts[host].journal.wishes()) {
+        if before.is_some_and(|before| before != self.hosts[host].journal.desired_states()) {
             self.fail(|| format!("older assignment after a newer one: host {host} followed it"));
         }
     }

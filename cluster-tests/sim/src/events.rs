@@ -1,4 +1,4 @@
-//! What is going to happen, in the order of time.
+//! Scheduled events, ordered by time.
 
 use agent::worker;
 use manager::leader::{Input, SessionId};
@@ -12,10 +12,10 @@ use std::time::Duration;
 /// Number of a manager or host.
 pub(super) type Id = usize;
 
-/// Something that is due.
+/// A scheduled event.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A client thinks of something.
+    /// A client generates a request.
     NextRequest,
     /// A client sends a request, for the nth time.
     Try { request: usize, attempt: u32 },
@@ -32,21 +32,21 @@ pub(super) enum Event {
     },
     /// The entry under way reaches a majority.
     Commit { number: u64 },
-    /// A follower hears how far the log is.
+    /// A follower learns the commit index.
     Follow { manager: Id, life: u64 },
-    /// Managers that hear no leader elect one.
+    /// Managers without a leader elect one.
     Elect { epoch: u64 },
-    /// A leader that lost its majority, or its office, finds out.
+    /// A leader notices that it lost its majority or its leadership.
     StepDown { manager: Id, life: u64, term: u64 },
-    /// A leader's alarm.
+    /// A leader's timer fires.
     LeaderTick { manager: Id, life: u64, number: u64 },
-    /// A worker's alarm.
+    /// A worker's timer fires.
     WorkerTick { host: Id, life: u64, number: u64 },
     /// A daemon looks for the leader.
     Connect { host: Id, life: u64 },
     /// A daemon was not welcomed in time.
     ConnectTimeout { host: Id, life: u64, session: usize },
-    /// An agent says that it is there.
+    /// An agent sends a heartbeat.
     Heartbeat { session: usize },
     /// The next message of an agent arrives.
     Up { session: usize },
@@ -78,15 +78,15 @@ pub(super) enum Event {
         started: Timestamp,
         number: u32,
     },
-    /// The leader gives a node the role that is wished for it.
+    /// The leader gives a node its desired role.
     FollowRole { host: Id },
-    /// Something goes wrong.
+    /// A fault is injected.
     Fault,
-    /// A cut is mended, a slow network is fast again.
-    Mend { number: u64 },
-    /// A host wanders to the other side of a cut.
+    /// A partition heals, or a slow network is fast again.
+    Heal { number: u64 },
+    /// A host moves to the other side of a partition.
     Wander { host: Id, number: u64 },
-    /// The leader gives its office up.
+    /// The leader resigns.
     Resign,
     /// From now on the leadership changes after each entry, for this long.
     Hops { time: Duration },
@@ -100,7 +100,7 @@ pub(super) enum Event {
     Boot { host: Id },
     /// A host whose node was removed is wiped and joins again.
     Rejoin { host: Id },
-    /// A host asks until its new node is known.
+    /// A host retries joining until its new node exists.
     Join { host: Id },
     /// A line of a script.
     Line { line: super::script::Line },
@@ -141,7 +141,7 @@ pub(super) enum UpMessage {
         updates: Vec<(TaskId, TaskStatus)>,
     },
     NeedComplete,
-    /// The host's networks follow what it was told up to there.
+    /// The host has applied the network facts up to this index.
     Follows {
         index: u64,
     },
@@ -155,12 +155,12 @@ pub(super) enum DownMessage {
     Reported {
         sequence: u64,
     },
-    /// Of networks.
+    /// Network facts.
     Facts(Facts),
 }
 
 impl DownMessage {
-    /// What the worker hears of it.
+    /// The worker's input for this message.
     pub(super) fn input(self, node: model::NodeId) -> Option<worker::Input> {
         Some(match self {
             DownMessage::Welcome => worker::Input::SessionUp { node },
@@ -176,7 +176,7 @@ pub(super) fn session_id(session: usize) -> SessionId {
     SessionId(session as u64 + 1)
 }
 
-/// An event in the queue; of two at the same time the one that was planned first comes first.
+/// An event in the queue. Events with the same time are ordered by when they were scheduled.
 pub(super) struct Planned {
     pub(super) at: Timestamp,
     pub(super) number: u64,

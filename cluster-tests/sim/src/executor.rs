@@ -11,9 +11,9 @@ use std::time::Duration;
 
 /// Images whose pull fails now and then while faults last.
 pub(super) const FLAKY_IMAGE: &str = "flaky";
-/// Images whose process ends by itself now and then while faults last.
+/// Images whose process sometimes exits while faults are injected.
 pub(super) const CRASHY_IMAGE: &str = "crashy";
-/// Images whose process ends by itself, mostly well.
+/// Images whose process exits by itself, usually successfully.
 pub(super) const JOB_IMAGE: &str = "work";
 /// Images with a health check that succeeds after a while.
 pub(super) const SLOW_IMAGE: &str = "slow";
@@ -23,8 +23,8 @@ pub(super) const SICK_IMAGE: &str = "sick";
 pub(super) const WEAK_IMAGE: &str = "weak";
 /// Pause between two runs of a health check.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Runs after which a check that never succeeded makes its container unhealthy, and after which one that takes its
-/// time succeeds.
+/// The number of runs after which a health check that never succeeded makes its container unhealthy. A slow check
+/// succeeds after a third of them.
 const CHECKS: u32 = 12;
 
 fn has_check(image: &str) -> bool {
@@ -34,11 +34,13 @@ fn has_check(image: &str) -> bool {
 }
 
 impl World {
-    /// Begins an action of a host's worker.
+    /// Starts an action of a host's worker.
     pub(super) fn execute(&mut self, host: Id, action: Action) {
         let begins = matches!(action, Action::Prepare(..) | Action::Start(_));
         if begins && !self.hosts[host].daemon.as_ref().is_some_and(|d| d.synced) {
-            self.fail(|| format!("host {host} begins before it was told everything: {action:?}"));
+            self.fail(|| {
+                format!("host {host} acts before it has complete assignments: {action:?}")
+            });
         }
         let (task, what, time) = match action {
             Action::Prepare(task, secrets_and_configs) => {
@@ -65,7 +67,7 @@ impl World {
             }
             Action::Remove(id) => (id, Work::Remove, self.rng.millis(5, 50)),
         };
-        // What makes a container is not waited for: a stop cancels it.
+        // Later actions do not wait for a prepare, because a stop cancels it.
         let free = self.hosts[host].busy.get(&task).copied();
         let at = free.map_or(self.now, |free| free.max(self.now)) + time;
         if what != Work::Prepare {
@@ -84,12 +86,12 @@ impl World {
         );
     }
 
-    /// An action is done. When the daemon died meanwhile, nobody hears of it, and it may have happened or not.
+    /// Completes an action. If the daemon died meanwhile, the outcome is not reported, and it may not have happened.
     pub(super) fn executed(&mut self, host: Id, boot: u64, life: u64, task: TaskId, what: Work) {
         if self.hosts[host].boot != boot {
             return;
         }
-        // What a dead daemon had begun is done, or not, before the next one looks.
+        // A dead daemon's action completes or is lost before the next daemon inspects the containers.
         if !self.lives(host, life) && (self.hosts[host].daemon.is_some() || self.rng.chance(50)) {
             return;
         }

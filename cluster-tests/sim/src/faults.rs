@@ -1,4 +1,4 @@
-//! What goes wrong, and when it is mended.
+//! Fault injection and recovery.
 
 use super::events::Event;
 use super::world::World;
@@ -6,10 +6,10 @@ use super::{CALM, FAULTS, HOSTS, MANAGERS};
 use model::Timestamp;
 use std::time::Duration;
 
-/// Counts faults, and what has to be mended.
+/// The state of the faults in progress.
 #[derive(Default)]
 pub(super) struct Faults {
-    /// The newest fault of the network; only its mending counts.
+    /// The number of the newest network fault. Only its recovery event takes effect.
     network: u64,
     /// Until then the leadership changes after each entry.
     hops_until: Option<Timestamp>,
@@ -60,7 +60,7 @@ impl World {
         self.plan_fault();
     }
 
-    /// Some seeds have a long stretch of hops.
+    /// Schedules a long period of leader changes for some seeds.
     pub(super) fn plan_hops(&mut self, seed: u64) {
         if seed.is_multiple_of(HOPPING_SEEDS) {
             let time = self.rng.millis(LONG_HOPS_MS.0, LONG_HOPS_MS.1);
@@ -76,7 +76,7 @@ impl World {
         self.faults.hops_until = Some(self.now + time);
     }
 
-    /// After an entry: whether the leader has to go.
+    /// Whether the leader must resign after the current entry.
     pub(super) fn hops(&self) -> bool {
         let until = self.faults.hops_until;
         !self.calm && until.is_some_and(|until| until > self.now)
@@ -134,10 +134,10 @@ impl World {
         }
         self.trace(|| format!("the network is cut: {groups:?}"));
         self.net.set_groups(groups);
-        self.mend_later(200, 15_000);
+        self.heal_later(200, 15_000);
     }
 
-    /// The leader alone, or with the workers that it knows.
+    /// Partitions off the leader, alone or with the workers.
     fn cut_leader_off(&mut self) {
         let Some(leader) = self.log.leader else {
             return;
@@ -149,8 +149,8 @@ impl World {
         }
         self.trace(|| format!("leader {leader} is cut off: {groups:?}"));
         self.net.set_groups(groups);
-        self.mend_later(1000, 12_000);
-        // A host with a bad cable hears now one leader, now another.
+        self.heal_later(1000, 12_000);
+        // A host with a flaky link alternates between the two leaders.
         let (host, number) = (
             MANAGERS + self.rng.below(HOSTS - MANAGERS),
             self.faults.network,
@@ -177,25 +177,25 @@ impl World {
         let slowness = 5 + self.rng.below(40) as u32;
         self.trace(|| format!("the network is {slowness} times slower"));
         self.net.set_slowness(slowness);
-        self.mend_later(1000, 10_000);
+        self.heal_later(1000, 10_000);
     }
 
-    fn mend_later(&mut self, low: u64, high: u64) {
+    fn heal_later(&mut self, low: u64, high: u64) {
         self.faults.network += 1;
         let number = self.faults.network;
         let delay = self.rng.millis(low, high);
         self.review_leadership();
-        self.after(delay, Event::Mend { number });
+        self.after(delay, Event::Heal { number });
     }
 
-    pub(super) fn mend(&mut self, number: u64) {
+    pub(super) fn heal(&mut self, number: u64) {
         if number == self.faults.network {
-            self.mend_network();
+            self.heal_network();
         }
     }
 
-    fn mend_network(&mut self) {
-        self.trace(|| "the network is mended".into());
+    fn heal_network(&mut self) {
+        self.trace(|| "the network is healed".into());
         self.net.set_groups([0; HOSTS]);
         self.net.set_slowness(1);
         for manager in 0..MANAGERS {
@@ -205,13 +205,13 @@ impl World {
         self.review_leadership();
     }
 
-    /// Faults stop: all is mended, everything runs.
+    /// Stops the faults, heals the network and starts everything.
     pub(super) fn calm_down(&mut self) {
         self.trace(|| "calm".into());
         self.calm = true;
         self.faults.network += 1;
-        self.mend_network();
-        // What is half done goes on under another leader, also when nothing else happens any more.
+        self.heal_network();
+        // Unfinished work must continue under another leader, even if nothing else happens.
         self.after(Duration::from_secs(6), Event::Resign);
         for host in 0..HOSTS {
             self.after(Duration::from_millis(10), Event::Boot { host });

@@ -14,7 +14,7 @@ use model::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What each host has to give.
+/// The resources of each host.
 pub(super) const CAPACITY: Resources = Resources {
     nano_cpus: 4_000_000_000,
     memory_bytes: 4 << 30,
@@ -23,17 +23,17 @@ pub(super) const CAPACITY: Resources = Resources {
 /// A host.
 pub(super) struct Host {
     pub(super) powered: bool,
-    /// Grows when it loses power.
+    /// Incremented when the host loses power.
     pub(super) boot: u64,
-    /// Grows when its daemon ends.
+    /// Incremented when its daemon exits.
     pub(super) life: u64,
     pub(super) daemon: Option<Daemon>,
-    /// What the daemon has written down, durably.
+    /// The daemon's durable journal.
     pub(super) journal: Journal,
     pub(super) containers: BTreeMap<TaskId, Container>,
-    /// Tasks whose containers are being made.
+    /// Tasks whose containers are being created.
     pub(super) preparing: BTreeMap<TaskId, AssignedTask>,
-    /// Until when the executor is at a task: actions of one task are done one after another.
+    /// Until when the executor is busy with each task. The actions of one task run sequentially.
     pub(super) busy: BTreeMap<TaskId, Timestamp>,
     pub(super) node: NodeId,
     pub(super) description: NodeDescription,
@@ -43,7 +43,7 @@ pub(super) struct Host {
     pub(super) given_up: BTreeSet<TaskId>,
     /// Secrets and configs that the daemon was sent and has not been told to forget.
     pub(super) secrets_and_configs: BTreeSet<SecretOrConfigId>,
-    /// What it knows of networks.
+    /// The host's network facts.
     pub(super) facts: BTreeMap<FactKey, Fact>,
     pub(super) load: Load,
     pub(super) next_pid: i64,
@@ -63,15 +63,15 @@ pub(super) struct Container {
     pub(super) task: AssignedTask,
     pub(super) state: State,
     pub(super) status: ContainerStatus,
-    /// Life of the daemon that prepared it last: secrets are in that process's memory.
+    /// The `life` of the daemon that last prepared it. Secrets are in that process's memory.
     pub(super) prepared_in: u64,
-    /// What its health check says, if it has one.
+    /// Its health status, if it has a health check.
     pub(super) health: Option<Health>,
     /// Its health check has succeeded at some time.
     pub(super) was_healthy: bool,
 }
 
-/// What its process does.
+/// The state of a container's process.
 #[derive(Clone)]
 pub(super) enum State {
     Created,
@@ -138,12 +138,12 @@ impl Host {
         }
     }
 
-    /// Takes what a manager says of networks.
+    /// Applies network facts from a manager.
     pub(super) fn learn(&mut self, facts: Facts) {
         facts.update(&mut self.facts);
     }
 
-    /// What a starting daemon finds.
+    /// The containers that a starting daemon finds.
     pub(super) fn existing(&self) -> Vec<(TaskId, Existing)> {
         let found = self.containers.iter().map(|(id, container)| {
             let status = container.status.clone();
@@ -162,7 +162,7 @@ impl Host {
 }
 
 impl World {
-    /// Power loss: nothing says goodbye, processes are gone, disks stay.
+    /// Cuts the power: processes die, no connection is closed, and the disk is kept.
     pub(super) fn lose_power(&mut self, host: Id) {
         self.trace(|| format!("host {host} loses power"));
         self.net.set_power(host, false);
@@ -237,7 +237,7 @@ impl World {
         self.trace(|| format!("host {host} gets another configuration"));
     }
 
-    /// The loop that gives nodes the roles that are wished for them, without the Raft group.
+    /// Simulates the loop that gives nodes their desired roles, without the Raft group.
     pub(super) fn follow_role(&mut self, host: Id) {
         let node = self.checker.reference.node(&self.hosts[host].node);
         let Some(node) = node.filter(|node| node.role != node.spec.role) else {
@@ -257,7 +257,7 @@ impl World {
         self.after(delay, Event::FollowRole { host });
     }
 
-    /// Asks the leader to make the node known until it is; then the daemon starts.
+    /// Asks the leader to create the node until it exists, then starts the daemon.
     pub(super) fn join(&mut self, host: Id) {
         let node = self.hosts[host].node.clone();
         if self.checker.reference.node(&node).is_some() {

@@ -2,12 +2,12 @@
 //! the place of Raft, through ten simulated minutes of requests and faults.
 //!
 //! What is real: `store`, `orchestrator`, `allocator`, `scheduler`, `manager::leader`, `agent::worker`.
-//! What is ideal: the log keeps one order and never forgets what was committed; but proposals are lost or
-//! *unknown* when a leader goes, two managers believe in their leadership at once for a while, followers lag,
+//! What is ideal: the log has one order and never loses a committed entry. But proposals are lost or have an
+//! *unknown* outcome when a leader is lost, two managers may both act as leader for a while, followers lag, and
 //! managers restart from old snapshots. What is fake: hosts, containers, the network, clocks.
 //!
 //! After each commit the safety rules of [`checks`] hold. After [`CALM`] faults and requests stop, and at
-//! [`END`] the cluster must have come to rest where the services want it.
+//! [`END`] the cluster must have converged on the desired state of its services.
 #![forbid(unsafe_code)]
 
 mod checks;
@@ -28,7 +28,7 @@ mod slow;
 #[cfg(test)]
 mod tests;
 mod volumes;
-mod wishes;
+mod workload;
 mod world;
 
 pub use script::run_script;
@@ -37,7 +37,7 @@ use std::fmt;
 use std::time::Duration;
 use world::World;
 
-/// Managers; the first hosts.
+/// The number of managers. They run on the first hosts.
 pub const MANAGERS: usize = 3;
 /// Hosts, each with a worker.
 pub const HOSTS: usize = 6;
@@ -45,11 +45,11 @@ pub const HOSTS: usize = 6;
 pub const FIRST_HOSTS: usize = 5;
 /// Faults and requests stop here.
 pub const CALM: Duration = Duration::from_secs(480);
-/// Here all has to be at rest.
+/// The cluster must have settled by this time.
 pub const END: Duration = Duration::from_secs(600);
-/// Clients' requests of one run at least.
+/// The minimum number of client requests in one run.
 pub const REQUESTS: usize = 210;
-/// Faults of one run at least.
+/// The minimum number of faults in one run.
 pub const FAULTS: usize = 24;
 /// Lines of the trace that a failure prints.
 const TRACE_LINES: usize = 250;
@@ -87,11 +87,11 @@ pub struct Summary {
     pub completed: u64,
     /// Updates that were paused.
     pub paused: u64,
-    /// Updates that failed and were taken back.
+    /// Updates that failed and were rolled back.
     pub taken_back: u64,
     /// Rollbacks that completed.
     pub rolled_back: u64,
-    /// Updates that were stopped for want of progress.
+    /// Updates that exceeded their progress deadline.
     pub overdue: u64,
     /// Tasks of jobs that completed.
     pub completions: u64,
@@ -99,17 +99,17 @@ pub struct Summary {
     pub unhealthy: u64,
     /// Tasks that left a node that no longer suited them.
     pub evicted: u64,
-    /// Tasks that somebody wanted replaced.
+    /// Tasks that were marked for replacement.
     pub marked: u64,
-    /// Turns of nodes that are drained in turns.
+    /// Gradual drains that were started.
     pub turns: u64,
     /// Changes of leader right after an entry.
     pub hops: u64,
     /// Volume claims that were made with a first placement.
     pub claimed: u64,
-    /// Those that were made for a task that ran already.
+    /// Volume claims that were created for a task that was already running.
     pub adopted: u64,
-    /// Those that were released.
+    /// Volume claims that were released.
     pub released: u64,
     /// Slow hosts that were declared down.
     pub mistaken: u64,
@@ -153,7 +153,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
 /// A rule was broken.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Runs the same again.
+    /// The seed that reproduces the failure.
     pub seed: u64,
     /// Simulated time.
     pub at: Duration,

@@ -10,11 +10,11 @@ use std::time::Duration;
 pub(super) struct Entry {
     pub(super) term: u64,
     pub(super) proposals: Vec<Proposal>,
-    /// Whose proposals they are.
+    /// The manager that proposed them.
     pub(super) from: Author,
 }
 
-/// A manager in one leadership, and its names for its proposals (none for what is not the leader's).
+/// A manager during one leadership, and the tokens of its proposals (`None` if the leader did not propose one).
 #[derive(Clone)]
 pub(super) struct Author {
     pub(super) manager: Id,
@@ -27,13 +27,13 @@ struct UnderWay {
     entry: Entry,
 }
 
-/// The log and the office of its leader.
+/// The log and its current leader.
 #[derive(Default)]
 pub(super) struct Log {
     /// Entry `i` has the index `i + 1`.
     pub(super) entries: Vec<Rc<Entry>>,
     pub(super) term: u64,
-    /// The only one whose proposals are committed.
+    /// The only manager whose proposals are committed.
     pub(super) leader: Option<Id>,
     under_way: Option<UnderWay>,
     numbers: u64,
@@ -49,26 +49,26 @@ impl Log {
     }
 }
 
-/// A follower hears of a commit after this long at most, when it is connected.
+/// The delay until a connected follower learns of a commit.
 const FOLLOW_MS: (u64, u64) = (1, 40);
 /// From the loss of a leader to an election.
 const ELECTION_MS: (u64, u64) = (300, 1500);
 /// The same while the leadership changes after each entry.
 const HOP_MS: (u64, u64) = (5, 100);
-/// A leader without a majority finds out: sometimes after another one was elected.
+/// The delay until a leader notices that it lost its majority. Another one may have been elected by then.
 const STEP_DOWN_MS: (u64, u64) = (100, 3000);
-/// Some find out much later (a machine that was suspended), in percent.
+/// The percentage of leaders that notice much later, like a suspended machine.
 const LATE_STEP_DOWNS: u64 = 25;
 const LATE_STEP_DOWN_MS: (u64, u64) = (4000, 15_000);
 /// How soon something that could not be done is tried again.
 const AGAIN: Duration = Duration::from_millis(100);
 
 impl World {
-    /// Takes an entry under way, if the manager holds the office and nothing else is under way.
+    /// Starts replicating an entry, if the manager is the leader and no other entry is in flight.
     pub(super) fn submit(&mut self, manager: Id) {
-        let holds_office = self.log.leader == Some(manager)
+        let is_leader = self.log.leader == Some(manager)
             && self.managers[manager].leading == Some(self.log.term);
-        if !holds_office || self.log.is_busy() || self.managers[manager].queue.is_empty() {
+        if !is_leader || self.log.is_busy() || self.managers[manager].queue.is_empty() {
             return;
         }
         let (tokens, proposals) = self.managers[manager].queue.drain(..).unzip();
@@ -187,7 +187,7 @@ impl World {
         self.rng.millis(range.0, range.1)
     }
 
-    /// After anything that may have cost the leader its majority.
+    /// Called after any event that may have cost the leader its majority.
     pub(super) fn review_leadership(&mut self) {
         let holds = self
             .log
@@ -221,7 +221,7 @@ impl World {
         self.after(delay, Event::Elect { epoch });
     }
 
-    /// The leader gives its office up; it may win the next election as well.
+    /// Makes the leader resign. It may win the next election.
     pub(super) fn resign(&mut self) {
         if let Some(leader) = self.log.leader.take() {
             if let Some(term) = self.managers[leader].leading {
@@ -253,10 +253,10 @@ impl World {
             return;
         }
         let winner = *self.rng.pick(&able);
-        self.take_office(winner);
+        self.install_leader(winner);
     }
 
-    fn take_office(&mut self, winner: Id) {
+    fn install_leader(&mut self, winner: Id) {
         if let Some(old) = self.log.leader
             && old != winner
             && let Some(term) = self.managers[old].leading

@@ -1,4 +1,4 @@
-//! The driver of a leader, as a manager's edge does it: a store, batches of proposals, messages to sessions.
+//! Drives a leader as a real manager does: a store, batches of proposals, and messages to sessions.
 
 use super::checks::Applied;
 use super::events::{DownMessage, Event, Id};
@@ -18,15 +18,15 @@ const CHECKPOINT_EVERY: u64 = 200;
 /// A manager.
 pub(super) struct Manager {
     pub(super) up: bool,
-    /// Grows with each start.
+    /// Incremented at each start.
     pub(super) life: u64,
     pub(super) store: Store,
     leader: Leader,
-    /// The term in which it believes to lead.
+    /// The term in which it considers itself the leader.
     pub(super) leading: Option<u64>,
     /// Proposals that wait for the next entry.
     pub(super) queue: Vec<(Option<ProposalToken>, Proposal)>,
-    /// What it restarts from.
+    /// The snapshot that it restarts from.
     checkpoint: Snapshot,
     alarms: u64,
     requests: BTreeMap<RequestToken, usize>,
@@ -58,7 +58,7 @@ impl World {
         Timestamp(self.now.0 + self.managers[manager].skew)
     }
 
-    /// Gives a manager an input and does what it says.
+    /// Gives a manager an input and executes its outputs.
     pub(super) fn step_leader(&mut self, manager: Id, input: Input) {
         let now = self.clock_of(manager);
         let state = &mut self.managers[manager];
@@ -191,7 +191,7 @@ impl World {
         self.step_leader(manager, Input::BecameLeader);
     }
 
-    /// What waits for the next entry is gone; what is under way is unknown.
+    /// Drops the queued proposals. The outcome of the entry in flight is unknown.
     pub(super) fn step_down(&mut self, manager: Id) {
         if self.managers[manager].leading.take().is_none() {
             return;
@@ -201,12 +201,12 @@ impl World {
         self.step_leader(manager, Input::LostLeadership);
     }
 
-    /// A message that is only sent while the leader holds the office of `term`.
+    /// Steps down from `term`, unless the manager is still its leader and has regained a majority.
     pub(super) fn step_down_from(&mut self, manager: Id, life: u64, term: u64) {
         let state = &self.managers[manager];
         let holds = self.log.leader == Some(manager) && self.log.term == term;
-        let mended = holds && self.has_majority(manager);
-        if state.life == life && state.leading == Some(term) && !mended {
+        let recovered = holds && self.has_majority(manager);
+        if state.life == life && state.leading == Some(term) && !recovered {
             self.step_down(manager);
             if holds {
                 self.log.leader = None;

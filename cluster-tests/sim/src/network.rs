@@ -1,11 +1,11 @@
-//! Who reaches whom, and how long it takes.
+//! Connectivity and latency between hosts.
 
 use super::events::Id;
 use super::rng::Rng;
 use super::{HOSTS, MANAGERS};
 use std::time::Duration;
 
-/// The network between the hosts. A cut host keeps its messages until it is mended or the connection is given up.
+/// The network between the hosts. A partitioned host's messages wait until it heals or the connection is closed.
 pub(super) struct Network {
     /// Hosts in the same group reach one another.
     groups: [u8; HOSTS],
@@ -45,7 +45,7 @@ impl Network {
         self.slowness = slowness;
     }
 
-    /// One way.
+    /// The one-way latency.
     pub(super) fn latency(&self, rng: &mut Rng) -> Duration {
         rng.millis(1, 8) * self.slowness
     }

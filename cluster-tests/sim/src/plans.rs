@@ -1,4 +1,4 @@
-//! Plans of scripts: what a dry run told is what the write then does.
+//! Dry runs in scripts: a write must do what its dry run predicted.
 
 use super::world::World;
 use manager::leader::{Limits, plan};
@@ -30,7 +30,7 @@ fn slots(view: &Store) -> Slots {
 }
 
 impl World {
-    /// Has the write planned.
+    /// Makes a dry run of the write and remembers its plan.
     pub(super) fn plan(&mut self, write: Write) -> Result<(), String> {
         let view = self.checker.reference.clone();
         let before = slots(&view);
@@ -40,7 +40,7 @@ impl World {
         Ok(())
     }
 
-    /// Everything came as the plan said.
+    /// Checks that everything happened as planned.
     pub(super) fn came_as_planned(&self) -> Result<(), String> {
         let Foreseen { plan, before } = self.foreseen.as_ref().ok_or("nothing is planned")?;
         let view = &self.checker.reference;

@@ -1,5 +1,5 @@
-//! Short stories as text: what clients and operators do and when, and what has to come of it. Each holds a mistake that
-//! was made once; all rules of the seeded runs hold in them, too.
+//! Scripted scenarios: what clients and operators do and when, and the expected results. Each one reproduces a past
+//! bug. All rules of the seeded runs are checked in them, too.
 //!
 //! A line is a time in seconds and a command; `#` begins a comment.
 //! ```text
@@ -10,7 +10,7 @@
 //! 40 expect web state=paused
 //! 60 end
 //! ```
-//! `plan` before a command has it planned first, and `as-planned` is the point in time at which all has come so.
+//! `plan` before a command makes a dry run first, and `as-planned` checks that everything happened as planned.
 //! At `end` the cluster has to be at rest. Hosts are numbered from 0; the first three are managers.
 
 use super::events::Event;
@@ -82,7 +82,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 }
 
 impl World {
-    /// Plans the lines of the script.
+    /// Schedules the lines of the script.
     pub(super) fn begin_script(&mut self, lines: Vec<Line>) {
         for line in lines {
             self.after(line.at, Event::Line { line });
@@ -148,11 +148,11 @@ impl World {
                 self.ask(write);
             }
             ["as-planned"] => self.came_as_planned()?,
-            ["expect", name, wishes @ ..] => {
+            ["expect", name, expectations @ ..] => {
                 let service = self.named(name)?;
-                wishes
+                expectations
                     .iter()
-                    .try_for_each(|wish| self.expect(&service, wish))?;
+                    .try_for_each(|expectation| self.expect(&service, expectation))?;
             }
             _ => {
                 let write = self.write(words)?.ok_or("no such command")?;
@@ -162,7 +162,7 @@ impl World {
         Ok(())
     }
 
-    /// What can also be planned.
+    /// Parses the commands that also support a dry run.
     fn write(&self, words: &[&str]) -> Result<Option<Write>, String> {
         Ok(Some(match words {
             ["create", name, mode, options @ ..] => {
@@ -235,15 +235,15 @@ impl World {
         })
     }
 
-    fn expect(&self, service: &Service, wish: &str) -> Wrong {
-        let (key, value) = wish.split_once('=').ok_or("KEY=VALUE is wanted")?;
+    fn expect(&self, service: &Service, expectation: &str) -> Wrong {
+        let (key, value) = expectation.split_once('=').ok_or("KEY=VALUE is wanted")?;
         let tasks = || self.checker.reference.tasks_of_service(&service.id);
         let is = match key {
             "running" => tasks()
                 .filter(|t| t.status.state == TaskState::Running)
                 .count()
                 .to_string(),
-            // Of the present specification.
+            // Running tasks of the current spec.
             "fresh" => tasks()
                 .filter(|t| t.status.state == TaskState::Running)
                 .filter(|t| t.spec_version == service.spec_version)
@@ -268,7 +268,7 @@ impl World {
             }
             "revision" => service.history.last().map_or(0, |r| r.number).to_string(),
             "image" => service.spec.task.container.image.clone(),
-            _ => return Err(format!("{key}: nothing is known of it")),
+            _ => return Err(format!("{key}: unknown key")),
         };
         match is == value {
             true => Ok(()),
@@ -337,7 +337,7 @@ fn mode_of(text: &str) -> Result<Mode, String> {
     })
 }
 
-/// False when the key is none of the task's.
+/// Returns false if the key is not a task option.
 fn set_task(task: &mut TaskSpec, key: &str, value: &str) -> Result<bool, String> {
     match key {
         "image" => task.container.image = value.into(),

@@ -7,11 +7,11 @@ use model::{NodeId, SecretOrConfigId, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Agents speak this often; the leader counts three missing messages as silence.
+/// The agents' heartbeat interval. The leader treats three missed heartbeats as silence.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Heartbeats that found no way before an agent gives its connection up.
+/// The number of undeliverable heartbeats after which an agent closes its connection.
 const MISSED: u32 = 4;
-/// A message that found no way is tried again by TCP.
+/// TCP retransmits an undeliverable message after this time.
 const RESEND: Duration = Duration::from_millis(150);
 /// How often a report arrives twice, in percent.
 const DUPLICATES: u64 = 3;
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// A sign that the other side is gone arrives, if it finds a way.
+    /// Notifies one side that the other is gone, if the hosts are connected.
     pub(super) fn broken(&mut self, session: usize, side: Side) {
         if !self.is_connected(session) {
             return;

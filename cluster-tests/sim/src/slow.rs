@@ -1,7 +1,7 @@
 //! Slow hosts, and the rule that overload does not feed itself.
 //!
-//! Whatever a slow host prepares, starts or stops keeps its daemon from its session for a while. A leader that takes that for a
-//! loss moves the tasks, which is work for the next host, and for this one when it is back.
+//! Each action of a slow host blocks its daemon's session for a while. A leader that mistakes this for a lost host
+//! moves the tasks, which loads the next host, and this one again when it is back.
 
 use super::events::{Event, Id};
 use super::world::World;
@@ -10,14 +10,14 @@ use manager::leader::{Input, Witness};
 use model::{Node, NodeId, NodeState, Timestamp};
 use std::time::Duration;
 
-/// A host is no further behind; a daemon that is silent for 30 s counts as hung.
+/// The longest stall of a host. A daemon that is silent for 30 s counts as hung.
 const LONGEST_STALL: Duration = Duration::from_secs(20);
 /// One seed in so many has slow hosts beside its other faults.
 const SLOW_SEEDS: u64 = 4;
-/// A leader may mistake a slow host for a dead one so often within this time, if it cannot ask the host.
+/// How often a leader may mistake a slow host for a dead one within `MISTAKES_WITHIN`, if it cannot probe the host.
 const MOST_MISTAKES: usize = 3;
 const MISTAKES_WITHIN: Duration = Duration::from_secs(300);
-/// What a supervised host says of itself.
+/// The values that a supervised host reports.
 const ABSENCE_LIMIT: Duration = Duration::from_secs(60);
 const PRESENCE_PORT: u16 = 7946;
 /// As in the dispatcher.
@@ -26,9 +26,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(450);
 /// How slow a host is.
 #[derive(Default)]
 pub(super) struct Load {
-    /// Of each action of the executor.
+    /// The time that each executor action takes.
     cost: Duration,
-    /// Its daemon neither speaks nor hears before.
+    /// Its daemon neither sends nor receives until this time.
     stalled_until: Timestamp,
     /// Leaders reach the port of its supervisor.
     is_supervised: bool,
@@ -62,7 +62,7 @@ impl World {
         self.hosts[host].load.cost = cost;
     }
 
-    /// From its next session on.
+    /// Makes the host supervised, starting with its next session.
     pub(super) fn supervise(&mut self, host: Id) {
         self.hosts[host].load.is_supervised = true;
     }
@@ -87,7 +87,7 @@ impl World {
         Some(load.stalled_until).filter(|until| *until > self.now)
     }
 
-    /// A host's kernel answers however busy its daemon is.
+    /// Probes a host. Its kernel responds however busy its daemon is.
     pub(super) fn ask_host(&mut self, manager: Id, node: NodeId, witness: Witness) {
         let host = self.hosts.iter().position(|host| host.node == node);
         if host.is_some_and(|h| self.hosts[h].load.is_supervised && self.net.reaches(manager, h)) {
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    /// The rule: a slow host that can be asked is never declared down, and another one not again and again.
+    /// Checks that a slow host that can be probed is never declared down, and any other slow host not repeatedly.
     pub(super) fn check_slow_host(&mut self, old: &Node, new: &Node) {
         let is_lost = old.status.state != NodeState::Down
             && new.status.state == NodeState::Down

@@ -9,7 +9,7 @@ use std::time::Instant;
 const SEEDS: u64 = 200;
 /// Seeds beyond those that once found a fault.
 const REGRESSION_SEEDS: [u64; 5] = [343, 664, 1722, 1741, 5126];
-/// Seeds in which everything happens.
+/// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 100;
 /// Failures that are gathered before the rest is given up; `STARLING_FAILURES=n` for more.
 const ENOUGH_FAILURES: u64 = 5;
@@ -22,7 +22,7 @@ fn number(name: &str) -> Option<u64> {
     )
 }
 
-/// One run with everything it does, for a look at a failure.
+/// Runs one seed with its trace, to investigate a failure.
 fn one(seed: u64) {
     match sim::run_traced(seed, usize::MAX) {
         Ok(summary) => println!("seed {seed}: {summary:?}"),
@@ -30,7 +30,7 @@ fn one(seed: u64) {
     }
 }
 
-/// Nothing that the rules are about has vanished from the runs, as requests that are refused would.
+/// Checks that the runs still exercise every rule, which they would not if requests were refused.
 fn is_varied(total: &Summary) {
     let counts = [
         total.completed,
@@ -119,9 +119,9 @@ fn the_rules_hold_on_seeds_that_once_failed() {
     }
 }
 
-/// Each story in `scripts`; `STARLING_SCRIPT=name` for one.
+/// Runs each scenario in `scripts`; `STARLING_SCRIPT=name` selects one.
 #[test]
-fn the_scripts_come_out_as_they_say() {
+fn the_scripts_have_their_expected_results() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts");
     let only = std::env::var("STARLING_SCRIPT").ok();
     let mut failures = Vec::new();

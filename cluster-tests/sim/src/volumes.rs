@@ -8,7 +8,7 @@ use model::{Mode, ServiceSpec};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// It follows from a service's name, so that one that is removed and created again meets its claims.
+/// Adds volumes based on the service's name, so that a recreated service finds its old claims.
 pub(super) fn keep_data(spec: &mut ServiceSpec) {
     spec.host_wait = match spec.name.as_str() {
         "api" => Some(HostWait::For(Duration::from_secs(8))),

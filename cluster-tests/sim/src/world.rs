@@ -1,4 +1,4 @@
-//! The world: everything there is, and the loop that lets time pass.
+//! The state of the simulation and its event loop.
 
 use super::checks::Checker;
 use super::clients::Clients;
@@ -25,10 +25,10 @@ use std::time::Duration;
 const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
 /// Clocks are off by up to this many milliseconds, either way.
 const MAX_SKEW_MS: i64 = 2000;
-/// Events of one run at most: more mean that something spins.
+/// The maximum number of events in one run. More indicate a busy loop.
 const MAX_EVENTS: u64 = 3_000_000;
 
-/// Everything.
+/// The complete state of the simulation.
 pub(super) struct World {
     seed: u64,
     pub(super) now: Timestamp,
@@ -36,7 +36,7 @@ pub(super) struct World {
     planned: u64,
     pub(super) rng: Rng,
     pub(super) ids: Rng,
-    /// For messages about networks: without any, the rest happens as if they did not exist.
+    /// A separate generator for messages about networks, so that they do not affect the rest of the run.
     pub(super) of_networks: Rng,
     pub(super) net: Network,
     pub(super) log: Log,
@@ -54,7 +54,7 @@ pub(super) struct World {
     ended: bool,
     /// What happens instead of random requests and faults.
     script: Option<Vec<Line>>,
-    /// What a script has had planned.
+    /// The dry run that a script requested.
     pub(super) foreseen: Option<Foreseen>,
 }
 
@@ -94,7 +94,7 @@ impl World {
         }
     }
 
-    /// A world in which only happens what the script says.
+    /// A world in which only the script's events happen.
     pub(super) fn scripted(script: Vec<Line>, trace_lines: usize) -> World {
         World {
             script: Some(script),
@@ -181,7 +181,7 @@ impl World {
         self.at(START + END, Event::End);
     }
 
-    /// What makes a host's node known.
+    /// The proposal that creates a host's node.
     pub(super) fn new_node(&mut self, host: usize) -> Proposal {
         let is_manager = host < MANAGERS;
         let manager = is_manager.then(|| ManagerStatus {
@@ -228,7 +228,7 @@ impl World {
         self.at(self.now + delay, event);
     }
 
-    /// Nothing happens in the past.
+    /// Schedules an event, no earlier than now.
     pub(super) fn at(&mut self, at: Timestamp, event: Event) {
         self.planned += 1;
         self.queue.push(Planned {
@@ -238,7 +238,7 @@ impl World {
         });
     }
 
-    /// The first failure counts.
+    /// Records a failure. Only the first one is kept.
     pub(super) fn fail(&mut self, what: impl FnOnce() -> String) {
         if self.failed.is_none() {
             self.failed = Some(what());
@@ -318,7 +318,7 @@ impl World {
             } => self.health_check(host, boot, task, started, number),
             Event::FollowRole { host } => self.follow_role(host),
             Event::Fault => self.fault(),
-            Event::Mend { number } => self.mend(number),
+            Event::Heal { number } => self.heal(number),
             Event::Wander { host, number } => self.wander(host, number),
             Event::Resign => self.resign(),
             Event::Hops { time } => self.begin_hops(time),

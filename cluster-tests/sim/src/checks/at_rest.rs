@@ -1,4 +1,4 @@
-//! What has to hold when faults and requests have stopped for a while.
+//! The invariants that must hold once faults and requests have stopped for a while.
 
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
-/// Clocks of leaders are off by this much at most.
+/// The maximum clock skew between leaders.
 const SKEW: Duration = Duration::from_secs(4);
 
-/// From one task that moves for an even spread to the next, at most.
+/// The maximum time between two rebalancing moves.
 const BETWEEN_MOVES: Duration = Duration::from_secs(45);
 
 /// How a slot ended up.
@@ -28,11 +28,11 @@ const BETWEEN_MOVES: Duration = Duration::from_secs(45);
 enum Rest {
     /// Its task runs.
     Runs,
-    /// Its last task ended, and its policy leaves it so; or a job's task is complete.
+    /// Its last task exited and the restart policy does not restart it, or a job's task is complete.
     Over,
-    /// No node can take its task, or something that it needs is not there, and it says so.
+    /// No node can run its task, or a dependency is missing, and the task's status reports that.
     Blocked,
-    /// It waits for its time after repeated failures.
+    /// It is backing off after repeated failures.
     Waits,
 }
 
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// No stale fact, none missing: each host knows what a new leader would tell it. And no address has two owners.
+    /// Checks that each host has exactly the facts that a new leader would send it, and that no address has two owners.
     fn hosts_know_their_networks(&mut self) -> Result<(), String> {
         let mut leader = Leader::new(Limits::default());
         let view = &self.checker.reference;
@@ -96,7 +96,7 @@ impl World {
                 Output::Inform { node, facts, .. } if node == host.node => Some(facts),
                 _ => None,
             });
-            let told = told.ok_or_else(|| format!("host {number} is told nothing of networks"))?;
+            let told = told.ok_or_else(|| format!("host {number} was sent no network facts"))?;
             let told = told.put.into_iter().map(|fact| (fact.key(), fact));
             let told: BTreeMap<FactKey, Fact> = told.collect();
             if told != host.facts {
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    /// Exactly the processes that the state shows, each on its host.
+    /// Checks that each host runs exactly the tasks that the state shows as running on it.
     fn hosts_run_what_they_should(&self) -> Result<(), String> {
         let view = &self.checker.reference;
         for host in 0..HOSTS {
@@ -188,7 +188,7 @@ impl World {
     }
 }
 
-/// A service when nothing happens any more.
+/// A service after the cluster has settled.
 struct AtRest<'a> {
     view: &'a Store,
     service: &'a Service,
@@ -219,7 +219,7 @@ impl AtRest<'_> {
                     task.id, task.status.state
                 ));
             }
-            // Of older runs of a job there is only history.
+            // Tasks of a job's older runs are only history.
             let run = self.service.job.map(|job| job.iteration);
             let older = tasks.partition_point(|t| t.job_iteration < run);
             let tasks = &tasks[older..];
@@ -247,7 +247,7 @@ impl AtRest<'_> {
         limit: i64,
     ) -> Result<(), String> {
         if let Some(run) = self.service.job {
-            // What the present run left is its result.
+            // The tasks of the current run are its result.
             let older = tasks
                 .iter()
                 .filter(|t| t.job_iteration < Some(run.iteration));
@@ -257,10 +257,10 @@ impl AtRest<'_> {
                 false => Ok(()),
             };
         }
-        // The youngest says whether the slot is done, so it stays, whatever the limit is.
+        // The newest task records whether the slot is done, so it is kept regardless of the limit.
         let before = &tasks[..tasks.len() - 1];
         let history = before.iter().filter(|t| !t.is_wanted()).count();
-        // What the restart policy counts is kept, too.
+        // The attempts that the restart policy counts are kept, too.
         let attempts = self.service.spec.task.restart_policy().max_attempts as i64;
         let limit = if attempts > 0 { attempts + 1 } else { limit };
         // An update under way reads its progress from the first task that ran.
@@ -278,7 +278,7 @@ impl AtRest<'_> {
         Ok(())
     }
 
-    /// Whether a slot is one that is to be filled.
+    /// Whether the slot should have a task.
     fn should_have(&self, slot: &SlotKey) -> bool {
         let stopped = self.service.spec.stopped.is_some();
         match slot {
@@ -348,7 +348,7 @@ impl AtRest<'_> {
         }
     }
 
-    /// Nothing is on the move any more.
+    /// Checks that the service is balanced once no task is moving.
     fn is_even(&self, rests: &[(SlotKey, Rest)]) -> Result<(), String> {
         let view = self.view;
         let settled = rests.iter().all(|(_, rest)| *rest == Rest::Runs) && !self.is_paused();
@@ -418,7 +418,7 @@ impl AtRest<'_> {
             .any(|id| view.secret_or_config(id).is_none());
         match task.status.state {
             TaskState::Running if self.is_up_to_date(task) || self.is_paused() => Ok(Rest::Runs),
-            // Its successor has ended for good.
+            // Its successor has exited permanently.
             TaskState::Running
                 if config_of(self.service).order == UpdateOrder::StartFirst
                     && tasks.iter().any(|t| stays_over(t) && self.is_of_present(t)) =>
@@ -448,7 +448,7 @@ impl AtRest<'_> {
         }
     }
 
-    /// Another slot has to hold the update up.
+    /// Whether another slot is blocking the update.
     fn another_is_held_up(&self, slot: &SlotKey) -> bool {
         let slots = self.view.slots_of_service(&self.service.id);
         let others = slots.filter(|(other, _)| other != slot);
@@ -462,7 +462,7 @@ impl AtRest<'_> {
         task.spec_version == self.service.spec_version
     }
 
-    /// A placement that the task's node satisfies is no reason to replace it.
+    /// A placement that the task's node satisfies does not make it outdated.
     fn is_up_to_date(&self, task: &Task) -> bool {
         if !is_dirty(self.service, task) {
             return true;
@@ -474,7 +474,7 @@ impl AtRest<'_> {
         spec == *self.service.spec.task && suits
     }
 
-    /// No node can take the task, by trying each.
+    /// Whether no node can run the task. Tries each node.
     fn has_no_node(&self, task: &Task) -> bool {
         let view = self.view;
         let most = most_per_node(&task.spec);
@@ -491,7 +491,7 @@ fn is_complete(task: &Task) -> bool {
     task.status.state == TaskState::Complete && task.job_iteration.is_some()
 }
 
-/// The restart policy leaves an ended task as it is.
+/// Whether the task has exited and its restart policy does not restart it.
 fn stays_over(task: &Task) -> bool {
     let policy = task.spec.restart_policy();
     let done = match policy.condition {

@@ -1,4 +1,4 @@
-//! Tasks that are moved for the sake of an even spread: only as many as that takes.
+//! Rebalancing moves only as many tasks as an even spread requires.
 
 use super::placement::{most_per_node, satisfies, takes};
 use super::{Rule, Step};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
 
-/// From this difference on, a move makes two nodes or branches more equal.
+/// The smallest difference at which a move makes two nodes or branches more even.
 const UNEVEN: u64 = 2;
 
 /// How the tasks of a service are spread.
@@ -19,7 +19,7 @@ struct Spread<'a> {
     /// Per node: the values of the labels that the service is spread over, outer to inner, and the node itself.
     paths: BTreeMap<&'a NodeId, Vec<&'a str>>,
     counts: BTreeMap<&'a NodeId, u64>,
-    /// Nodes that nothing has to be moved to.
+    /// Nodes that need not receive tasks.
     avoided: BTreeSet<&'a NodeId>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Spread<'a> {
         counts.map(|(_, count)| count).sum()
     }
 
-    /// How many more tasks are where `from` is than where `to` is, where their paths part.
+    /// How many more tasks the branch of `from` has than the branch of `to`, at the level where their paths diverge.
     fn difference(&self, from: &NodeId, to: &NodeId) -> u64 {
         let (a, b) = (&self.paths[from], &self.paths[to]);
         let Some(parting) = a.iter().zip(b).position(|(a, b)| a != b) else {
@@ -60,7 +60,7 @@ impl<'a> Spread<'a> {
         more.saturating_sub(less)
     }
 
-    /// A node that should have a task of `from` instead: that would be more even.
+    /// A node to which moving a task of `from` would make the spread more even.
     fn better_than(&self, from: &NodeId) -> Option<&'a NodeId> {
         if !self.paths.contains_key(from) {
             return None;
@@ -99,10 +99,10 @@ fn value<'a>(node: &'a Node, label: &str) -> &'a str {
     labels.map_or("", String::as_str)
 }
 
-/// What the rule remembers.
+/// The rule's state.
 #[derive(Default)]
 pub(super) struct Balance {
-    /// The entry that removed the last node: whoever decided may have counted on it.
+    /// The entry that most recently removed a node. The leader may still have counted on that node.
     removal: u64,
 }
 
@@ -119,7 +119,7 @@ impl Balance {
     }
 }
 
-/// Each task that is to move has somewhere to go where fewer are.
+/// Checks that each task marked for a move has a destination with fewer tasks.
 fn check(step: &Step<'_>) -> Rule {
     let mut moved: BTreeMap<&ServiceId, Vec<&Arc<Task>>> = BTreeMap::new();
     for change in step.changes {
@@ -156,7 +156,7 @@ fn check(step: &Step<'_>) -> Rule {
     Ok(())
 }
 
-/// Whoever decided saw what is here now, and no other move was under way.
+/// Whether the leader decided on the current state, with no other move in progress.
 fn is_as_it_was(step: &Step<'_>, service: &Service) -> bool {
     let marked_now = |task: &Task| {
         let marks =
@@ -173,13 +173,13 @@ fn is_as_it_was(step: &Step<'_>, service: &Service) -> bool {
         && step.view.nodes().all(|n| !step.is_fresh(n.meta.changed))
 }
 
-/// A service that is kept even is even, or nothing more can be done about it.
+/// Checks that an auto-rebalanced service is evenly spread, or cannot be improved.
 pub(super) fn is_even(view: &Store, service: &Service) -> Rule {
     if !service.spec.auto_rebalance || !matches!(service.spec.mode, Mode::Replicated { .. }) {
         return Ok(());
     }
     let mut spread = Spread::of(view, service);
-    // Where it kept failing it need not be, though the scheduler may think better of the node by now.
+    // It need not run on nodes where it kept failing, even if the scheduler no longer avoids them.
     let failures = view.failures_of(&service.id, service.spec_version);
     let failing = failures.filter(|(_, times)| times.len() >= scheduler::MAX_FAILURES);
     spread.avoided = failing.map(|(node, _)| node).collect();

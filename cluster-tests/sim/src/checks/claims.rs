@@ -1,4 +1,4 @@
-//! Data stays where it is: a task never gets another node than the one that has its volume.
+//! A task is only ever assigned to the node that has its volume.
 
 use super::{Rule, Step};
 use model::service::HostWait;
@@ -75,7 +75,7 @@ fn is_with_its_data(step: &Step<'_>, task: &Task) -> Rule {
     let needs_claim = !mount.read_only && (is_alone || mount.source != name);
     let was_known = !step.is_fresh(service.meta.version) && !step.is_fresh(cluster.meta.version);
     match view.claim(&name) {
-        // One that was made by the same decision may have come after this task.
+        // A claim created by the same proposal may have come after this task.
         Some(claim) if claim.meta.version == step.index && !needs_claim => Ok(()),
         Some(claim) if task.node.as_ref() != Some(&claim.node) => Err(format!(
             "task {id} was put on {:?}, and its volume {name} is on {}",
@@ -88,7 +88,7 @@ fn is_with_its_data(step: &Step<'_>, task: &Task) -> Rule {
     }
 }
 
-/// Of a task that runs on a node that is down, and that nobody has asked to be replaced.
+/// Checks that a task which must wait for its down node is not shut down unless a replacement was requested.
 fn is_not_given_up_for_silence(step: &Step<'_>, task: &Task) -> Rule {
     let view = step.view;
     let node = task.placed_on().and_then(|id| view.node(id));

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event, Store};
 
-/// From the moment in which a deadline has passed to its effect, at most: clocks differ, networks are slow.
+/// The maximum delay between a deadline and its effect. Allows for clock skew and slow networks.
 const SLACK: Duration = Duration::from_secs(20);
 
-/// When updates got on.
+/// When each update last made progress.
 #[derive(Default)]
 pub(super) struct Deadlines {
     services: BTreeMap<ServiceId, Progress>,
-    /// Something beside the service changed: nodes, the leader.
+    /// When the nodes or the leader last changed.
     disturbed: Timestamp,
 }
 
@@ -107,7 +107,7 @@ impl Deadlines {
             let due = since + deadline + config.delay + restart + SLACK;
             if now > due {
                 return Err(format!(
-                    "the update of {id} has not got on since {:?}, and goes on: {:?}",
+                    "the update of {id} has made no progress for {:?}, and continues: {:?}",
                     now.since(since),
                     service.update_status
                 ));

@@ -1,4 +1,4 @@
-//! What an update does about tasks that fail: it ends when there are more than its configuration allows, and not before.
+//! An update fails when more tasks fail than its configuration allows, and not before.
 
 use super::updates::config_of;
 use super::{Rule, Step};
@@ -18,7 +18,7 @@ struct End {
     /// Log index.
     at: u64,
     spec_version: u64,
-    /// It was wanted while its update was under way: it has to be counted.
+    /// Whether the task was desired during its update, so that its failure must be counted.
     counts: bool,
 }
 
@@ -40,7 +40,7 @@ impl Failures {
                     if is_under_way(new)
                         && (!is_under_way(old) || old.spec_version != new.spec_version)
                     {
-                        // What ended before it began is not its failure, unless nobody could know of it.
+                        // A task that exited before the update started only counts if its exit was too recent to see.
                         let ends = self.services.entry(id.clone()).or_default();
                         ends.retain(|end| step.is_fresh(end.at));
                         for end in ends {

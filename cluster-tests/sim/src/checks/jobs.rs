@@ -1,4 +1,4 @@
-//! Jobs: no more at the same time than asked for, no completion lost or done twice.
+//! Jobs never exceed their concurrency, and no completion is lost or repeated.
 
 use super::{Rule, Step};
 use model::service::Service;
@@ -30,7 +30,7 @@ fn run_of<'a>(step: &Step<'a>, task: &Task) -> Option<(&'a Arc<Service>, u64)> {
     service.job.map(|job| (service, job.iteration))
 }
 
-/// A task of a job is created: there is room for it, and its slot is not done.
+/// Checks that a job has room for a new task, and that the task's slot is not done.
 fn begins(step: &Step<'_>, task: &Task) -> Rule {
     let Some((service, iteration)) = run_of(step, task) else {
         return match task.job_iteration {
@@ -63,7 +63,7 @@ fn begins(step: &Step<'_>, task: &Task) -> Rule {
     if task.slot > total {
         return Err(format!("task {} is beyond {total} completions", task.id));
     }
-    // The next try of a slot comes in the place of the last one, also when fewer may run by now.
+    // A slot's next attempt replaces its last one, even if the concurrency has been lowered since.
     let is_other = |t: &Task| t.service == task.service && t.slot_key() == slot && t.id != task.id;
     let mut events = step.events.iter();
     let goes =
@@ -94,7 +94,7 @@ fn live_slots(step: &Step<'_>, service: &Service) -> Vec<SlotKey> {
     live.map(|(slot, _)| slot).collect()
 }
 
-/// What has completed stays until the job is run again.
+/// Checks that a completed task is kept until the job runs again.
 fn is_not_lost(step: &Step<'_>, task: &Task) -> Rule {
     let Some((_, iteration)) = run_of(step, task) else {
         return Ok(());
@@ -105,7 +105,7 @@ fn is_not_lost(step: &Step<'_>, task: &Task) -> Rule {
     Ok(())
 }
 
-/// A task of a job that ran well was asked to stop: for a reason.
+/// Checks that a healthy task of a job is only stopped for a reason.
 pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> Rule {
     let iteration = service.job.map(|job| job.iteration);
     let others = step.view.tasks_in_slot(&service.id, &task.slot_key());
@@ -116,7 +116,7 @@ pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> Rule {
     if task.job_iteration != iteration || stopped || task.replace.is_some() || is_done {
         return Ok(());
     }
-    // One of two in a slot has to go.
+    // One of two tasks in a slot must stop.
     let another = others.iter().any(|t| t.id != task.id && t.is_wanted());
     if another && task.desired == DesiredState::Shutdown {
         return Ok(());

@@ -1,7 +1,7 @@
-//! The safety rules, checked after each commit on a store of their own, and what has to hold at rest.
+//! The safety rules, checked on a separate store after each commit, and the invariants of a settled cluster.
 //!
-//! The rules are written from what users are promised, not from the code that keeps them: each says it in its
-//! own words over the objects before and after a proposal.
+//! The rules are derived from the guarantees to users, not from the code that implements them. Each one
+//! independently compares the objects before and after a proposal.
 
 mod at_rest;
 mod balance;
@@ -9,13 +9,13 @@ mod claims;
 mod deadlines;
 mod failures;
 mod jobs;
-mod ladder;
 mod pace;
 mod placement;
 mod restarts;
 mod secrets_and_configs;
 mod services;
 mod slots;
+mod transitions;
 mod turns;
 mod updates;
 
@@ -29,20 +29,20 @@ use store::{Changed, Event, Store};
 
 pub(super) use store::Applied;
 
-/// Decisions are made on a view that is up to this many entries old: what changed since then excuses them.
+/// The leader decides on a view that is up to this many entries old. The rules tolerate changes since then.
 const VIEW_AGE: u64 = 2;
 
-/// The store of the checks, and what they remember.
+/// The checker's store and the rules' state.
 #[derive(Default)]
 pub(super) struct Checker {
-    /// All that is committed.
+    /// The committed state.
     pub(super) reference: Store,
-    /// What each entry did there.
+    /// The result of applying each entry.
     applied: Vec<Rc<Applied>>,
     memory: Memory,
 }
 
-/// What the rules remember.
+/// The rules' state.
 #[derive(Default)]
 struct Memory {
     updates: updates::Updates,
@@ -53,7 +53,7 @@ struct Memory {
     balance: balance::Balance,
 }
 
-/// A broken rule, in words.
+/// The result of a check. The error describes the violation.
 type Rule = Result<(), String>;
 
 /// One applied proposal, for the rules.
@@ -69,7 +69,7 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Something that changed so lately that whoever decided may not have seen it.
+    /// Whether a change is so recent that the leader may not have seen it when it decided.
     fn is_fresh(&self, changed: u64) -> bool {
         changed + VIEW_AGE >= self.index
     }
@@ -83,9 +83,9 @@ impl Step<'_> {
     }
 }
 
-/// All rules over one step.
+/// Checks all rules on one step.
 fn check_all(step: &Step<'_>, memory: &mut Memory) -> Rule {
-    ladder::check(step)?;
+    transitions::check(step)?;
     placement::check(step)?;
     claims::check(step)?;
     memory.updates.note(step);
@@ -117,7 +117,7 @@ impl Checker {
         whole: &mut Applied,
     ) -> Rule {
         if proposals.is_empty() {
-            // Another leader.
+            // An empty entry marks a new leader.
             self.memory.deadlines.disturb(now);
             self.reference.apply(index, &[]);
         }
@@ -149,7 +149,7 @@ impl Checker {
 }
 
 impl World {
-    /// An entry is committed: the rules hold.
+    /// Checks the rules on a committed entry.
     pub(super) fn check_commit(&mut self, index: u64, entry: &Entry) {
         let rule = self.checker.commit(index, self.now, &entry.proposals);
         let Some(applied) = self.checker.applied.last().cloned() else {
@@ -295,8 +295,8 @@ impl World {
         }
     }
 
-    /// What a client hears is true: nothing is said to be done that is not committed, nothing that is committed
-    /// is said to be refused, and what was created is named rightly.
+    /// Checks that a reply is true: a success is committed, a refusal is not, and a created object is identified
+    /// correctly.
     pub(super) fn check_reply(
         &mut self,
         manager: Id,
@@ -308,14 +308,14 @@ impl World {
             .reference
             .applied_request(self.clients.id(request));
         let wrong = match (result, applied) {
-            (Ok(_), None) => Some("success was told of what is not committed"),
+            (Ok(_), None) => Some("success was returned for an uncommitted request"),
             (Ok(written), Some(applied)) if applied.written != *written => {
-                Some("another answer was told than what was done")
+                Some("the reply differs from what was applied")
             }
             (Ok(_) | Err(ControlError::Unavailable(_)), _) | (Err(_), None) => None,
-            // A leader that was overthrown, and does not know, answers from an old state.
+            // A deposed leader that has not noticed yet replies from stale state.
             (Err(_), Some(_)) if self.log.leader != Some(manager) => None,
-            (Err(_), Some(_)) => Some("failure was told of what is committed"),
+            (Err(_), Some(_)) => Some("failure was returned for a committed request"),
         };
         if let Some(wrong) = wrong {
             self.fail(|| format!("{wrong}: request {request}, {result:?}"));

@@ -1,4 +1,4 @@
-//! The pace of updates: a slot is one of those at once until its new task has run for the configuration's delay.
+//! A slot counts against an update's parallelism until its new task has run for the configured delay.
 
 use super::updates::{configs, is_dirty, is_on_duty};
 use super::{Rule, Step, placement::suits};
@@ -15,7 +15,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// No slot is begun with while as many as may be at once are under way, or in the pause after it.
+    /// Checks that no slot's update starts while the maximum number of slots is updating or in the delay afterwards.
     pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
         self.settle(step);
         let mut now: BTreeMap<&ServiceId, BTreeSet<SlotKey>> = BTreeMap::new();
@@ -87,7 +87,7 @@ fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> 
     Ok(())
 }
 
-/// A new task comes in the place of one that runs well, because that one is of another template or to be replaced.
+/// Whether a new task replaces a healthy one that has another template or is marked for replacement.
 fn takes_the_place(step: &Step<'_>, new: &Task) -> bool {
     let Some(service) = step.view.service(&new.service) else {
         return false;
@@ -104,7 +104,7 @@ fn takes_the_place(step: &Step<'_>, new: &Task) -> bool {
     let tasks = step.view.tasks_in_slot(&new.service, &new.slot_key());
     let delays = configs(step, service).into_iter().map(|c| c.delay);
     let delay = delays.max().unwrap_or_default();
-    // Another try of a slot that counts already, also for the pause after its last one.
+    // A retry in a slot that is already counted, including the delay after its last attempt.
     let tried = |task: &Arc<Task>| {
         let pauses = task.running_at.is_some_and(|at| at + delay > step.at);
         task.id != new.id

@@ -1,11 +1,11 @@
-//! Pauses before restarts: the policy's at first, then longer and longer.
+//! Restart delays: the policy's delay at first, then exponential backoff.
 
 use super::{Rule, Step};
 use model::{SlotKey, Task, TaskState};
 use std::time::Duration;
 use store::{Changed, Event};
 
-/// Restarts after the policy's delay alone.
+/// The number of restarts that wait only for the policy's delay.
 const PLAIN: usize = 3;
 /// No pause is longer, unless the policy's is.
 const LONGEST: Duration = Duration::from_secs(300);
@@ -24,7 +24,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
     Ok(())
 }
 
-/// A task that comes after one that failed waits as long as it should.
+/// Checks that the successor of a failed task waits for the correct delay.
 fn waits(step: &Step<'_>, task: &Task) -> Rule {
     let slot = task.slot_key();
     let tasks = step.view.tasks_in_slot(&task.service, &slot);
@@ -32,9 +32,9 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
         return Ok(());
     };
     let failed = matches!(last.status.state, TaskState::Failed | TaskState::Rejected);
-    // A node that left a global service and came back begins anew.
-    let anew = matches!(slot, SlotKey::Node(_)) && task.start_after.is_none();
-    // One of an older template has ended since, or has to go now.
+    // The backoff resets on a node that left a global service and came back.
+    let rejoined = matches!(slot, SlotKey::Node(_)) && task.start_after.is_none();
+    // A task of an older template has exited since, or is being stopped now.
     let is_other = |t: &Task| {
         t.service == task.service && t.slot_key() == slot && t.id != last.id && t.id != task.id
     };
@@ -46,7 +46,7 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
     // It had to leave its node, and failed while that was decided.
     let left = task.restarts == last.restarts && step.is_fresh(last.meta.changed);
     if !failed
-        || anew
+        || rejoined
         || other
         || left
         || last.replace.is_some()
@@ -58,7 +58,7 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
     let ended_at = last.status.applied_at;
     let since = last.start_after.map_or(ended_at, |turn| turn.max(ended_at));
     if since > step.at {
-        // It could not be prepared ahead of its turn, and had to go elsewhere: the turn stays.
+        // It could not be prepared ahead of its start time and had to move. The start time is kept.
         return match task.start_after {
             Some(turn) if turn >= since => Ok(()),
             turn => Err(format!(

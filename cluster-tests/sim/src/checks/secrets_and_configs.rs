@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use store::Store;
 
 impl World {
-    /// A leader sends a node its assignments, as its state is now.
+    /// Checks the assignments that a leader sends to a node against the leader's current state.
     pub(crate) fn check_assignments(
         &mut self,
         manager: Id,
@@ -65,12 +65,12 @@ fn follow(
     let is_missing =
         |id: &&SecretOrConfigId| view.secret_or_config(id).is_some() && !told.contains(*id);
     match needed.iter().find(is_missing) {
-        Some(id) => Err(format!("it has not {id}, which a task of it uses")),
+        Some(id) => Err(format!("it lacks {id}, which one of its tasks uses")),
         None => Ok(()),
     }
 }
 
-/// Secrets and configs that tasks use which may run on a node.
+/// The secrets and configs used by the tasks that may run on a node.
 pub(super) fn needed(view: &Store, node: &NodeId) -> BTreeSet<SecretOrConfigId> {
     let tasks = view.tasks_on_node(node).filter(|t| t.holds_resources());
     tasks

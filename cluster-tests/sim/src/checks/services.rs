@@ -1,4 +1,4 @@
-//! Versions of services: what was before can be had again, and who may go back.
+//! Service revisions: earlier specs can be restored, and rollbacks only happen when they are allowed.
 
 use super::updates::config_of;
 use super::{Rule, Step};
@@ -28,7 +28,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
     Ok(())
 }
 
-/// The history is bounded, counts up, and ends with what is.
+/// Checks that the history is bounded, ascends, and ends with the current spec.
 fn history(service: &Service) -> Rule {
     let id = &service.id;
     let history = &service.history;
@@ -36,7 +36,9 @@ fn history(service: &Service) -> Rule {
         return Err(format!("service {id} keeps {} revisions", history.len()));
     }
     if history.last().is_none_or(|last| last.spec != service.spec) {
-        return Err(format!("service {id}: its last revision is not what it is"));
+        return Err(format!(
+            "service {id}: its last revision is not its current spec"
+        ));
     }
     let ascends = history
         .windows(2)
@@ -47,7 +49,7 @@ fn history(service: &Service) -> Rule {
     }
 }
 
-/// Another spec: the one before is kept, and a rollback goes where it says.
+/// Checks that a spec change keeps the previous spec, and that a rollback restores the requested one.
 fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> Rule {
     let same = |spec: &Option<_>| spec.as_ref() == Some(&old.spec);
     if !same(&new.previous_spec) {
@@ -81,7 +83,7 @@ fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> R
             ensure(
                 was == Some(UpdateState::Updating) && action == FailureAction::Rollback,
                 id,
-                "it went back though nobody asked for it",
+                "it was rolled back without a request",
             )?;
             ensure(
                 is_back && old.spec.task != new.spec.task,
@@ -94,7 +96,7 @@ fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> R
             id,
             "an update began with the progress of another one",
         ),
-        Some(RevisionCause::Create) | None => ensure(false, id, "nobody updated it"),
+        Some(RevisionCause::Create) | None => ensure(false, id, "it changed without an update"),
     }
 }
 
@@ -114,7 +116,7 @@ fn status(old: &Service, new: &Service) -> Rule {
         &new.id,
         "an update that was to go on was paused",
     )?;
-    // A way back has the deadline of what it goes back from.
+    // A rollback uses the deadline of the spec that it rolls back from.
     let mut specs = [Some(&old.spec), old.previous_spec.as_ref()].into_iter();
     ensure(
         !late || specs.any(|spec| spec.is_some_and(|s| s.progress_deadline.is_some())),

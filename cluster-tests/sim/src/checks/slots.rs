@@ -57,7 +57,7 @@ fn is_not_crowded(step: &Step<'_>, updates: &Updates, service: &ServiceId, slot:
     Ok(())
 }
 
-/// Under stop-first a task may run when nothing of its slot runs any more, on any node that is there.
+/// Under stop-first, a task may only run once no other task of its slot runs on a live node.
 fn predecessors_have_ended(step: &Step<'_>, updates: &Updates, task: &Task) -> Rule {
     if step.view.service(&task.service).is_none() || updates.may_overlap(step.view, &task.service) {
         return Ok(());

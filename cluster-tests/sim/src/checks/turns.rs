@@ -1,4 +1,4 @@
-//! Nodes that are drained in turns: no more tasks on the move at once than the operator allows.
+//! A gradual drain moves no more tasks at once than the operator allows.
 
 use super::{Rule, Step};
 use model::node::{Availability, NodeState};
@@ -6,16 +6,16 @@ use model::{DesiredState, Node, NodeId, ServiceId, SlotKey, Task, TaskId, TaskSt
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Changed, Event};
 
-/// Slots that are on their way from a node that is drained in turns.
+/// The slots that are moving off a node that is drained gradually.
 #[derive(Default)]
 pub(super) struct Turns {
     moving: BTreeMap<NodeId, BTreeSet<(ServiceId, u64)>>,
-    /// Tasks there whose successor has run, also when that is forgotten.
+    /// Tasks on such nodes whose successor has run, even if the successor has been deleted.
     moved: BTreeSet<TaskId>,
 }
 
 impl Turns {
-    /// A task only begins to leave while fewer are on the move than may be.
+    /// Checks that a task only starts to move while fewer than the maximum are moving.
     pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
         let view = step.view;
         self.moved.retain(|id| view.task(id).is_some());
@@ -38,8 +38,8 @@ impl Turns {
             let most = node.spec.drain.map_or(0, |drain| drain.parallelism);
             let before = self.moving.insert(node.id.clone(), moving);
             let moving = &self.moving[&node.id];
-            // What an update had begun to replace when the drain began is on the move, too. It may be seen only when a task
-            // is forgotten that was to come in its place on the same node.
+            // A task that an update was replacing when the drain started is moving, too. That may only become visible
+            // when its intended replacement on the same node is deleted.
             let forgotten: BTreeSet<_> = step
                 .events
                 .iter()
@@ -84,9 +84,9 @@ fn is_left_in_turns(node: &Node) -> bool {
 /// Whether a task leaves a node.
 enum Leaving {
     No,
-    /// What comes in its place has not run yet.
+    /// Its replacement has not run yet.
     Moves,
-    /// It has.
+    /// Its replacement has run.
     Done,
 }
 
@@ -95,16 +95,16 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
         && task.status.applied_at >= node.meta.updated_at
         && task.running_at.is_some();
     let runs = task.status.state == TaskState::Running;
-    // A task of a job that an operator wants to run again does so at once, wherever it is.
+    // A job's task that an operator restarts is restarted immediately, wherever it is.
     if task.job_iteration.is_some() && task.replace.is_some() {
         return Leaving::No;
     }
-    // One with a claim goes nowhere.
+    // A task with a claim does not move.
     if super::claims::home(step.view, task) == Some(&node.id) {
         return Leaving::No;
     }
     let service = step.view.service(&task.service);
-    // Nor does a job that runs again replace what its last run left there.
+    // A job that runs again does not replace the tasks of its last run there.
     let run = service.and_then(|service| service.job.map(|job| job.iteration));
     if task.job_iteration.is_some() && task.job_iteration != run {
         return Leaving::No;
@@ -118,7 +118,7 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
     let slot = step.view.tasks_in_slot(&task.service, &task.slot_key());
     let mut after = slot.iter().skip_while(|t| t.id != task.id).skip(1);
     let elsewhere = after.clone().all(|t| t.placed_on() != Some(&node.id));
-    // Another one may have run beside it all the time, or have run on when it was asked to stop.
+    // Another task may have run alongside it all the time, or kept running after it was asked to stop.
     let mut others = slot.iter().filter(|t| t.id != task.id);
     let goes = stopped || !task.is_wanted();
     let beside = goes && others.any(|t| t.status.state == TaskState::Running);
@@ -126,7 +126,7 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
     match (unproven, elsewhere && after.any(|t| t.is_wanted())) {
         (false, _) => Leaving::Done,
         (true, true) => Leaving::Moves,
-        // Nothing came in its place.
+        // It was not replaced.
         (true, false) if stopped => Leaving::Done,
         (true, false) => Leaving::No,
     }

@@ -1,4 +1,4 @@
-//! What may happen to single objects.
+//! The valid transitions of individual objects.
 
 use super::{Rule, Step};
 use model::{Change, Task, TaskState};
@@ -11,7 +11,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
                 old: Some(old),
                 new: Some(new),
                 ..
-            }) => climbs(old, new)?,
+            }) => advances(old, new)?,
             Event::Task(Changed {
                 old: None,
                 new: Some(new),
@@ -42,8 +42,8 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
         .try_for_each(|change| versions(step, change))
 }
 
-/// States only climb, and what is written once is written once.
-fn climbs(old: &Task, new: &Task) -> Rule {
+/// Checks that states only advance, and that write-once fields do not change.
+fn advances(old: &Task, new: &Task) -> Rule {
     let id = &new.id;
     if new.status.state < old.status.state {
         return Err(format!(
@@ -83,7 +83,7 @@ fn is_of_present_spec(step: &Step<'_>, task: &Task) -> Rule {
     }
 }
 
-/// Nothing is forgotten that may run on a node that is there.
+/// Checks that no task is deleted while it may be running on a live node.
 fn is_over(step: &Step<'_>, task: &Task) -> Rule {
     let down = |node: &model::NodeId| {
         step.view
@@ -100,7 +100,7 @@ fn is_over(step: &Step<'_>, task: &Task) -> Rule {
     ))
 }
 
-/// Nobody overwrites what he has not read.
+/// Checks that an update only overwrites the version that it read.
 fn versions(step: &Step<'_>, change: &Change) -> Rule {
     let wrong = |what: &str| {
         Err(format!(

@@ -1,4 +1,4 @@
-//! What clients come to want, from what they see.
+//! Generates random client requests from the current state.
 
 use super::executor::{CRASHY_IMAGE, FLAKY_IMAGE, JOB_IMAGE, SICK_IMAGE, SLOW_IMAGE, WEAK_IMAGE};
 use super::world::World;
@@ -35,15 +35,15 @@ const NAMES: [&str; 9] = [
 const SECRET_OR_CONFIG_NAMES: [&str; 5] = ["key", "cert", "Key", "conf", "motd"];
 /// The network that services join.
 const NETWORK: &str = "shop";
-/// Those that do, and the one whose port leads there from outside.
+/// The services that join it, and the one that publishes a port.
 const CONNECTED: [&str; 4] = ["web", "db", "cache", "agent"];
 const PUBLISHED: &str = "web";
-/// What a registry is told; it never gets into a journal.
+/// Registry credentials. They must never be written to a journal.
 const CREDENTIALS: &str = "dXNlcjpwYXNz";
 
 impl World {
-    /// What a client comes to want, from what it sees.
-    pub(super) fn think(&mut self) -> Option<Write> {
+    /// Generates a random write from the current state.
+    pub(super) fn random_write(&mut self) -> Option<Write> {
         if self.checker.reference.network_by_name(NETWORK).is_none() {
             return Some(new_network());
         }
@@ -103,7 +103,7 @@ impl World {
         }
         spec.task = Arc::new(task);
         fit_to_mode(&mut spec);
-        // Some act on what they read a while ago.
+        // Some clients use a stale version.
         let stale = u64::from(self.rng.chance(4));
         Write::UpdateService {
             id: service.id.clone(),
@@ -490,7 +490,7 @@ impl World {
     }
 }
 
-/// Takes out what a service of its mode may not have.
+/// The request that creates the overlay network.
 fn new_network() -> Write {
     Write::CreateNetwork(Arc::new(NetworkSpec {
         name: NETWORK.to_owned(),
@@ -502,7 +502,7 @@ fn new_network() -> Write {
     }))
 }
 
-/// Which services are on the network follows from their names, so that it needs no luck.
+/// Attaches services to the network based on their names, so that coverage does not depend on chance.
 fn connect(spec: &mut ServiceSpec) {
     if !CONNECTED.contains(&spec.name.as_str()) {
         return;
