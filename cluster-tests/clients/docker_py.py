@@ -1,4 +1,4 @@
-"""A day's calls of docker-py against DOCKER_HOST. The argument names an image with busybox."""
+"""Makes common docker-py calls against DOCKER_HOST. The argument names an image with busybox."""
 
 import io
 import socket

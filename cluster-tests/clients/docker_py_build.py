@@ -14,7 +14,7 @@ assert client.containers.run(image, remove=True) == b"one\nmade-py\n"
 child, _ = client.images.build(fileobj=io.BytesIO(b"FROM py:1\nENV A=b\n"), quiet=True)
 assert "A=b" in child.attrs["Config"]["Env"]
 
-# Programs take each piece of the stream for one line.
+# Callers treat each chunk of the stream as one line.
 lines = [json.loads(piece) for piece in client.api.build(path="app", dockerfile="failing")]
 assert lines[-1]["errorDetail"]["code"] == 7, lines
 

@@ -1,8 +1,8 @@
-//! Has a released binary store one of everything, for `tests/swarm/released.rs`. Run it once for each release, as root:
+//! Makes a release store one object of each kind, for `tests/swarm/released.rs`. Run it as root, once per release:
 //!
 //!     cargo run -p cluster-tests --example store -- /path/to/released/starling cluster-tests/data/VERSION.json
 //!
-//! It writes there what a client saw, and beside it `VERSION.tar.gz`, the data root after a loss of power.
+//! It writes what a client saw to that file, and the data root after a power loss to `VERSION.tar.gz` next to it.
 
 use std::path::PathBuf;
 

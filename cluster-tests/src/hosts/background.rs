@@ -1,4 +1,4 @@
-//! Programs that run beside a story: a registry on a host, a client that follows a stream.
+//! Processes that run alongside a test, such as a registry on a host or a client that follows a stream.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Background {
         }
     }
 
-    /// All that it wrote until now, errors too.
+    /// Its standard output and standard error so far.
     pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.output).unwrap_or_default()).into_owned()
     }
@@ -51,12 +51,12 @@ impl Background {
         self.program.alive()
     }
 
-    /// Asks it to end, or tells it something else.
+    /// Sends it a signal.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         self.program.signal(signal)
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until it exits.
     pub fn ended(&mut self, limit: Duration) -> Result<ExitStatus> {
         eventually("a program in the background ends", limit, || {
             let status = self.child.try_wait()?;
@@ -79,7 +79,7 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        // Reaped only here, so its pid was not used again; a failure leaves it to the end of its host.
+        // It is only reaped here, so its pid has not been reused. If the kill fails, it dies with its host.
         let _ = self.program.signal(Signal::SIGKILL);
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Control groups of the hosts, in whatever the machine has: version 1 hierarchies, version 2, or both.
+//! The hosts' cgroups, in the hierarchies that the machine has: version 1, version 2, or both.
 
 use std::fs;
 use std::io;
@@ -23,7 +23,7 @@ fn hierarchies() -> Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// Makes the group `path` (as in `/cluster/host/sys`) in each hierarchy, ready to take processes.
+/// Creates the cgroup `path` (such as `/cluster/host/sys`) in each hierarchy, ready to accept processes.
 pub(super) fn create(path: &str) -> Result<()> {
     for root in hierarchies()? {
         let mut group = root.clone();
@@ -43,7 +43,7 @@ pub(super) fn create(path: &str) -> Result<()> {
     Ok(())
 }
 
-/// Version 2 only. One at a time, because a controller that the machine keeps for itself must not cost us the others.
+/// Version 2 only. Enables controllers one at a time, so that an unavailable one does not fail the others.
 fn hand_down_controllers(group: &Path) {
     let control = group.join("cgroup.subtree_control");
     if control.exists() {
@@ -75,7 +75,7 @@ pub(super) fn join(path: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes the group `path` and all below it from each hierarchy; one that is not there is no error.
+/// Removes the cgroup `path` and its descendants from each hierarchy. A missing cgroup is not an error.
 pub(super) fn remove(path: &str) -> Result<()> {
     for root in hierarchies()? {
         let group = root.join(path.trim_start_matches('/'));

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use test_support::DEADLINE;
 
 use super::daemon::{Daemon, helper};
-use super::host::{Host, Lab};
+use super::host::{Harness, Host};
 use super::image;
 use super::keeper::{Keeper, cgroup_of, claim_dir, sweep, take_down_kept};
 use super::switch::Switch;
@@ -24,12 +24,12 @@ const NETWORK: [u8; 3] = [10, 211, 0];
 /// Managers are .11 and up, workers .101 and up.
 const FIRST_MANAGER: u8 = 11;
 const FIRST_WORKER: u8 = 101;
-/// Users are here.
+/// The address of external clients.
 pub(super) const OUTSIDE: Ipv4Addr = address_with(254);
-/// For one look at what a manager thinks: one that hangs must not stop us from asking the others.
+/// The timeout of one query to a manager, so that a hung manager does not block querying the others.
 const LOOK_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a host is asked to be.
+/// The role that a host is created with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Takes part in consensus.
@@ -38,7 +38,7 @@ pub enum Role {
     Worker,
 }
 
-/// Says what a cluster is to be.
+/// Configures a cluster.
 pub struct Builder {
     managers: u8,
     workers: u8,
@@ -98,7 +98,7 @@ impl Builder {
         self
     }
 
-    /// Leaves the hosts down, so that a story can lay something on their disks first.
+    /// Leaves the hosts down, so that a test can put files on their disks first.
     pub fn without_start(mut self) -> Builder {
         self.start_hosts = false;
         self
@@ -110,13 +110,13 @@ impl Builder {
         self
     }
 
-    /// Daemons ask an image's registry first, as Docker does by itself. Otherwise an image that is there is used.
+    /// Makes daemons query an image's registry first, as Docker does by default. Otherwise a local image is used.
     pub fn ask_registries(mut self) -> Builder {
         self.prefer_offline = false;
         self
     }
 
-    /// Makes the hosts, starts their daemons, imports the image and forms the swarm.
+    /// Creates the hosts, starts their daemons, imports the image and forms the swarm.
     pub fn start(self) -> Result<Cluster> {
         for swept in sweep()? {
             eprintln!("removed what a killed run left: {}", swept.display());
@@ -144,7 +144,7 @@ impl Builder {
         let dir = claim_dir()?;
         let keeper = Keeper::start(&helper, &dir)?;
         let switch = Switch::create(keeper.pid(), OUTSIDE)?;
-        let lab = Arc::new(Lab {
+        let harness = Arc::new(Harness {
             helper,
             daemon,
             switch,
@@ -163,7 +163,7 @@ impl Builder {
             for number in 0..count {
                 let address = address_with(first + number);
                 let name = format!("{letter}{}", number + 1);
-                let mut host = Host::new(&name, address, &cluster.dir, lab.clone())?;
+                let mut host = Host::new(&name, address, &cluster.dir, harness.clone())?;
                 host.add_daemon_args(self.host_args.get(&name).into_iter().flatten());
                 cluster.hosts.push((role, host));
             }
@@ -202,7 +202,7 @@ impl Cluster {
     /// The host of this name.
     ///
     /// # Panics
-    /// When there is none: the story names a host that it did not ask for.
+    /// If the cluster has no such host.
     pub fn host(&self, name: &str) -> &Host {
         let found = self.hosts().find(|host| host.name() == name);
         found.unwrap_or_else(|| panic!("no host named {name} in this cluster"))
@@ -213,12 +213,12 @@ impl Cluster {
         self.hosts.iter().map(|(_, host)| host)
     }
 
-    /// Those that were made as managers.
+    /// The hosts that were created as managers.
     pub fn managers(&self) -> impl Iterator<Item = &Host> {
         self.with_role(Role::Manager)
     }
 
-    /// Those that were made as workers.
+    /// The hosts that were created as workers.
     pub fn workers(&self) -> impl Iterator<Item = &Host> {
         self.with_role(Role::Worker)
     }
@@ -249,7 +249,7 @@ impl Cluster {
         self.hosts().try_for_each(Host::wait_ready)
     }
 
-    /// Loss of power in the whole room.
+    /// Cuts the power of all hosts.
     pub fn crash_all(&self) -> Result<()> {
         self.hosts()
             .filter(|host| host.is_up())
@@ -343,12 +343,12 @@ impl Cluster {
         Err(last)
     }
 
-    /// The manager that most managers take for the leader, as soon as there is one.
+    /// Waits until a majority of the managers agree on a leader, and returns it.
     pub fn leader(&self) -> Result<&Host> {
         eventually("the managers have a leader", DEADLINE, || self.leader_now())
     }
 
-    /// The manager that more than half of all managers take for the leader now.
+    /// The manager that a majority of the managers currently report as the leader.
     pub fn leader_now(&self) -> Result<&Host> {
         let mut votes: BTreeMap<String, usize> = BTreeMap::new();
         for manager in self.managers().filter(|host| host.daemon().is_some()) {
@@ -381,7 +381,7 @@ impl Cluster {
         self.keeper.stay()
     }
 
-    /// Takes everything down, as dropping does, and says what went wrong with it.
+    /// Takes everything down, as dropping does, and returns any error.
     pub fn take_down(self) -> Result<()> {
         self.keeper.end()
     }

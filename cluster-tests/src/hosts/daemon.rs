@@ -67,7 +67,7 @@ impl Daemon {
         matches!(self, Daemon::Starling { .. })
     }
 
-    /// The whole command line for a host with this directory and this parent of control groups.
+    /// The complete command line for a host with this directory and this parent cgroup.
     pub(super) fn command(&self, host_dir: &Path, cgroup: &str) -> Vec<OsString> {
         match self {
             Daemon::Program(command) => command.clone(),

@@ -1,4 +1,4 @@
-//! What the program `starling-hosts` does inside of a host: make the namespaces, be the first process, enter them.
+//! The subcommands of `starling-hosts` that create a host's namespaces, act as its init process, and enter it.
 //!
 //! Each of these is one short-lived or single-threaded process, because namespaces are entered by a thread, a mount
 //! namespace only by a process with one thread, and a PID namespace only by a child.
@@ -23,16 +23,16 @@ use nix::unistd::{Pid, sethostname, setsid};
 use super::cgroups;
 use super::keeper;
 
-/// What `init` says on its standard output when the host is up.
+/// The line that `init` prints when the host is up.
 pub(super) const READY: &str = "ready";
 
-/// `starling-hosts boot`: makes a host's namespaces and its first process, and stays as that one's parent.
+/// `starling-hosts boot`: creates a host's namespaces and its init process, and remains that process's parent.
 #[derive(Debug, clap::Args)]
 pub struct Boot {
     /// Name of the host.
     #[arg(long)]
     hostname: String,
-    /// Control group of the host's own processes.
+    /// The cgroup of the host's own processes.
     #[arg(long)]
     cgroup: String,
 }
@@ -95,13 +95,13 @@ fn reap() -> Result<()> {
     }
 }
 
-/// `starling-hosts enter`: runs a program inside of a host and ends as it does.
+/// `starling-hosts enter`: runs a command inside a host and exits with its status.
 #[derive(Debug, clap::Args)]
 pub struct Enter {
     /// The host's first process.
     #[arg(long)]
     pid: i32,
-    /// Control group to run in.
+    /// The cgroup to run in.
     #[arg(long)]
     cgroup: String,
     /// Detach from the terminal, append the program's output to this file, print the program's pid.
@@ -159,7 +159,7 @@ fn announce(child: &Child) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// All files first: once the mount namespace is another, `/proc` is that of the host.
+/// Opens all namespaces first, because `/proc` is the host's once the mount namespace has changed.
 fn enter_namespaces(pid: i32) -> Result<()> {
     let kinds = [
         ("net", CloneFlags::CLONE_NEWNET),

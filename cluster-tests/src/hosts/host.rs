@@ -1,4 +1,4 @@
-//! One host: booting, losing power, its daemon, its processes, its cable.
+//! One host: booting, power loss, its daemon, its processes and its network link.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -26,13 +26,13 @@ use super::wait::eventually;
 const LOG_TAIL_LINES: usize = 60;
 
 /// What all hosts of a cluster share.
-pub(super) struct Lab {
+pub(super) struct Harness {
     pub(super) helper: PathBuf,
     pub(super) daemon: Daemon,
     pub(super) switch: Switch,
-    /// Control group of the cluster.
+    /// The cgroup of the cluster.
     pub(super) cgroup: String,
-    /// Whether daemons use an image that is there without asking its registry.
+    /// Whether daemons use a local image without querying its registry.
     pub(super) prefer_offline: bool,
 }
 
@@ -41,10 +41,10 @@ pub struct Host {
     name: String,
     address: Ipv4Addr,
     dir: PathBuf,
-    lab: Arc<Lab>,
+    harness: Arc<Harness>,
     /// Arguments that only its own daemon gets.
     daemon_args: Vec<String>,
-    /// What it runs since it was upgraded.
+    /// The daemon that it runs after an upgrade.
     upgraded: OnceLock<Daemon>,
     life: Mutex<Life>,
 }
@@ -61,7 +61,7 @@ impl Host {
         name: &str,
         address: Ipv4Addr,
         cluster_dir: &Path,
-        lab: Arc<Lab>,
+        harness: Arc<Harness>,
     ) -> Result<Host> {
         let dir = cluster_dir.join(name);
         fs::create_dir_all(dir.join("data"))?;
@@ -69,7 +69,7 @@ impl Host {
             name: name.to_owned(),
             address,
             dir,
-            lab,
+            harness,
             daemon_args: Vec::new(),
             upgraded: OnceLock::new(),
             life: Mutex::default(),
@@ -110,9 +110,9 @@ impl Host {
         Api::new(&socket(&self.dir))
     }
 
-    /// The parent of its containers' control groups.
+    /// The parent of its containers' cgroups.
     pub fn cgroup(&self) -> String {
-        format!("{}/{}", self.lab.cgroup, self.name)
+        format!("{}/{}", self.harness.cgroup, self.name)
     }
 
     /// Whether its first process lives.
@@ -154,7 +154,7 @@ impl Host {
     fn boot(&self) -> Result<()> {
         let group = self.own_group();
         cgroups::create(&group)?;
-        let mut boot = Command::new(&self.lab.helper)
+        let mut boot = Command::new(&self.harness.helper)
             .args(["boot", "--hostname", &self.name, "--cgroup", &group])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -176,7 +176,9 @@ impl Host {
             .with_context(|| format!("unexpected word from the first process: {pid}"))?;
         let init = ProcessId::of(pid)?;
         init.record(&self.dir.join("init"))?;
-        self.lab.switch.plug(&self.name, init.pid, self.address)?;
+        self.harness
+            .switch
+            .plug(&self.name, init.pid, self.address)?;
         self.life().init = Some((boot, init));
         Ok(())
     }
@@ -187,8 +189,8 @@ impl Host {
             .args(self.program().command(&self.dir, &self.cgroup()))
             .args(&self.daemon_args)
             .env("RUST_BACKTRACE", "1");
-        if self.lab.prefer_offline {
-            // Most tests have no registry: an image that is there is used as it is, as dockerd does under this variable.
+        if self.harness.prefer_offline {
+            // Most tests have no registry. With this variable a local image is used as it is, as in dockerd.
             enter.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
         }
         let (enter, daemon) = self
@@ -201,7 +203,7 @@ impl Host {
 
     /// The helper that will run a program on this host, detached, with its output appended to `log`.
     fn enter_detached(&self, log: &Path) -> Result<Command> {
-        let mut enter = Command::new(&self.lab.helper);
+        let mut enter = Command::new(&self.harness.helper);
         let pid = self.init()?.pid.to_string();
         enter
             .args(["enter", "--pid", &pid, "--cgroup", &self.own_group()])
@@ -211,7 +213,7 @@ impl Host {
         Ok(enter)
     }
 
-    /// Starts that helper and waits until it has told the program's pid.
+    /// Starts that helper and waits until it has printed the command's pid.
     fn announced(&self, mut enter: Command) -> Result<(Child, ProcessId)> {
         let mut enter = enter
             .stdin(Stdio::null())
@@ -228,7 +230,7 @@ impl Host {
                 fs::read_to_string(self.boot_log()).unwrap_or_default()
             );
         };
-        // A program that ended at once is a zombie until its parent has seen it, or gone: its log says why.
+        // A process that exited immediately is a zombie or already reaped. Its log has the reason.
         let Ok(program) = ProcessId::of(pid.parse()?) else {
             enter.wait()?;
             bail!("it ended at once");
@@ -236,7 +238,7 @@ impl Host {
         Ok((enter, program))
     }
 
-    /// Runs a program inside of the host, beside the story; its output goes to the file `NAME.log` of the host.
+    /// Runs a command inside the host, in the background. Its output is written to the host's file `NAME.log`.
     pub fn run<S: AsRef<OsStr>>(&self, name: &str, command: &[S]) -> Result<Background> {
         let log = self.dir.join(format!("{name}.log"));
         let mut enter = self.enter_detached(&log)?;
@@ -247,7 +249,7 @@ impl Host {
         Ok(Background::new(enter, program, &log))
     }
 
-    /// Runs a client (`docker`, or the path of starling) against this host's daemon, from outside, beside the story.
+    /// Runs a client (`docker`, or the path of starling) outside the host against its daemon, in the background.
     pub fn follow<S: AsRef<OsStr>>(&self, name: &str, command: &[S]) -> Result<Background> {
         let (program, args) = command.split_first().context("no program")?;
         let mut client = Command::new(program);
@@ -255,7 +257,7 @@ impl Host {
         Background::start(client, &self.dir.join(format!("{name}.log")))
     }
 
-    /// Waits until the daemon answers; fails at once when it ends.
+    /// Waits until the daemon responds. Fails immediately if it exits.
     pub fn wait_ready(&self) -> Result<()> {
         if !self.program().has_api() {
             return Ok(());
@@ -278,21 +280,21 @@ impl Host {
         .with_context(|| format!("log of {}:\n{}", self.name, self.logs()))?
     }
 
-    /// Silent loss of power: the cable first, then SIGKILL of the first process, and with it of all others. Nobody is
-    /// told. Control groups and `/run` are gone, as after a real one; the disk stays.
+    /// Simulates a silent power loss: takes the link down, then kills the init process and with it all others. As after
+    /// a real one, cgroups and `/run` are gone and the disk is kept.
     pub fn crash(&self) -> Result<()> {
         let mut life = self.life();
         let Life { init, daemon } = std::mem::take(&mut *life);
         let Some((boot, init)) = init else {
             bail!("host {} is not up", self.name);
         };
-        self.lab.switch.set_link(&self.name, false)?;
+        self.harness.switch.set_link(&self.name, false)?;
         init.kill()?;
         reap(boot)?;
         if let Some((enter, _)) = daemon {
             reap(enter)?;
         }
-        self.lab.switch.unplug(&self.name)?;
+        self.harness.switch.unplug(&self.name)?;
         cgroups::remove(&self.cgroup())
     }
 
@@ -328,13 +330,13 @@ impl Host {
     /// Stops the daemon and starts this binary in its place, once in the host's life: what a package's upgrade does.
     pub fn upgrade(&self, binary: &Path) -> Result<()> {
         self.stop_daemon()?;
-        let upgraded = self.upgraded.set(self.lab.daemon.at(binary));
+        let upgraded = self.upgraded.set(self.harness.daemon.at(binary));
         ensure!(upgraded.is_ok(), "{} was upgraded before", self.name);
         self.start()
     }
 
     fn program(&self) -> &Daemon {
-        self.upgraded.get().unwrap_or(&self.lab.daemon)
+        self.upgraded.get().unwrap_or(&self.harness.daemon)
     }
 
     /// SIGKILL of the process that is the parent of all containers.
@@ -360,24 +362,24 @@ impl Host {
         })
     }
 
-    /// Pulls the cable: nothing leaves or arrives, nobody is told.
+    /// Takes the link down silently: no packet leaves or arrives.
     pub fn cut(&self) -> Result<()> {
-        self.lab.switch.set_link(&self.name, false)
+        self.harness.switch.set_link(&self.name, false)
     }
 
-    /// Plugs the cable in again.
+    /// Brings the link up again.
     pub fn heal(&self) -> Result<()> {
-        self.lab.switch.set_link(&self.name, true)
+        self.harness.switch.set_link(&self.name, true)
     }
 
-    /// From now on it reaches only other hosts that were parted, silently.
+    /// Silently partitions the host, so that it reaches only other partitioned hosts.
     pub fn part(&self) -> Result<()> {
-        self.lab.switch.set_apart(&self.name, true)
+        self.harness.switch.set_apart(&self.name, true)
     }
 
-    /// Ends what [`Host::part`] began.
+    /// Undoes [`Host::part`].
     pub fn rejoin(&self) -> Result<()> {
-        self.lab.switch.set_apart(&self.name, false)
+        self.harness.switch.set_apart(&self.name, false)
     }
 
     /// All processes of the host: its first one, the daemon, the supervisor, and those of containers.
@@ -392,10 +394,10 @@ impl Host {
         all
     }
 
-    /// Runs a program inside of the host, with its output caught.
+    /// Runs a command inside the host and captures its output.
     pub fn exec<S: AsRef<OsStr>>(&self, command: &[S]) -> Result<Output> {
         let init = self.init()?;
-        let mut enter = Command::new(&self.lab.helper);
+        let mut enter = Command::new(&self.harness.helper);
         enter.args([
             "enter",
             "--pid",
@@ -418,7 +420,7 @@ impl Host {
 
     /// The network outside of all hosts.
     pub(super) fn outside(&self) -> Result<File> {
-        self.lab.switch.outside()
+        self.harness.switch.outside()
     }
 
     /// The `starling` binary that runs on this host.
@@ -446,7 +448,7 @@ impl Host {
             .with_context(|| format!("docker {line}"))
     }
 
-    /// As [`Host::docker_words`], for a command that has to fail. Returns what it said, on both streams.
+    /// Like [`Host::docker_words`], for a command that must fail. Returns its standard output and standard error.
     pub fn docker_refuses(&self, line: &str, more: &[&str]) -> Result<String> {
         let words: Vec<&str> = line
             .split_whitespace()

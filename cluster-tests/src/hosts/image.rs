@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dynamic_program_is_told_from_a_static_one() {
+    fn dynamic_and_static_binaries_are_distinguished() {
         // This test program is linked as the workspace is: static. The shell of a Debian system is not.
         let me = fs::read(std::env::current_exe().expect("own path")).expect("own file");
         assert!(is_static(&me));

@@ -1,4 +1,4 @@
-//! The state of clusters on disk, the process that keeps each, and taking down what nobody owns any more.
+//! The clusters' state on disk, the keeper process of each, and the cleanup of orphaned clusters.
 //!
 //! ```text
 //! BASE/CLUSTER/owner         pid and start time of the process that made it
@@ -34,7 +34,7 @@ pub fn base_dir() -> PathBuf {
     env::var_os(BASE_VARIABLE).map_or_else(|| DEFAULT_BASE.into(), PathBuf::from)
 }
 
-/// Control group of a cluster, as a path in each hierarchy.
+/// The cgroup of a cluster, as a path in each hierarchy.
 pub(super) fn cgroup_of(dir: &Path) -> String {
     format!(
         "/starling-test-{}",
@@ -75,7 +75,7 @@ pub fn sweep() -> Result<Vec<PathBuf>> {
         if owned || dir.join("kept").exists() {
             continue;
         }
-        // A keeper that lives is already at it.
+        // A live keeper is already taking it down.
         match ProcessId::recorded(&dir.join("keeper")) {
             Some(keeper) if keeper.alive() => wait_until_down(&dir)?,
             _ => take_down(&dir)?,
@@ -102,9 +102,9 @@ fn clusters() -> Result<Vec<PathBuf>> {
     Ok(dirs.filter(|dir| dir.join("owner").exists()).collect())
 }
 
-/// Kills all processes in a cluster's control group, removes that group and the cluster's directory.
+/// Kills all processes in a cluster's cgroup, removes that group and the cluster's directory.
 pub(super) fn take_down(dir: &Path) -> Result<()> {
-    // Until none is left: one that is killed may have started another just before.
+    // Repeat until none is left, because a process may fork just before it is killed.
     let cgroup = cgroup_of(dir);
     eventually(&format!("no process is left in {cgroup}"), DEADLINE, || {
         let left = Process::under(&cgroup);
@@ -155,7 +155,7 @@ pub(super) struct Keeper {
     process: Mutex<Option<(Child, ChildStdin)>>,
 }
 
-/// Those of this process, for an interrupt by the user.
+/// This process's keepers, for cleanup on an interrupt.
 static KEEPERS: Mutex<Vec<Arc<Keeper>>> = Mutex::new(Vec::new());
 
 impl Keeper {

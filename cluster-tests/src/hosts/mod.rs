@@ -1,7 +1,7 @@
 //! Several hosts on one machine, made of namespaces, running the real `starling` binary.
 //!
 //! A host has network, PID, mount, UTS and IPC namespaces of its own, a first process that reaps, a private tmpfs on
-//! `/run`, a data directory on disk, a control group and an address that exists only behind a switch without uplink.
+//! `/run`, a data directory on disk, a cgroup and an address that exists only behind a switch without uplink.
 //!
 //! ```no_run
 //! use cluster_tests::hosts::Cluster;
@@ -20,7 +20,6 @@ mod background;
 mod cgroups;
 mod cluster;
 mod daemon;
-pub mod desk;
 mod helper;
 mod host;
 mod image;
@@ -29,6 +28,7 @@ pub mod packets;
 mod process;
 pub mod registries;
 pub mod service;
+pub mod shell;
 pub mod stored;
 mod story;
 mod switch;

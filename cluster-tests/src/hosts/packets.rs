@@ -1,4 +1,4 @@
-//! Where packets go on a host: what its kernel was told, and what its containers see.
+//! Inspects how a host routes packets: its kernel's configuration, and what its containers see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -15,16 +15,16 @@ use super::switch::in_network;
 
 /// Where a daemon of ours has its containers' networks, seen from the top of its host.
 const NETWORKS: &str = "run/starling/networks";
-/// Beside the network of each container.
+/// The extension of the record next to each container's network namespace.
 const RECORD: &str = "joined";
-/// How names of devices begin that belong to a network; the network's id follows.
+/// The name prefixes of a network's devices. The network's ID follows.
 const TUNNEL: &str = "sv";
 const BRIDGE: &str = "sb";
-/// How hardware addresses of containers begin.
+/// The prefix of containers' MAC addresses.
 const ENDPOINT: &str = "02:42:";
 /// The rules in which containers differ: their resolvers have ports of their own, and each has an address of its own.
 const OWN_RULES: [&str; 2] = ["names to the resolver", "to the address that answers them"];
-/// How names of maps end that have the members of something.
+/// The name suffix of maps that hold members.
 const MEMBERS_OF: &str = "-members";
 /// The map from published ports to addresses.
 const MEMBERS: &str = "published4-members";
@@ -38,21 +38,21 @@ pub struct Inside {
     namespace: File,
 }
 
-/// Where a host sends what is for one hardware address of a network.
+/// Where a host forwards the frames for one MAC address of a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Way {
-    /// Addresses that the hardware address is known for.
+pub struct Forwarding {
+    /// The IP addresses that resolve to the MAC address.
     pub addresses: BTreeSet<String>,
-    /// Hosts that get it.
+    /// The hosts that receive the frames.
     pub hosts: BTreeSet<String>,
-    /// By the tunnels' device, or by a cable to a container of its own.
+    /// The bridge ports: the tunnel device, or the veth of a local container.
     pub ports: BTreeSet<&'static str>,
 }
 
 /// By network and hardware address.
-pub type Ways = BTreeMap<(String, String), Way>;
+pub type ForwardingTable = BTreeMap<(String, String), Forwarding>;
 
-/// Chains, rules, maps and sets of a packet filter, one each.
+/// The nftables chains, rules, maps and sets, one per element.
 pub type Rules = BTreeSet<String>;
 
 /// The networks of all containers on a host.
@@ -80,7 +80,7 @@ impl Inside {
         in_network(&self.namespace, work)
     }
 
-    /// Its addresses, but for those that lead back to itself.
+    /// Its addresses, except for loopback addresses.
     pub fn addresses(&self) -> Result<BTreeSet<IpAddr>> {
         let devices = self.run(|| said(&["ip", "-j", "address", "show", "scope", "global"]))?;
         let addresses = list(&devices).flat_map(|device| list(&device["addr_info"]));
@@ -94,13 +94,13 @@ impl Inside {
         self.run(|| look_up(name))
     }
 
-    /// What its packet filter does, but for what no other container does.
+    /// Its nftables rules, except for those that are specific to one container.
     pub fn rules(&self) -> Result<Rules> {
         self.run(rules)
     }
 }
 
-/// What a host's own packet filter does.
+/// A host's own nftables rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostRules {
     /// All but the members.
@@ -109,7 +109,7 @@ pub struct HostRules {
     pub members: BTreeSet<String>,
 }
 
-/// What a host's own packet filter does now.
+/// Reads a host's own nftables rules.
 pub fn host_rules(host: &Host) -> Result<HostRules> {
     let mut members = BTreeSet::new();
     let mut rules = host.in_network(rules)?;
@@ -124,19 +124,20 @@ pub fn host_rules(host: &Host) -> Result<HostRules> {
     Ok(HostRules { rules, members })
 }
 
-/// Where a host sends what containers of all hosts get.
-pub fn ways(host: &Host) -> Result<Ways> {
+/// Reads a host's forwarding entries for the containers of all hosts.
+pub fn forwarding_table(host: &Host) -> Result<ForwardingTable> {
     let (neighbours, forwarding) = host.in_network(|| {
         let neighbours = said(&["ip", "-j", "neighbour", "show", "nud", "permanent"])?;
         Ok((neighbours, said(&["bridge", "-j", "fdb", "show"])?))
     })?;
-    let mut ways = Ways::new();
+    let mut forwarding_table = ForwardingTable::new();
     for neighbour in list(&neighbours) {
         let device = neighbour["dev"].as_str().unwrap_or_default();
         if let Some(network) = device.strip_prefix(BRIDGE) {
-            let way = ways.entry((network.to_owned(), text(&neighbour["lladdr"])));
-            let way = way.or_default();
-            way.addresses.insert(text(&neighbour["dst"]));
+            let forwarded =
+                forwarding_table.entry((network.to_owned(), text(&neighbour["lladdr"])));
+            let forwarded = forwarded.or_default();
+            forwarded.addresses.insert(text(&neighbour["dst"]));
         }
     }
     for entry in list(&forwarding) {
@@ -149,16 +150,18 @@ pub fn ways(host: &Host) -> Result<Ways> {
         if !mac.starts_with(ENDPOINT) {
             continue;
         }
-        let way = ways.entry((network.to_owned(), mac)).or_default();
+        let forwarded = forwarding_table
+            .entry((network.to_owned(), mac))
+            .or_default();
         match entry["dst"].as_str() {
-            Some(host) => way.hosts.insert(host.to_owned()),
-            None => way.ports.insert(match device.starts_with(TUNNEL) {
+            Some(host) => forwarded.hosts.insert(host.to_owned()),
+            None => forwarded.ports.insert(match device.starts_with(TUNNEL) {
                 true => "tunnel",
-                false => "cable",
+                false => "veth",
             }),
         };
     }
-    Ok(ways)
+    Ok(forwarding_table)
 }
 
 /// Asks the resolver of the calling thread's network.
@@ -177,7 +180,7 @@ fn look_up(name: &str) -> Result<BTreeSet<IpAddr>> {
     let length = socket.recv(&mut reply).context("no answer for a name")?;
     let answers = reply.get(question.len()..length);
     let answers = answers.context("an answer without its question")?;
-    // A name that is not known here is asked for outside, where nobody may answer.
+    // An unknown name is forwarded upstream, where there may be no server.
     let code = reply[3] & 0xf;
     ensure!([0, 2, 3].contains(&code), "{name}: error {code}");
     // Each record: a name in 2 bytes, type, class, lifetime, length, and the address.
@@ -216,7 +219,7 @@ fn forget_numbers(table: &mut Value) {
     }
 }
 
-/// Takes numbers out that the kernel gives, and sorts what has no order.
+/// Removes the handles that the kernel assigns, and sorts unordered elements.
 fn settle(value: &mut Value) {
     match value {
         Value::Object(fields) => {

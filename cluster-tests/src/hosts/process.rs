@@ -38,7 +38,7 @@ impl ProcessId {
             .is_some_and(|(state, start)| start == self.start_time && !"ZX".contains(state))
     }
 
-    /// Sends a signal; a process that is gone is no error.
+    /// Sends a signal. It is not an error if the process has exited.
     pub fn signal(self, signal: Signal) -> Result<()> {
         if !self.alive() {
             return Ok(());
@@ -95,12 +95,12 @@ pub struct Process {
     pub comm: String,
     /// Its arguments, joined by spaces.
     pub args: String,
-    /// Last part of its control group's path: `sys` for the host's own processes, a container's id for a container's.
+    /// Last part of its cgroup's path: `sys` for the host's own processes, a container's id for a container's.
     pub group: String,
 }
 
 impl Process {
-    /// All living processes whose control group lies under `parent`, which starts with a slash.
+    /// All live processes whose cgroup is below `parent`, which starts with a slash.
     pub fn under(parent: &str) -> Vec<Process> {
         let Ok(entries) = fs::read_dir("/proc") else {
             return Vec::new();

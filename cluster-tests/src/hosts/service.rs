@@ -1,4 +1,4 @@
-//! Services for stories: making them, counting their tasks, watching them during an update.
+//! Services for tests: creating them, counting their tasks, and watching them during an update.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::host::Host;
 use super::image::IMAGE;
 use super::wait::eventually;
 
-/// A program that runs until it is asked to end, and then ends at once.
+/// A command that runs until SIGTERM, and then exits immediately.
 pub const RUN_UNTIL_STOPPED: &str = "trap 'exit 0' TERM; sleep 1000000 & wait";
 
 /// A web server on port 80 whose page is the name of its container. It needs an init process: by itself it does not end when
@@ -223,7 +223,7 @@ pub fn update_over(api: &Api, name: &str, limit: Duration) -> Result<String> {
     })
 }
 
-/// One try at a write; a manager that hangs is left for the next one.
+/// The timeout of one write attempt, after which the next manager is tried.
 const WRITE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Sets a label of a service, which restarts nothing, through any of these hosts. Returns how long it took until one of
@@ -246,10 +246,10 @@ pub fn next_write(hosts: &[&Host], name: &str, label: &str, limit: Duration) -> 
     Ok(begin.elapsed())
 }
 
-/// Between two looks of a [`Watch`]; each reads all tasks of the service.
+/// The poll interval of a [`Watch`]. Each poll reads all tasks of the service.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// Looks all the time how many tasks of a service run, until it is asked.
+/// Polls the number of running tasks of a service until it is stopped.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Seen>,
@@ -258,18 +258,18 @@ pub struct Watch {
 /// What a [`Watch`] saw.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
-    /// Fewest tasks that ran at one look.
+    /// The fewest running tasks in one poll.
     pub least: usize,
-    /// Most tasks that ran at one look.
+    /// The most running tasks in one poll.
     pub most: usize,
-    /// Most of them that were to go on: how long others take to end depends on the machine.
+    /// The most running tasks that were also desired to run. How long the others take to stop depends on the machine.
     pub going_on: usize,
-    /// Looks that got an answer.
+    /// The number of successful polls.
     pub looks: usize,
 }
 
 impl Watch {
-    /// Starts to look.
+    /// Starts polling.
     pub fn start(api: Api, name: &str) -> Watch {
         let (stop, name) = (Arc::new(AtomicBool::new(false)), name.to_owned());
         let stopped = stop.clone();
@@ -295,7 +295,7 @@ impl Watch {
         Watch { stop, thread }
     }
 
-    /// Stops looking and tells what was seen.
+    /// Stops polling and returns the observations.
     pub fn stop(self) -> Result<Seen> {
         self.stop.store(true, Ordering::Relaxed);
         let seen = self

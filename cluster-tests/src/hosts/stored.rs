@@ -22,7 +22,7 @@ const STORED_IMAGE: &str = "stored:1";
 const PAUSE: &str = "/pause";
 /// Program of the image that ends at once, with success.
 const TRUE: &str = "/true";
-/// Name of the volume, which begins with what the image has in its place.
+/// The name of the volume, which is populated from the image.
 pub const VOLUME: &str = "keep";
 /// The file in it.
 pub const VOLUME_FILE: &str = "kept";
@@ -32,7 +32,7 @@ pub fn one_host() -> Builder {
     Cluster::builder().managers(1).without_image()
 }
 
-/// Has a daemon without a swarm store one of everything.
+/// Stores one object of each kind in a daemon that has no swarm yet.
 pub fn fill(cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");
     let api = host.api();
@@ -188,7 +188,7 @@ pub fn seen(api: &Api) -> Result<Value> {
             for part in ["Config", "HostConfig", "Mounts"] {
                 container[part] = whole[part].clone();
             }
-            // These follow the place of the host that opens the data.
+            // These depend on the location of the host that opens the data.
             container["HostConfig"]["CgroupParent"].take();
             for mount in rows(&mut container["Mounts"]) {
                 mount["Source"].take();
@@ -205,7 +205,7 @@ fn rows(list: &mut Value) -> &mut Vec<Value> {
     list.as_array_mut().expect("it is a list")
 }
 
-/// Says where `now` lacks something of `before` or has another value. New fields are none of its business.
+/// Lists where `now` lacks or changes a value of `before`. New fields are ignored.
 pub fn differences(before: &Value, now: &Value, path: &str) -> Vec<String> {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {

@@ -1,4 +1,4 @@
-//! A story told step by step, each step with its time.
+//! A scenario that runs in named, timed steps.
 
 use std::time::Instant;
 

@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, setns};
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth};
 
 const BRIDGE: &str = "br0";
-/// Where hosts are that a fault keeps apart from the others, but not from one another.
+/// The bridge of partitioned hosts, which reach one another but not the others.
 const BRIDGE_APART: &str = "br1";
 const UPLINK: &str = "eth0";
 /// The hosts' network; it exists only in the namespaces of one cluster, so every cluster may use the same one.
@@ -47,7 +47,7 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    /// Makes the bridge in the network namespace of the process `holder`. Whoever is there has this address.
+    /// Creates the bridge in the network namespace of the process `holder`, and gives it this address.
     pub(super) fn create(holder: i32, address: Ipv4Addr) -> Result<Switch> {
         let switch = Switch {
             namespace: network_of(holder)?,
@@ -85,12 +85,12 @@ impl Switch {
         in_network(&self.namespace, || {
             netlink(async |handle| {
                 let bridge = index(&handle, BRIDGE).await?;
-                let cable = LinkVeth::new(&port(host), UPLINK)
+                let veth = LinkVeth::new(&port(host), UPLINK)
                     .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
                     .controller(bridge)
                     .up()
                     .build();
-                handle.link().add(cable).execute().await?;
+                handle.link().add(veth).execute().await?;
                 Ok(())
             })
         })
@@ -117,7 +117,7 @@ impl Switch {
         .with_context(|| format!("cannot give host {host} its address"))
     }
 
-    /// Pulls (`up` false) or plugs the cable, silently: no packet tells the others.
+    /// Takes a host's link down or up, without sending any packet to the other hosts.
     pub(super) fn set_link(&self, host: &str, up: bool) -> Result<()> {
         in_network(&self.namespace, || {
             netlink(async |handle| {
@@ -130,7 +130,7 @@ impl Switch {
         .with_context(|| format!("cannot change the link of host {host}"))
     }
 
-    /// Takes a host to those that are `apart`, or back. Its cable stays plugged in.
+    /// Moves a host to the partitioned bridge if `apart`, or back. Its link stays up.
     pub(super) fn set_apart(&self, host: &str, apart: bool) -> Result<()> {
         in_network(&self.namespace, || {
             netlink(async |handle| {
@@ -169,7 +169,7 @@ fn hardware_address(address: Ipv4Addr) -> Vec<u8> {
     vec![0x02, 0x53, a, b, c, d]
 }
 
-/// The kernel sends bridged frames through the packet filter unless told otherwise, in each new namespace.
+/// By default, the kernel passes bridged frames through netfilter in each new namespace.
 fn do_not_filter_bridged_frames() {
     for family in ["iptables", "ip6tables", "arptables"] {
         // Absent where the kernel has no bridge filter: then there is nothing to turn off.

@@ -1,4 +1,4 @@
-//! People outside of the cluster who ask its web servers without a pause, and count the answers.
+//! External clients that continuously send requests to the cluster's web servers, and count the responses.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,12 +17,12 @@ use super::switch::in_network;
 
 /// Visitors at the same time.
 const VISITORS: usize = 2;
-/// Between two requests of one visitor: some hundred requests a second leave the machine to those who answer.
+/// The pause between a visitor's requests. A few hundred requests a second leave enough CPU for the servers.
 const PAUSE: Duration = Duration::from_millis(5);
 /// A connection or an answer that takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Asks a web server for its page, by a new connection.
+/// Requests a web server's page over a new connection.
 pub fn ask(address: SocketAddr) -> Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE).context("no connection")?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -43,16 +43,16 @@ pub fn serve(cluster: &Cluster) -> Result<(TcpListener, SocketAddr)> {
     Ok((server, address))
 }
 
-/// What became of requests.
+/// The outcomes of requests.
 #[derive(Clone, Debug, Default)]
 pub struct Visits {
     /// Requests with a right answer.
     pub answered: usize,
     /// Requests without one.
     pub failed: usize,
-    /// Why, with how often.
+    /// The count of each failure reason.
     pub reasons: BTreeMap<String, usize>,
-    /// When the last one that failed was begun.
+    /// When the last failed request was sent.
     pub last_failure: Option<Instant>,
 }
 
@@ -60,7 +60,7 @@ pub struct Visits {
 pub struct Visitors {
     stop: Arc<AtomicBool>,
     visits: Arc<Mutex<Visits>>,
-    /// Requests that each of them has behind it.
+    /// The number of requests that each visitor has finished.
     over: Arc<[AtomicUsize; VISITORS]>,
     threads: Vec<JoinHandle<Result<()>>>,
 }
@@ -96,8 +96,8 @@ impl Visitors {
         })
     }
 
-    /// What became of the requests that were begun since the last time that somebody asked. Waits for those under way: one to
-    /// a host that has just been lost fails when its visitor's patience is over.
+    /// Returns the outcomes of the requests sent since the last call. Waits for those in flight, because a request to a
+    /// host that was just lost only fails when it times out.
     pub fn take(&self) -> Visits {
         let over = || {
             self.over
@@ -130,7 +130,7 @@ impl Visitors {
     }
 }
 
-/// A connection from outside to a server that repeats what it hears. It is kept as long as it lives, then there is a new one.
+/// A long-lived external connection to an echo server. It reconnects when it breaks.
 pub struct Kept {
     stop: Arc<AtomicBool>,
     /// Words that came back, and connections that broke.
@@ -183,7 +183,7 @@ impl Kept {
     pub fn stop(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.join();
-        ended.map_err(|_| anyhow!("whoever kept a connection panicked"))?
+        ended.map_err(|_| anyhow!("the thread of the kept connection panicked"))?
     }
 }
 
@@ -233,8 +233,8 @@ fn note(visits: &Mutex<Visits>, address: SocketAddr, begin: Instant, answer: Res
     }
 }
 
-/// Asks hosts in turn for so long, at one pace whatever becomes of earlier requests: [`Visitors`] who wait for a lost host ask
-/// nobody else meanwhile.
+/// Sends requests to the hosts in turn for `time`, at a fixed rate regardless of earlier requests. [`Visitors`], in
+/// contrast, send nothing while they wait for a lost host.
 pub fn ask_steadily<'a>(
     cluster: &Cluster,
     hosts: impl Iterator<Item = &'a Host>,

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Between two looks: short against every time that the tests measure, long against the cost of one look.
+/// The poll interval: short compared to the times that tests measure, long compared to the cost of one poll.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Calls `look` until it gives `Ok`, at most for `limit`. An `Err` says what was seen instead; the last one is in the
-/// error of a wait that failed.
+/// Calls `look` until it returns `Ok`, for at most `limit`. An `Err` describes what was seen instead; the last one is
+/// included in the timeout error.
 pub fn eventually<T, E: Display>(
     what: &str,
     limit: Duration,

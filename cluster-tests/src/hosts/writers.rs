@@ -1,4 +1,4 @@
-//! Clients that write without a pause while a story goes on, and remember what was acknowledged.
+//! Clients that write continuously during a test, and remember which writes were acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Writers {
         }
     }
 
-    /// Stops them and tells the names whose creation was acknowledged.
+    /// Stops them and returns the names whose creation was acknowledged.
     pub fn stop(self) -> Result<BTreeSet<String>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut acknowledged = BTreeSet::new();

@@ -50,7 +50,7 @@ fn sh(host: &Host, script: &str) -> Result<()> {
 }
 
 #[test]
-fn only_what_has_changed_is_done_again_even_after_a_kill() -> Result<()> {
+fn only_changed_steps_rerun_even_after_a_kill() -> Result<()> {
     let cluster = one_host(&[])?;
     let host = cluster.host("m1");
     sh(
@@ -118,7 +118,7 @@ fn a_second_stage_waits_until_the_kernel_reports_enough_memory() -> Result<()> {
         r#"
         sed 's/^MemAvailable:.*/MemAvailable: 100000 kB/' /proc/meminfo >short; mount --bind short /proc/meminfo
         file "FROM $I AS a" "$(meet a b)" "FROM $I" "$(meet b a)" 'COPY --from=a a /'
-        build & soon said 'waiting for other steps to leave CPUs and memory'
+        build & soon said 'waiting for other steps to release CPUs and memory'
         only_one() { ran a || ran b; }; soon only_one
         umount -l /proc/meminfo; wait $!; ran a b"#,
     )

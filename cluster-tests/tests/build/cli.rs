@@ -1,18 +1,18 @@
 //! `starling build` and `starling builder`, as people type them into a shell. Needs root and OpenSSH's client.
 
 use anyhow::Result;
-use cluster_tests::hosts::desk::Desk;
+use cluster_tests::hosts::shell::Shell;
 
 /// With a context `app` whose Dockerfile has these lines after its first.
-fn desk(lines: &str) -> Result<Desk> {
-    let desk = Desk::new()?;
-    desk.says(&format!("mkdir app; echo one >app/a; {{ echo FROM $I AS base; cat; }} >app/Dockerfile <<'END'\n{lines}\nEND"), "")?;
-    Ok(desk)
+fn shell(lines: &str) -> Result<Shell> {
+    let shell = Shell::new()?;
+    shell.says(&format!("mkdir app; echo one >app/a; {{ echo FROM $I AS base; cat; }} >app/Dockerfile <<'END'\n{lines}\nEND"), "")?;
+    Ok(shell)
 }
 
 #[test]
 fn flags_reach_the_image_and_its_steps() -> Result<()> {
-    let desk = desk(
+    let shell = shell(
         "ARG A B C=kept
 COPY --from=more m /
 RUN echo $A $B $C $HTTP_PROXY $(ulimit -n) $(grep db$ /etc/hosts) $(ls /sys/class/net | grep -c eth) >/seen
@@ -20,7 +20,7 @@ RUN df -k /dev/shm | awk 'NR==2 {print $2}' >>/seen; cat /sys/fs/cgroup/memory.m
 FROM base
 RUN false",
     )?;
-    desk.says(
+    shell.says(
         r#"mkdir more; echo more >more/m; echo '{"proxies": {"default": {"httpProxy": "proxy"}}}' >config.json
         B=2 $S image build -q -t x -t y:1 --target base --label k=v --build-arg A=1 --build-arg B --build-arg C \
             --build-context more=more --ulimit nofile=99 --add-host db:127.0.0.9 --network none --shm-size 2m -m 64m \
@@ -29,21 +29,21 @@ RUN false",
         $S inspect -f '{{.Config.Labels.k}}' y:1; $S run --rm x cat /m /seen"#,
         "v more 1 2 kept proxy 99 127.0.0.9 db 0 2048 67108864",
     )?;
-    desk.says(
+    shell.says(
         r#"for flags in --squash --sbom=true '-t UPPER' --push '-o type=local' '-o app/a' '-o type=odd' '--add-host x' \
             '--secret id=s,src=nope' '--ssh k=app/a' '-f nope' '--cache-to type=gha' '--build-context more=nope'; do
             $S build $flags app 2>said || echo $?; if grep '^#' said; then exit 1; fi
         done"#,
         "1 1 1 1 125 1 1 125 1 1 1 1 1",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 #[test]
 fn contexts_come_from_directories_archives_and_stdin() -> Result<()> {
-    let desk = desk("FROM scratch\nCOPY . /")?;
+    let shell = shell("FROM scratch\nCOPY . /")?;
     let files = |before: &str, flags: &str, expected| {
-        desk.says(
+        shell.says(
             &format!("{before} $S build -qo- {flags} >got; tar tf got"),
             expected,
         )
@@ -67,31 +67,31 @@ fn contexts_come_from_directories_archives_and_stdin() -> Result<()> {
     let copy = r"printf 'FROM scratch\nCOPY a /c' |";
     files(copy, "-f - app", "c")?;
     files(copy, "-f - app.tgz", "c")?;
-    desk.says(
+    shell.says(
         &format!("cd app; {copy} $S build -q - 2>&1 | grep -o '/a.: not found'"),
         "/a\": not found",
     )?;
     // The same name, sizes and times.
-    desk.says(
+    shell.says(
         "mkdir twin; cp -a app twin; echo uno >twin/app/a; touch -r app/a twin/app/a
         for place in . twin; do (cd $place; $S buildx build -qo- app | tar xO a); done",
         "one uno",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 #[test]
 fn outputs_and_caches_are_files_here() -> Result<()> {
-    let desk = desk(
+    let shell = shell(
         "RUN mkdir -p /o/d; cd /o; cat /proc/sys/kernel/random/uuid >d/id; ln -s d l\nFROM scratch\nCOPY --from=base /o /",
     )?;
-    desk.says(
+    shell.says(
         "$S build -o new/out -o app -o type=docker,dest=image.tar -o type=oci,dest=oci,tar=false -t x \
             --cache-from type=local,src=cache --cache-to type=local,dest=cache,mode=max app
         ls -A app; ls -A cache; readlink new/out/l; test -f oci/index.json; $S images -q x; $S load -qi image.tar; $S rmi x >&2",
         "Dockerfile a d l starling-cache.tar d Loaded image: x:latest",
     )?;
-    desk.says(
+    shell.says(
         "$S builder du | grep -c mkdir; $S system df -v | grep -c '^CACHE ID'; echo n | $S builder prune -a >&2 || echo $?
         $S builder prune -af | head -1; $S builder du -q
         $S build -o again --cache-from type=local,src=cache app; cmp again/d/id app/d/id
@@ -99,64 +99,64 @@ fn outputs_and_caches_are_files_here() -> Result<()> {
         $S system prune -af >&2; $S builder du -q",
         "1 1 1 Deleted build cache objects: 3",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 #[test]
-fn secrets_and_keys_are_lent_to_a_step() -> Result<()> {
-    let desk = desk(
+fn secrets_and_keys_are_mounted_in_a_step() -> Result<()> {
+    let shell = shell(
         "RUN --mount=type=secret,id=f --mount=type=secret,id=E --mount=type=ssh,required \\\n test -S $SSH_AUTH_SOCK && cat /run/secrets/* >/seen",
     )?;
-    desk.says(
+    shell.says(
         "ssh-keygen -qt ed25519 -N '' -f key; mkdir tmp
         E=hush TMPDIR=$PWD/tmp $S build -t x --secret id=f,src=app/a --secret id=E --ssh default=key app
         $S run --rm x cat /seen; $S build --no-cache app || echo $?",
         "hushone 1",
     )?;
-    desk.soon("ls tmp", "")?;
-    desk.cluster.take_down()
+    shell.soon("ls tmp", "")?;
+    shell.cluster.take_down()
 }
 
 #[test]
 fn failures_and_warnings_show_their_lines() -> Result<()> {
-    let desk = desk("ENV old form\nRUN echo $((6*7)) | tee /left; exit 3")?;
-    desk.says(
+    let shell = shell("ENV old form\nRUN echo $((6*7)) | tee /left; exit 3")?;
+    shell.says(
         "echo stale >id; $S build --iidfile id -o out app 2>said || echo $?; cat said >&2; ls -A
         grep -c ' 42$' said; grep -oE '3 . >>> RUN|1 warning found|^ERROR: failed to build' said",
         "1 app said 2 1 warning found 3 | >>> RUN ERROR: failed to build",
     )?;
-    desk.says(
+    shell.says(
         "$S build --check app >said || echo $?; grep '>>>' said; echo FROM $I | $S build --check -",
         "1 2 | >>> ENV old form Check complete, no warnings found.",
     )?;
-    desk.says(
+    shell.says(
         r#"$S build --progress rawjson app 2>&1 | grep -c '"data":"NDIK"'
         $S build --progress tty app 2>&1 | grep -om1 '=> ERROR'
         kept=$($S build -q --keep-failed app 2>&1 | sed -n 's/.* start -ai //p'); $S cp $kept:/left - | tar xO"#,
         "1 => ERROR 42",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 #[test]
 fn ctrl_c_leaves_nothing() -> Result<()> {
-    let desk = desk("RUN echo up; sleep 864031")?;
-    desk.says(
+    let shell = shell("RUN echo up; sleep 864031")?;
+    shell.says(
         "mkfifo said; $S build -t x --load -o out app 2>said &
         { grep -q ' up$'; kill -INT $!; grep -o CANCELED; } <said; wait $! || echo $?; ls -A",
         "CANCELED 130 app said",
     )?;
-    desk.soon(
+    shell.soon(
         "grep -ls 'slee[p].864031' /proc/[0-9]*/cmdline || true; $S ps -aq; $S images -q x",
         "",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 #[test]
 fn a_rebuild_sends_only_what_has_changed() -> Result<()> {
-    let desk = desk("COPY . /app\nRUN seq 20000")?;
-    desk.says(
+    let shell = shell("COPY . /app\nRUN seq 20000")?;
+    shell.says(
         r"(cd app; head -c 6000000 /dev/urandom | split -a3 -b2000; echo odd >$(printf 'x\377'))
         for text in first second; do
             echo $text >app/a; $S build -t x app 2>said
@@ -166,19 +166,19 @@ fn a_rebuild_sends_only_what_has_changed() -> Result<()> {
         $S build app 2>&1 | grep -A1 'RUN seq' | grep -o CACHED",
         "1 20000 0 20000 CACHED",
     )?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }
 
 /// Paths and patterns reach a client in headers.
 #[test]
 fn names_beyond_ascii_are_selected_as_by_dockers_clients() -> Result<()> {
-    let desk = desk("FROM scratch\nCOPY süß /")?;
-    desk.says(
+    let shell = shell("FROM scratch\nCOPY süß /")?;
+    shell.says(
         "cd app; mkdir süß; touch süß/a süß/ö; echo süß/ö >.dockerignore",
         "",
     )?;
     let mut clients = vec!["$S"];
-    match desk.says("/usr/bin/docker -v | grep -o ' 20.10'", "20.10") {
+    match shell.says("/usr/bin/docker -v | grep -o ' 20.10'", "20.10") {
         Ok(()) => clients.push("/usr/bin/docker"),
         Err(_) => test_support::not_checked("Docker 20.10 is not installed"),
     }
@@ -189,7 +189,7 @@ fn names_beyond_ascii_are_selected_as_by_dockers_clients() -> Result<()> {
         ),
     }
     for client in clients {
-        desk.says(&format!("DOCKER_HOST=$STARLING_HOST DOCKER_BUILDKIT=1 {client} build -o out app; ls out; rm -r out"), "a")?;
+        shell.says(&format!("DOCKER_HOST=$STARLING_HOST DOCKER_BUILDKIT=1 {client} build -o out app; ls out; rm -r out"), "a")?;
     }
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }

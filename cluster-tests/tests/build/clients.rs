@@ -1,4 +1,4 @@
-//! Docker's own clients build images, through both doors.
+//! Docker's own clients build images, through the classic API and through BuildKit.
 
 mod buildx;
 mod classic;
@@ -86,7 +86,7 @@ fn web_server(host: &Host) -> Result<Background> {
     )
 }
 
-/// Begins a build that never ends, and signals its client in the middle of the step: nothing of it stays.
+/// Starts an endless build, signals its client in the middle of the step, and checks that nothing is left.
 fn interrupt(host: &Host, build: &str, signal: Signal) -> Result<()> {
     let script = format!(
         "cd '{}'; exec env DOCKER_CONFIG=client {build} -f app/endless app",

@@ -125,7 +125,7 @@ fn a_day_with(theirs: &str) -> Result<()> {
     shop.run(ours, "down -v")?;
     shop.has([0, 0, 0])?;
 
-    // Now the network and the volume are of our making, too.
+    // Now Starling creates the network and the volume, too.
     shop.run(ours, "up -d")?;
     shop.run(
         theirs,

@@ -232,7 +232,7 @@ fn a_cut_host_is_silent_until_it_is_healed(cluster: &Cluster) -> Result<()> {
     let address = listener.local_addr()?;
     eventually("m1 reaches m2", DEADLINE, || connect(m1, address))?;
     m2.cut()?;
-    let error = connect(m1, address).expect_err("the cable is pulled");
+    let error = connect(m1, address).expect_err("the link is down");
     ensure!(
         error.kind() == ErrorKind::TimedOut,
         "silence was expected, not: {error}"

@@ -1,4 +1,4 @@
-//! The life of plain containers, led by Docker's own command line. Needs root.
+//! The lifecycle of standalone containers, driven by Docker's CLI. Needs root.
 
 mod commands;
 mod faults;
@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
-/// Says when it listens to signals, and what it has heard.
+/// Prints a line once its signal handlers are installed, and one for each signal.
 const SERVER: &str = "trap 'echo term; exit 0' TERM; trap 'echo hup' HUP; echo up; sleep 1000000 & while :; do wait; done";
 
 fn one_host() -> Result<Cluster> {
@@ -19,7 +19,7 @@ fn docker(host: &Host, line: &str) -> Result<String> {
     Ok(host.docker_words(line, &[])?.trim().to_owned())
 }
 
-/// Starts a script in the background; tells the container's id.
+/// Starts a script in the background and returns the container's ID.
 fn run(host: &Host, options: &str, script: &str) -> Result<String> {
     let line = format!("run -d {options} {IMAGE} sh -c");
     Ok(host.docker_words(&line, &[script])?.trim().to_owned())

@@ -15,7 +15,7 @@ use test_support::DEADLINE;
 /// After so long a connection counts as dropped.
 const SILENCE: Duration = Duration::from_millis(500);
 
-/// Hosts without a swarm: `m1`, and its neighbours. Names that no container has are asked where nobody listens.
+/// Hosts without a swarm: `m1` and its neighbours. Their upstream DNS address has no server.
 fn hosts(neighbours: u8, args: &[&str]) -> Result<Cluster> {
     let args = [&["--dns", "127.0.0.2", "--dns-search", "."][..], args].concat();
     Cluster::builder()

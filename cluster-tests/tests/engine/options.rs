@@ -1,4 +1,4 @@
-//! What plain containers are asked to be, by Docker's own command line, and what they see of it inside. Needs root.
+//! The options of standalone containers, set with Docker's CLI, and their effects inside. Needs root.
 
 mod guards;
 mod json;
@@ -38,7 +38,7 @@ fn exec(host: &Host, name: &str, script: &str) -> Result<String> {
     )
 }
 
-/// Starts a container that stays; tells its id.
+/// Starts a long-running container and returns its ID.
 fn idle(host: &Host, name: &str, options: &str) -> Result<String> {
     docker(
         host,
@@ -57,7 +57,7 @@ fn has(seen: &str, part: &str) {
     assert!(seen.contains(part), "no {part:?} in {seen:?}");
 }
 
-/// Writes a file for the host and its clients; tells its path.
+/// Writes a file for the host and its clients, and returns its path.
 fn file(host: &Host, name: &str, text: &str) -> Result<String> {
     let path = host.dir().join(name);
     std::fs::write(&path, text)?;

@@ -1,4 +1,4 @@
-//! `userns-remap`: a container's root is nobody on the host, and at home in its own files.
+//! `userns-remap`: a container's root is unprivileged on the host, and owns the container's files.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -25,9 +25,7 @@ fn bad_input_is_refused_and_changes_nothing() -> Result<()> {
     let (manager, other) = (cluster.host("m1"), cluster.host("m2"));
     story.step("outside of a swarm", || outside_of_a_swarm(other))?;
     story.step("a port in use", || a_port_in_use(other))?;
-    story.step("settings that cannot be", || {
-        settings::settings_that_cannot_be(other)
-    })?;
+    story.step("invalid settings", || settings::invalid_settings(other))?;
     story.step("a daemon that is set by its file", || {
         settings::a_daemon_is_set_by_its_file(other)
     })?;
@@ -38,13 +36,11 @@ fn bad_input_is_refused_and_changes_nothing() -> Result<()> {
     story.step("requests that make no sense", || {
         senseless_requests(&manager.api())
     })?;
-    story.step("requests that are no HTTP", || no_http(manager))?;
-    story.step("specifications that cannot be", || {
-        impossible_specs(&manager.api())
-    })?;
+    story.step("requests that are not HTTP", || no_http(manager))?;
+    story.step("invalid specs", || impossible_specs(&manager.api()))?;
     story.step("what is not built yet", || not_built_yet(&manager.api()))?;
     story.step("versions", || versions(&manager.api()))?;
-    story.step("images that are no images", || bad_images(manager))?;
+    story.step("invalid images", || bad_images(manager))?;
     ensure!(
         state(&manager.api())? == before,
         "something changed: {} was {before}",
@@ -386,7 +382,7 @@ fn bad_images(host: &Host) -> Result<()> {
             .upload("/images/create?fromSrc=-&repo=bad&tag=1", tar)
     };
     ensure!(
-        load(b"this is no tar at all".repeat(100)).is_err(),
+        load(b"this is not a tarball".repeat(100)).is_err(),
         "nonsense was loaded"
     );
     ensure!(

@@ -9,7 +9,7 @@ use cluster_tests::hosts::{Api, Cluster, Host, Story, eventually, exit_code};
 use serde_json::{Value, json};
 use test_support::{DEADLINE, expect_within};
 
-/// The whole command: hosts speak for some 3 s, and whoever is silent is waited for 6 s.
+/// The limit for the whole command: hosts probe for about 3 s, and a silent host times out after 6 s.
 const MOST: Duration = Duration::from_secs(9);
 const PUBLISHED: u16 = 8080;
 
@@ -55,7 +55,7 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
         );
         finds(leader, worker, &rule, names, "tunnels", &text)
     })?;
-    story.step("the way carries small packets only", || {
+    story.step("the path carries small packets only", || {
         let rule = format!("{from} udp dport 4789 ip length > 1400 drop");
         finds(leader, worker, &rule, names, "large packets", "MTU")
     })?;
@@ -134,7 +134,7 @@ fn encrypted(api: &Api) -> Result<()> {
     })
 }
 
-/// With a rule in the packet filter of `at`, this alone is found, between these hosts.
+/// With an nftables rule on `at`, checks that exactly this problem is found between these hosts.
 fn finds(
     leader: &Host,
     at: &Host,

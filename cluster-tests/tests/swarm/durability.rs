@@ -28,7 +28,7 @@ fn acknowledged_writes_survive_and_leaders_are_replaced_in_time() -> Result<()> 
         .replicas(0)
         .create(&cluster.leader()?.api())?;
     story.step("a leader that was cut off refuses nothing", || {
-        refused_by_nobody(&cluster)
+        a_stale_leader_refuses_nothing(&cluster)
     })?;
     let rounds = number("STARLING_ROUNDS", ROUNDS)?;
     for round in 0..rounds {
@@ -54,9 +54,9 @@ fn acknowledged_writes_survive_and_leaders_are_replaced_in_time() -> Result<()> 
     cluster.take_down()
 }
 
-/// Whoever was cut off a moment ago still takes itself for the leader. What it refuses by its old state may be possible
-/// by now.
-fn refused_by_nobody(cluster: &Cluster) -> Result<()> {
+/// A leader that was just partitioned off still considers itself the leader. A request that its stale state rules out
+/// may be valid by now.
+fn a_stale_leader_refuses_nothing(cluster: &Cluster) -> Result<()> {
     let leader = cluster.leader()?;
     let name = Service::named("taken").replicas(0);
     name.create(&leader.api())?;

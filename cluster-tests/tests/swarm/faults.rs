@@ -1,4 +1,4 @@
-//! Faults of real processes, hosts and cables. Needs root.
+//! Faults of real processes, hosts and network links. Needs root.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -162,7 +162,7 @@ fn a_worker_s_daemon_dies(cluster: &Cluster) -> Result<()> {
     };
     let counting = shell("echo line");
     worker.kill_daemon()?;
-    // While nobody looks, one container ends and the other goes on.
+    // While no daemon runs, one container exits and the other keeps running.
     shell("exit 7")
         .context("the container died with the daemon")?
         .signal(Signal::SIGTERM)?;
@@ -325,7 +325,7 @@ fn the_leader_is_cut_off(cluster: &Cluster) -> Result<()> {
     println!("            the read was refused: {refusal:#}");
     old.heal()?;
     healthy(cluster)?;
-    // Its refusal did not mean that it might come back to life; unknown is allowed, but only as the same on each manager.
+    // The outcome of the refused write is unknown, but it must be the same on each manager.
     let mut seen = BTreeSet::new();
     for host in cluster.managers() {
         seen.insert(host.api().get("/services/lonely").is_ok());
@@ -351,7 +351,7 @@ fn all_hosts_lose_power(cluster: &Cluster) -> Result<()> {
         "{after} was {service}"
     );
     ensure!(running(&cluster.leader()?.api(), "web")?.len() == REPLICAS);
-    // And it works, not only stands there.
+    // The cluster also accepts new work.
     let api = cluster.leader()?.api();
     api.post("/services/create", Service::named("after").spec())?;
     settled(&api, "after", 1, DEADLINE)?;

@@ -1,4 +1,4 @@
-//! Five managers: how many may be lost, who may go, and who may come. Needs root and Docker's command line.
+//! Five managers: how many may be lost, and which nodes may leave or join. Needs root and Docker's command line.
 
 use std::collections::BTreeSet;
 use std::process::Output;
@@ -93,7 +93,7 @@ fn three_of_five_die(cluster: &Cluster) -> Result<()> {
     }
     let known = names(&api)?;
     ensure!(known.len() == 11, "{known:?}");
-    // One more would be too many, and who wants to go hears it.
+    // Losing one more would lose the quorum, so a manager that tries to leave is warned.
     let told = eventually("two managers count as unreachable", DEADLINE, || {
         let told = refusal(&alive[0].try_docker(&["swarm", "leave"])?)?;
         ensure!(told.contains("leaves 2 managers out of 5"), "{told}");
@@ -247,7 +247,7 @@ fn a_manager_leaves(cluster: &Cluster) -> Result<()> {
     leaver.docker(&["swarm", "leave", "--force"])?;
     let info = leaver.api().get("/info")?["Swarm"].clone();
     ensure!(info["LocalNodeState"] == "inactive", "{info}");
-    let id = eventually("it is down and no manager any more", DEADLINE, || {
+    let id = eventually("it is down and no longer a manager", DEADLINE, || {
         let nodes = other.api().get("/nodes")?;
         let nodes = nodes.as_array().context("not a list")?;
         let left = nodes
@@ -299,7 +299,7 @@ fn a_worker_leaves(cluster: &Cluster) -> Result<()> {
         ensure!(state == "down", "{state}");
         Ok::<_, anyhow::Error>(())
     })?;
-    // What ran on a node that is down keeps its last word until the node is removed.
+    // A task on a node that is down keeps its last status until the node is removed.
     serves(&api, "web", 3, DEADLINE)?;
     two_managers(cluster)?.1.docker(&["node", "rm", "w1"])?;
     settled(&api, "web", 3, DEADLINE)?;

@@ -5,7 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::packets::{Inside, Rules, Ways, host_rules, insides, ways};
+use cluster_tests::hosts::packets::{
+    ForwardingTable, Inside, Rules, forwarding_table, host_rules, insides,
+};
 use cluster_tests::hosts::service::{
     SERVE_PAGES, Service, force_update, serving, settled, summary, update, update_over,
 };
@@ -14,8 +16,8 @@ use cluster_tests::hosts::{Api, Cluster, Host, Story, eventually};
 use serde_json::json;
 use test_support::{DEADLINE, expect_within};
 
-/// From the moment when the cable is back until everything is as if it had never been away. It takes less than 3 s; a debug
-/// build on two busy cores is given more.
+/// The time from restoring the link until full recovery. It takes less than 3 s; a debug build on two busy cores is
+/// given more.
 const HEALED: Duration = Duration::from_secs(10);
 const PUBLISHED: u16 = 8080;
 /// One on each host, which is published, and some anywhere.
@@ -39,7 +41,7 @@ fn a_network_that_was_cut_heals() -> Result<()> {
                 .updates("start-first", 2)
                 .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
         };
-        // Both, so that the packet filters of all containers have the same rules.
+        // Both publish a port, so that all containers have the same nftables rules.
         let ports = |port| json!({"Ports": [{"TargetPort": 80, "PublishedPort": port}]});
         let each = on_it("each").with("/Mode", json!({"Global": {}}));
         let each = each.with("/EndpointSpec", ports(PUBLISHED));
@@ -68,7 +70,7 @@ fn a_network_that_was_cut_heals() -> Result<()> {
     cluster.take_down()
 }
 
-/// What those who are cut off do not hear of: other tasks, and another number of them.
+/// Changes that the partitioned hosts miss: new tasks, and a different number of them.
 fn changes(api: &Api, replicas: u64) -> Result<()> {
     update(api, "web", |spec| {
         spec["Mode"]["Replicated"]["Replicas"] = replicas.into();
@@ -127,7 +129,7 @@ fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
         .map(|(task, member)| (&**task, &*member.host));
     let (there, wanted): (BTreeSet<_>, BTreeSet<_>) = (there.collect(), wanted.collect());
     ensure!(there == wanted, "{there:?} run instead of {wanted:?}");
-    // Their addresses on the way outside are each host's own business.
+    // Each host assigns its own addresses for outbound traffic.
     let mut own = BTreeMap::new();
     for (task, (host, inside)) in &containers {
         let member = &members[task];
@@ -146,7 +148,7 @@ fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
     let unique: BTreeSet<&IpAddr> = shared.iter().collect();
     ensure!(unique.len() == shared.len(), "twice: {shared:?}");
 
-    same_ways(cluster)?;
+    same_forwarding(cluster)?;
     let first = cluster.leader_now()?;
     let rules = host_rules(first)?.rules;
     for host in cluster.hosts() {
@@ -201,28 +203,35 @@ fn members(cluster: &Cluster, api: &Api) -> Result<BTreeMap<String, Member>> {
     Ok(members)
 }
 
-/// Nobody has an entry that others do not have, nor another one.
-fn same_ways(cluster: &Cluster) -> Result<()> {
+/// Checks that all hosts have the same forwarding entries.
+fn same_forwarding(cluster: &Cluster) -> Result<()> {
     let hosts = cluster.hosts();
-    let tables: Result<Vec<(&Host, Ways)>> = hosts.map(|host| Ok((host, ways(host)?))).collect();
+    let tables: Result<Vec<(&Host, ForwardingTable)>> = hosts
+        .map(|host| Ok((host, forwarding_table(host)?)))
+        .collect();
     let tables = tables?;
-    let mut all = Ways::new();
-    for (_, ways) in &tables {
-        let to_others = ways.iter().filter(|(_, way)| !way.hosts.is_empty());
-        all.extend(to_others.map(|(key, way)| (key.clone(), way.clone())));
+    let mut all = ForwardingTable::new();
+    for (_, forwarding_table) in &tables {
+        let to_others = forwarding_table
+            .iter()
+            .filter(|(_, forwarded)| !forwarded.hosts.is_empty());
+        all.extend(to_others.map(|(key, forwarded)| (key.clone(), forwarded.clone())));
     }
-    for (host, ways) in &tables {
+    for (host, forwarding_table) in &tables {
         let (name, own) = (host.name(), BTreeSet::from([host.address().to_string()]));
-        for (key, way) in &all {
-            let known = ways.get(key);
-            // Containers of its own are behind a cable, if the bridge has heard of them.
-            let is_right = match way.hosts == own {
-                true => known.is_none_or(|known| known.ports == BTreeSet::from(["cable"])),
-                false => known == Some(way),
+        for (key, forwarded) in &all {
+            let known = forwarding_table.get(key);
+            // Local containers are behind a veth, if the bridge has learned their addresses.
+            let is_right = match forwarded.hosts == own {
+                true => known.is_none_or(|known| known.ports == BTreeSet::from(["veth"])),
+                false => known == Some(forwarded),
             };
-            ensure!(is_right, "{name} has {known:?} for {key:?}, others {way:?}");
+            ensure!(
+                is_right,
+                "{name} has {known:?} for {key:?}, others {forwarded:?}"
+            );
         }
-        let strange = ways.keys().find(|key| !all.contains_key(key));
+        let strange = forwarding_table.keys().find(|key| !all.contains_key(key));
         ensure!(strange.is_none(), "{name} alone has {strange:?}");
     }
     Ok(())
@@ -232,7 +241,7 @@ fn same_rules(one: &str, rules: &Rules, other: &str, others: &Rules) -> Result<(
     let only = |a: &Rules, b: &Rules| a.difference(b).cloned().collect::<Vec<_>>().join("\n");
     ensure!(
         rules == others,
-        "packet filters: only on {one}:\n{}\nonly on {other}:\n{}",
+        "nftables rules: only on {one}:\n{}\nonly on {other}:\n{}",
         only(rules, others),
         only(others, rules)
     );

@@ -163,7 +163,7 @@ fn by_tag(cluster: &Cluster, api: &Api) -> Result<()> {
     }
     says_its_marker("app", &format!("{REGISTRY}/app:1")).create(api)?;
     on_every_host(cluster, "app", &first, "marker-one")?;
-    // The tag moves: who does not pin gets what is there now.
+    // The tag moves, and an unpinned service gets the new image.
     let second = publish(cluster, "app:1", "marker-two")?;
     ensure!(first != second);
     // A daemon does not ask for a tag again within some seconds: it may take more than one update.
@@ -227,7 +227,7 @@ fn pinned_by_docker(cluster: &Cluster, api: &Api) -> Result<()> {
     settled(api, "pinned", 1, DEADLINE)?;
     let listed = host.docker(&["service", "ls", "--format", "{{.Image}}"])?;
     ensure!(listed.contains(&image) && !listed.contains('@'), "{listed}");
-    // Who asks for what is not there is told at once, by whom and what.
+    // A request for a missing image fails immediately, naming the registry and the image.
     let absent = format!("/distribution/{REGISTRY}/absent:1/json");
     let reply = api.send(Method::GET, &absent, None)?;
     ensure!(

@@ -1,4 +1,4 @@
-//! Hosts that join one by one: tokens with labels, what a host allows, tasks that move to who comes late.
+//! Hosts that join one by one: tokens with labels, what a host allows, and tasks that move to a late joiner.
 //! Needs root and Docker's command line.
 
 use std::sync::Arc;
@@ -157,17 +157,17 @@ fn removed_token(cluster: &Cluster, api: &Api) -> Result<()> {
     // The same name again is another secret.
     let fresh = host.cli_words("swarm token create -q rack7 --label rack=8", &[])?;
     ensure!(fresh != old, "the removed token is valid again");
-    // Half of one token and half of another is none.
+    // A token spliced from two valid ones is invalid.
     let plain = host.docker_words("swarm join-token -q worker", &[])?;
     let (own_ca, _) = fresh.rsplit_once('-').context("no token")?;
     let mixed = format!("{own_ca}-{}", "0".repeat(25));
     ensure!(!join(w2, &mixed)?.status.success());
     joins(w2, &fresh)?;
     ensure!(ready(api, "w2")?["Spec"]["Labels"] == json!({"rack": "8"}));
-    // What a worker would like to be does not count.
+    // A worker cannot set its own labels.
     let told = w2.docker_refuses("node update --label-add rack=7 w2", &[])?;
     ensure!(told.contains("This node is not a swarm manager"), "{told}");
-    // Who leaves and comes again with a plain token has no label any more.
+    // A node that leaves and rejoins with a plain token has no labels.
     w2.docker_words("swarm leave", &[])?;
     let id = api.get("/nodes/w2")?["ID"]
         .as_str()

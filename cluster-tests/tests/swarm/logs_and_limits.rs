@@ -260,7 +260,7 @@ fn logs_of_the_unhealthy(cluster: &Cluster, api: &Api) -> Result<()> {
     api.delete("/services/sick").map(drop)
 }
 
-/// Whoever looks for what happened reads from the top to the bottom, whichever replica and run it was.
+/// Logs are ordered by time across all replicas and runs.
 fn logs_by_time(cluster: &Cluster, api: &Api) -> Result<()> {
     let host = cluster.host("m1");
     Service::named("turns")

@@ -42,7 +42,7 @@ fn services_reach_one_another_and_users_reach_them() -> Result<()> {
         settled(&api, "web", 3, DEADLINE)
     })?;
     story.step("an inspection shows who is there", || {
-        who_is_there(&cluster, &api)
+        inspect_lists_members(&cluster, &api)
     })?;
     story.step("it is reached by name from each host", || by_name(&api))?;
     for host in cluster.hosts() {
@@ -72,7 +72,7 @@ fn services_reach_one_another_and_users_reach_them() -> Result<()> {
     story.step("a port of each host leads to its own task", || {
         own_ports(&cluster, &api)
     })?;
-    story.step("who waits for an answer gets it", || {
+    story.step("a slow response reaches its client", || {
         slow_answer(&cluster, &api)
     })?;
     story.step("what is removed leaves nothing", || removal(&cluster, &api))?;
@@ -80,7 +80,7 @@ fn services_reach_one_another_and_users_reach_them() -> Result<()> {
 }
 
 /// The manager shows all services and hosts, and its own containers as they are.
-fn who_is_there(cluster: &Cluster, api: &Api) -> Result<()> {
+fn inspect_lists_members(cluster: &Cluster, api: &Api) -> Result<()> {
     let task = settled(api, "web", 3, DEADLINE)?.remove(0);
     let places = task["NetworksAttachments"]
         .as_array()
@@ -195,7 +195,7 @@ fn published_on(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// What a host does itself is no repair.
+/// A host's own changes are not reported as repairs.
 fn repair(host: &Host) -> Result<()> {
     let events = || {
         let filters = "--filter type=network --filter event=repair";
@@ -251,7 +251,7 @@ fn new_daemon(cluster: &Cluster, api: &Api) -> Result<()> {
     cluster.wait_all_ready()?;
     for (service, (id, lines)) in ["counts", "asks"].iter().zip(before) {
         let (now, said) = more(service, lines.len())?;
-        ensure!(now == id, "{service} runs anew");
+        ensure!(now == id, "{service} was restarted");
         let lost = said.iter().filter(|line| *line == "lost").count();
         ensure!(lost == 0, "{lost} of {} questions were lost", said.len());
     }
@@ -272,7 +272,7 @@ fn said(api: &Api, service: &str) -> Result<(String, Vec<String>)> {
     Ok((id.to_owned(), lines.map(str::to_owned).collect()))
 }
 
-/// What hosts send one another for it is the business of the tests of `network`.
+/// The tests of the `network` crate check what the hosts send on the wire.
 fn encrypted(api: &Api) -> Result<()> {
     let network = json!({"Name": "vault", "Driver": "overlay", "Options": {"encrypted": ""}});
     api.post("/networks/create", &network)?;
@@ -295,7 +295,7 @@ fn encrypted(api: &Api) -> Result<()> {
     })
 }
 
-/// Who is there sees the host, not the container.
+/// An external server sees the host's address, not the container's.
 fn outside(cluster: &Cluster, api: &Api) -> Result<()> {
     let (server, address) = serve(cluster)?;
     let (ip, port) = (address.ip(), address.port());

@@ -133,7 +133,7 @@ fn a_stop(cluster: &Cluster, stop: impl Fn(&Host) -> Result<()>) -> Result<()> {
 }
 
 /// Its kernel refuses connections where the supervisor took them: nothing can run there any more.
-fn a_massacre(cluster: &Cluster) -> Result<()> {
+fn all_processes_are_killed(cluster: &Cluster) -> Result<()> {
     let (host, task) = place(cluster)?;
     let begin = Instant::now();
     never_two(cluster, || {
@@ -214,7 +214,7 @@ fn one_replica_is_one_replica() -> Result<()> {
         a_stop(&cluster, Host::kill_daemon)
     })?;
     story.step("all processes of a host are killed", || {
-        a_massacre(&cluster)
+        all_processes_are_killed(&cluster)
     })?;
     story.step("a host shuts down", || a_shutdown(&cluster))?;
     story.step("a host is removed while it is cut off", || {

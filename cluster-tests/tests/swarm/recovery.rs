@@ -254,7 +254,7 @@ fn again(cluster: &Cluster) -> Result<()> {
     m1.start()?;
     ready(&api, "m1")?;
     settled(&api, "web", REPLICAS, DEADLINE)?;
-    // Who does not want to wait for its new role leaves, and joins again.
+    // Instead of waiting for its new role, a node can leave and join again.
     m1.docker_words("swarm leave --force", &[])?;
     let token = m2.docker_words("swarm join-token -q manager", &[])?;
     m1.docker_words("swarm join --token", &[&token, &m2.cluster_address()])?;

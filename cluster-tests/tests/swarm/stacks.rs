@@ -69,9 +69,9 @@ configs: {site: {content: "-site$VERSION"}}
 "#;
 
 /// The manager, and files beside it.
-struct Desk<'a>(&'a Host);
+struct Shell<'a>(&'a Host);
 
-impl Desk<'_> {
+impl Shell<'_> {
     fn write(&self, name: &str, text: &str) -> Result<String> {
         let path = self.0.dir().join(name);
         fs::create_dir_all(path.parent().context("no directory")?)?;
@@ -130,26 +130,27 @@ fn says(text: String, parts: &[&str]) -> Result<()> {
 fn stacks() -> Result<()> {
     let story = Story::begin("stacks");
     let cluster = Cluster::builder().workers(1).start()?;
-    let desk = Desk(cluster.host("m1"));
+    let shell = Shell(cluster.host("m1"));
     // Tasks are to keep their ids, also if the machine stalls.
-    desk.0
+    shell
+        .0
         .cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
-    story.step("a change of tool restarts nothing", || both_tools(&desk))?;
+    story.step("a change of tool restarts nothing", || both_tools(&shell))?;
     story.step("what is refused or only tried changes nothing", || {
-        refusals(&desk)
+        refusals(&shell)
     })?;
     story.step("a failed migration keeps the old version", || {
-        migrations(&desk)
+        migrations(&shell)
     })?;
-    story.step("secrets rotate", || rotation(&desk))?;
+    story.step("secrets rotate", || rotation(&shell))?;
     story.step(
         "a wait ends with the reason; prune and rm leave nothing",
-        || endings(&desk),
+        || endings(&shell),
     )?;
     says(
         cluster
             .host("w1")
-            .cli_refuses(&desk.release(1, "one")?, &[])?,
+            .cli_refuses(&shell.release(1, "one")?, &[])?,
         &["not a swarm manager"],
     )?;
     cluster.take_down()
@@ -159,33 +160,33 @@ fn stacks() -> Result<()> {
 fn one_node() -> Result<()> {
     let story = Story::begin("a cluster of one node");
     let cluster = Cluster::builder().start()?;
-    let desk = Desk(cluster.host("m1"));
+    let shell = Shell(cluster.host("m1"));
     story.step(
         "an image that is rebuilt under its name is deployed",
-        || rebuilt(&desk),
+        || rebuilt(&shell),
     )?;
     story.step("--depends-on holds a service, also over a restart", || {
-        held(desk.0)
+        held(shell.0)
     })?;
-    story.step("a task and its host reach each other", || own_host(&desk))?;
+    story.step("a task and its host reach each other", || own_host(&shell))?;
     story.step(
         "an update loses no request, and prunes nothing of a profile",
-        || under_load(&cluster, &desk),
+        || under_load(&cluster, &shell),
     )?;
     cluster.take_down()
 }
 
-fn rebuilt(desk: &Desk) -> Result<()> {
+fn rebuilt(shell: &Shell) -> Result<()> {
     // No registry listens there.
     const NAME: &str = "127.0.0.1:1/app";
-    let host = desk.0;
+    let host = shell.0;
     let text = format!(
         "services: {{web: {{<<: *base, image: '{NAME}'}}, job: {{image: '{NAME}', command: 'true', deploy: {{mode: replicated-job}}}}}}"
     );
-    let never = desk.deploy("shop", &text)? + " --detach=false";
+    let never = shell.deploy("shop", &text)? + " --detach=false";
     let deploy = never.replace(DEPLOY, "stack deploy");
     let build = |version: &str| {
-        let file = desk.write(
+        let file = shell.write(
             "app/Dockerfile",
             &format!("FROM {IMAGE}\nENV VERSION={version}"),
         )?;
@@ -199,12 +200,12 @@ fn rebuilt(desk: &Desk) -> Result<()> {
         String::from_utf8(warned)?,
         &["does not update shop_job, shop_web"],
     )?;
-    says(desk.in_web("echo $VERSION")?, &["one"])?;
+    says(shell.in_web("echo $VERSION")?, &["one"])?;
     says(
         host.cli_words(&deploy, &[])?,
         &["Updating service shop_job"],
     )?;
-    says(desk.in_web("echo $VERSION")?, &["two"])?;
+    says(shell.in_web("echo $VERSION")?, &["two"])?;
     says(
         host.cli_words(&deploy, &[])?,
         &["shop_job is up to date", "shop_web is up to date"],
@@ -246,10 +247,10 @@ fn held(host: &Host) -> Result<()> {
     Ok(())
 }
 
-fn both_tools(desk: &Desk) -> Result<()> {
-    let (host, api) = (desk.0, desk.0.api());
-    desk.write("key", "first")?;
-    let deploy = desk.deploy("old", CLASSIC)?;
+fn both_tools(shell: &Shell) -> Result<()> {
+    let (host, api) = (shell.0, shell.0.api());
+    shell.write("key", "first")?;
+    let deploy = shell.deploy("old", CLASSIC)?;
     let made = [
         "Creating network old_front\n",
         "Creating secret old_key\n",
@@ -268,16 +269,16 @@ fn both_tools(desk: &Desk) -> Result<()> {
     host.docker_words(&deploy, &[])?;
     let dockers = [spec("old_web")?, spec("old_agent")?];
     ensure!(ours == dockers, "{}\n{}", json!(ours), json!(dockers));
-    let before = desk.objects()?;
+    let before = shell.objects()?;
     says(
         host.cli_words(&deploy, &["--detach=false"])?,
         &["Service old_web is up to date"],
     )?;
     let file = host.dir().join("stack.yaml");
     let understood = host.cli_words("stack config -c", &[&file.to_string_lossy()])?;
-    let understood = desk.write("elsewhere/understood.yaml", &understood)?;
+    let understood = shell.write("elsewhere/understood.yaml", &understood)?;
     host.cli_words(DEPLOY, &["-c", &understood, "old"])?;
-    ensure!(desk.objects()? == before, "something was written");
+    ensure!(shell.objects()? == before, "something was written");
     for line in [
         "stack ls",
         "stack ls --format json",
@@ -288,7 +289,7 @@ fn both_tools(desk: &Desk) -> Result<()> {
         ensure!(ours == dockers, "{line}:\n{ours}\n{dockers}");
     }
     let first = ids(&running(&api, "old_web")?);
-    let scaled = desk.deploy(
+    let scaled = shell.deploy(
         "old",
         &CLASSIC.replace("labels: {of: service}", "replicas: 2"),
     )?;
@@ -300,8 +301,8 @@ fn both_tools(desk: &Desk) -> Result<()> {
     )
 }
 
-fn refusals(desk: &Desk) -> Result<()> {
-    let before = desk.objects()?;
+fn refusals(shell: &Shell) -> Result<()> {
+    let before = shell.objects()?;
     for (good, bad, why) in [
         (
             "/anonymous",
@@ -326,8 +327,9 @@ fn refusals(desk: &Desk) -> Result<()> {
         ("name: host", "name: absent", "declared as external"),
     ] {
         says(
-            desk.0
-                .cli_refuses(&desk.deploy("bad", &CLASSIC.replace(good, bad))?, &[])?,
+            shell
+                .0
+                .cli_refuses(&shell.deploy("bad", &CLASSIC.replace(good, bad))?, &[])?,
             &[why],
         )?;
     }
@@ -335,14 +337,16 @@ fn refusals(desk: &Desk) -> Result<()> {
         "labels: {of: service}",
         "placement: {constraints: [node.labels.a == b]}",
     );
-    let line = desk.deploy("bad", &nowhere)? + " --dry-run";
-    let tried = desk.0.try_cli(&Vec::from_iter(line.split(' ')))?;
+    let line = shell.deploy("bad", &nowhere)? + " --dry-run";
+    let tried = shell.0.try_cli(&Vec::from_iter(line.split(' ')))?;
     assert_eq!(tried.status.code(), Some(3));
     says(
         String::from_utf8(tried.stderr)?,
-        &["would not come to run: bad_web"],
+        &["would fail to run: bad_web"],
     )?;
-    let plan = desk.0.cli_words(&desk.release(1, "one")?, &["--dry-run"])?;
+    let plan = shell
+        .0
+        .cli_words(&shell.release(1, "one")?, &["--dry-run"])?;
     says(
         plan,
         &[
@@ -351,22 +355,22 @@ fn refusals(desk: &Desk) -> Result<()> {
             "on m1",
         ],
     )?;
-    ensure!(desk.objects()? == before, "something was written");
+    ensure!(shell.objects()? == before, "something was written");
     Ok(())
 }
 
-fn migrations(desk: &Desk) -> Result<()> {
-    let (host, api) = (desk.0, desk.0.api());
-    let shown = || desk.in_web("echo $VERSION-$(cat /run/secrets/password /site)");
-    desk.write("gate/1", "")?;
+fn migrations(shell: &Shell) -> Result<()> {
+    let (host, api) = (shell.0, shell.0.api());
+    let shown = || shell.in_web("echo $VERSION-$(cat /run/secrets/password /site)");
+    shell.write("gate/1", "")?;
     says(
-        host.cli_words(&desk.release(1, "one")?, &[])?,
+        host.cli_words(&shell.release(1, "one")?, &[])?,
         &["shop_once: completed"],
     )?;
-    says(desk.in_web("grep /dev/shm /proc/mounts")?, &["size=3072k"])?;
+    says(shell.in_web("grep /dev/shm /proc/mounts")?, &["size=3072k"])?;
     let db = ids(&running(&api, "shop_db")?);
 
-    let second = desk.release(2, "two")?;
+    let second = shell.release(2, "two")?;
     says(
         host.cli_refuses(&second, &[])?,
         &["shop_migrate", "non-zero exit (1)"],
@@ -382,7 +386,7 @@ fn migrations(desk: &Desk) -> Result<()> {
         says(shown()?, &["1-one-site1"])
     })?;
 
-    desk.write("gate/2", "")?;
+    shell.write("gate/2", "")?;
     says(
         host.cli_words(&second, &[])?,
         &[
@@ -392,9 +396,9 @@ fn migrations(desk: &Desk) -> Result<()> {
         ],
     )?;
     says(shown()?, &["2-two-site2"])?;
-    let (before, runs) = (desk.objects()?, ids(&tasks(&api, "shop_migrate")?));
+    let (before, runs) = (shell.objects()?, ids(&tasks(&api, "shop_migrate")?));
     let said = host.cli_words(&second, &[])?;
-    ensure!(desk.objects()? == before, "something was written:\n{said}");
+    ensure!(shell.objects()? == before, "something was written:\n{said}");
     ensure!(
         ids(&tasks(&api, "shop_migrate")?).is_subset(&runs)
             && ids(&running(&api, "shop_db")?) == db
@@ -402,8 +406,8 @@ fn migrations(desk: &Desk) -> Result<()> {
     Ok(())
 }
 
-fn rotation(desk: &Desk) -> Result<()> {
-    let (host, third) = (desk.0, desk.release(2, "three")?);
+fn rotation(shell: &Shell) -> Result<()> {
+    let (host, third) = (shell.0, shell.release(2, "three")?);
     says(
         host.cli_words(&third, &["--dry-run"])?,
         &[
@@ -413,7 +417,7 @@ fn rotation(desk: &Desk) -> Result<()> {
         ],
     )?;
     host.cli_words(&third, &[])?;
-    says(desk.in_web("cat /run/secrets/password")?, &["three"])?;
+    says(shell.in_web("cat /run/secrets/password")?, &["three"])?;
     let names = host.cli_words("secret ls --format {{.Name}}", &[])?;
     ensure!(
         names.lines().eq(["shop_password.v2", "shop_password.v3"]),
@@ -421,30 +425,30 @@ fn rotation(desk: &Desk) -> Result<()> {
     );
     host.cli_words("service rollback -d shop_web", &[])?;
     eventually("the secret before is back", DEADLINE, || {
-        says(desk.in_web("cat /run/secrets/password")?, &["two"])
+        says(shell.in_web("cat /run/secrets/password")?, &["two"])
     })
 }
 
-fn endings(desk: &Desk) -> Result<()> {
-    let host = desk.0;
+fn endings(shell: &Shell) -> Result<()> {
+    let host = shell.0;
     let undone = "services: {db: {<<: *base, command: 'false', healthcheck: {test: 'false'}, deploy: {update_config: {failure_action: rollback}}}}";
     says(
-        host.cli_refuses(&desk.deploy("shop", undone)?, &["--detach=false"])?,
+        host.cli_refuses(&shell.deploy("shop", undone)?, &["--detach=false"])?,
         &["shop_db: service update rolled back", "without --prune"],
     )?;
     // While the rollback is still watched.
     let good = "services: {db: {<<: *base, healthcheck: {test: 'true', interval: 200ms}}}";
     says(
-        host.cli_words(&desk.deploy("shop", good)?, &["--detach=false"])?,
+        host.cli_words(&shell.deploy("shop", good)?, &["--detach=false"])?,
         &["shop_db is up to date", "shop_db: converged"],
     )?;
-    let crashes = desk.deploy(
+    let crashes = shell.deploy(
         "shop",
         "services: {crash: {<<: *base, command: sh -c 'exit 7', healthcheck: {test: 'false'}}}",
     )?;
     says(
         host.cli_refuses(&crashes, &["--prune", "--detach=false"])?,
-        &["shop_crash", "again and again", "(7)"],
+        &["shop_crash", "keep exiting", "(7)"],
     )?;
     ensure!(
         host.cli_words("stack services shop --format {{.Name}}", &[])?
@@ -465,8 +469,8 @@ fn endings(desk: &Desk) -> Result<()> {
     )
 }
 
-fn own_host(desk: &Desk) -> Result<()> {
-    let host = desk.0;
+fn own_host(shell: &Shell) -> Result<()> {
+    let host = shell.0;
     let _server = host.in_network(|| Ok(TcpListener::bind("0.0.0.0:7070")?))?;
     let file = r#"
 services:
@@ -477,7 +481,7 @@ services:
     extra_hosts: ["up:host-gateway"]
     ports: [{target: 80, published: 8088, mode: host, host_ip: 127.0.0.1}]
 "#;
-    host.cli_words(&desk.deploy("near", file)?, &["--detach=false"])?;
+    host.cli_words(&shell.deploy("near", file)?, &["--detach=false"])?;
     says(
         host.cli_words("stack ps near", &[])?,
         &[" 127.0.0.1:8088->80/tcp"],
@@ -501,8 +505,8 @@ services:
     Ok(())
 }
 
-fn under_load(cluster: &Cluster, desk: &Desk) -> Result<()> {
-    let host = desk.0;
+fn under_load(cluster: &Cluster, shell: &Shell) -> Result<()> {
+    let host = shell.0;
     let file = r#"
 services:
   web:
@@ -514,9 +518,9 @@ services:
   tools: {<<: *base, profiles: [debug]}
 "#;
     let deploy = |page: &str, flag: &str| {
-        let variables = desk.write("page.env", &format!("PAGE={page}"))?;
+        let variables = shell.write("page.env", &format!("PAGE={page}"))?;
         host.cli_words(
-            &desk.deploy("load", file)?,
+            &shell.deploy("load", file)?,
             &["--detach=false", "--env-file", &variables, flag],
         )
     };

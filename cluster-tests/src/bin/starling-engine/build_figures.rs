@@ -1,4 +1,4 @@
-//! What is measured of builds, Compose and stacks. Each part checks afterwards that the work was done.
+//! Benchmarks of builds, Compose and stacks. Each part checks afterwards that the work was done.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -36,7 +36,7 @@ impl Turn<'_, Tool> {
         Ok(())
     }
 
-    /// Notes the time of a script that is run so many times.
+    /// Runs a script `times` times and records its duration.
     fn repeat(&mut self, what: &str, times: usize, script: &str) -> Result<String> {
         let (host, tool) = (self.host, self.options);
         self.time(what, times, || {

@@ -19,7 +19,7 @@ pub(crate) struct Options {
     /// Without dockerd and buildah
     #[arg(long)]
     alone: bool,
-    /// With sizes that only show that it works
+    /// Use tiny sizes, as a smoke test
     #[arg(long)]
     tiny: bool,
 }
@@ -40,7 +40,7 @@ const DAEMON: &str = r#"
 const DOCKER: &str = r#"
     cli() { DOCKER_BUILDKIT=0 docker "$@"; }
     compose() { docker-compose "$@"; }"#;
-/// A chroot needs no control groups and no network, which is in buildah's favour.
+/// A chroot needs no cgroups and no network, which is in buildah's favour.
 const BUILDAH: &str = r#"
     b() { TMPDIR=$PWD BUILDAH_ISOLATION=chroot buildah --root "$PWD/data" --runroot /run/buildah --storage-driver overlay "$@"; }
     build() { b build -q --layers --pull-never "$@"; }
@@ -61,7 +61,7 @@ impl Tool {
         )
     }
 
-    /// Makes the image `base`, and shows that the tool builds here.
+    /// Creates the image `base`, and checks that the tool can build on this host.
     fn begin(&self, host: &Host) -> Result<String> {
         std::fs::write(host.dir().join("base.tar"), rootfs_tar()?)?;
         self.shell(host, r"import base.tar base; mkdir first; printf 'FROM base\nRUN :\n' >first/Dockerfile; build first")

@@ -1,4 +1,4 @@
-//! What all parts ask of a host.
+//! Helpers that all parts use to call a host.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use cluster_tests::hosts::{Background, Host, IMAGE, eventually};
 use hyper::Method;
 use serde_json::{Value, json};
 
-/// For anything that is waited for: dockerd needs minutes for some hundred containers.
+/// The timeout of every wait. dockerd needs minutes for a few hundred containers.
 pub(crate) const LIMIT: Duration = Duration::from_secs(300);
 /// Where a host's own registry listens.
 pub(crate) const REGISTRY: &str = "127.0.0.1:5000";
@@ -30,7 +30,7 @@ pub(crate) fn call(host: &Host, method: Method, path: &str) -> Result<Value> {
     reply.json()
 }
 
-/// Makes a container; returns its path in the API.
+/// Creates a container and returns its API path.
 pub(crate) fn create(host: &Host, network: &str, command: &[&str]) -> Result<String> {
     let config = json!({"NetworkMode": network, "Memory": 64 << 20, "PidsLimit": 100});
     let body =

@@ -127,7 +127,7 @@ pub(crate) fn tasks(turn: &mut Turn<'_>) -> Result<()> {
     )?;
     let wait = |field: &str, count: usize| {
         eventually(field, LIMIT, || {
-            // Looking costs processor time, too.
+            // Polling costs CPU time, too.
             std::thread::sleep(Duration::from_millis(50));
             let now = api.get("/info")?[field].as_u64().context("no number")?;
             ensure!(now == count as u64, "{now}");

@@ -1,4 +1,4 @@
-//! Tries the engine of one host for long and with real programs, and measures it beside dockerd.
+//! Soak-tests the engine of one host, runs real applications on it, and benchmarks it against dockerd.
 //! `scripts/try-engine` and `scripts/try-builds` run it.
 #![forbid(unsafe_code)]
 

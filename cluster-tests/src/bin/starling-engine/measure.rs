@@ -9,7 +9,7 @@ use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually, rootfs_
 use crate::calls::{LIMIT, LIMITS, shell};
 use crate::{containers, transfers};
 
-/// Each engine has so many turns at each part, so that a noisy minute is seen as one.
+/// Each engine runs each part this many times, so that noise is recognizable.
 pub(crate) const ROUNDS: usize = 2;
 /// Milliseconds of a tick in `/proc/stat`.
 const TICK: f64 = 10.0;
@@ -58,7 +58,7 @@ impl<O> Turn<'_, O> {
         count: usize,
         work: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        // What was written before is not this work's.
+        // Flush earlier writes, so that they are not measured.
         nix::unistd::sync();
         let (began, before) = (Instant::now(), busy()?);
         let done = work()?;
@@ -101,7 +101,7 @@ pub(crate) fn measure(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Lets each take its turns at a part, and prints a row for each figure of the first.
+/// Runs a part on each engine in turn, and prints a row for each figure of the first engine.
 pub(crate) fn compare<'a, O: 'a>(
     part: Part<O>,
     rivals: impl Iterator<Item = (&'a Host, &'a O)>,
@@ -155,7 +155,7 @@ pub(crate) fn dockerd(host: &Host) -> Result<Background> {
     Ok(daemon)
 }
 
-/// Neither is faster for confining less.
+/// Checks that an engine is not faster just because it confines containers less.
 fn check_limits(host: &Host) -> Result<()> {
     let script = "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes pids.max pids/pids.max 2>/dev/null
         grep -E \"^(CapEff|Seccomp):\" /proc/1/status; ls -d /sys/class/net/eth*";

@@ -9,7 +9,7 @@ use crate::calls::shell;
 
 /// The images that the projects begin with; each is a tar of that name.
 const BASES: [&str; 3] = ["cargo", "tools", "runtime"];
-/// Each project, and what it has a dependency work out.
+/// Each project, and the value that it computes with a dependency.
 const PROJECTS: [(&str, &str); 4] = [
     ("rust", r#"{"a":[1.5]}"#),
     ("python", "2000-04-23"),

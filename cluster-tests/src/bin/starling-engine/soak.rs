@@ -61,7 +61,7 @@ pub(crate) fn soak() -> Result<()> {
     cluster.take_down()
 }
 
-/// How many the host has of each kind. A namespace lives by a process, a mount or a descriptor.
+/// Counts the host's resources of each kind. A process, a mount or a descriptor keeps a namespace alive.
 fn things(host: &Host) -> Result<BTreeMap<&'static str, usize>> {
     let mut things = BTreeMap::from([("processes", host.processes().len())]);
     for (what, process) in [
@@ -85,7 +85,7 @@ fn things(host: &Host) -> Result<BTreeMap<&'static str, usize>> {
         ("mounts", "wc -l </proc/self/mountinfo"),
         ("devices", "ip -o link | wc -l"),
         ("words of rules", "nft list ruleset | wc -w"),
-        ("control groups", &groups),
+        ("cgroups", &groups),
         ("files", &format!("{files} | wc -l")),
         (
             "bytes",

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 const SERVICE: &str = "web";
 const REPLICAS: usize = 6;
-/// Where its pages are to be had, on each host.
+/// The port that the service publishes on each host.
 const PORT: u16 = 8080;
 /// Each step takes about a second; a step that takes this long has failed.
 const STEP_LIMIT: Duration = Duration::from_secs(60);
@@ -22,12 +22,12 @@ const STEP_LIMIT: Duration = Duration::from_secs(60);
 /// Arguments of `starling-hosts demo`.
 #[derive(clap::Args)]
 pub(crate) struct Demo {
-    /// Leave the cluster up and say how to talk to it
+    /// Leave the cluster up and print how to connect to it
     #[arg(long)]
     keep: bool,
 }
 
-/// Tells the story; any step that does not end as told is an error.
+/// Runs the demo. Fails if a step does not have the expected result.
 pub(crate) fn tell(arguments: &Demo) -> Result<()> {
     let story = Story::begin("Starling: three managers and two workers on this machine");
     let cluster = story.step(
@@ -81,7 +81,7 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
 fn form_swarm(story: &Story, cluster: &Cluster) -> Result<()> {
     let first = cluster.host("m1");
     let (address, listen) = (first.address().to_string(), first.cluster_address());
-    story.step("m1 makes the cluster", || {
+    story.step("m1 initializes the swarm", || {
         run(
             first,
             &[
@@ -171,7 +171,7 @@ fn create_service(story: &Story, cluster: &Cluster) -> Result<()> {
     )
 }
 
-/// Tells what became of requests since the last time.
+/// Checks and prints the results of the requests since the last call.
 fn all_answered(visitors: &Visitors) -> Result<()> {
     let visits = visitors.take();
     visits.all_answered()?;
@@ -184,7 +184,7 @@ fn all_answered(visitors: &Visitors) -> Result<()> {
 
 fn update_by_force(story: &Story, cluster: &Cluster, visitors: &Visitors) -> Result<()> {
     story.step(
-        "a forced update, two at a time, each new replica before the old one goes",
+        "a forced update, two at a time, each new replica before the old one stops",
         || {
             let host = cluster.host("m1");
             let before = service::ids(&service::serving(&host.api(), SERVICE)?);
@@ -208,12 +208,12 @@ fn update_by_force(story: &Story, cluster: &Cluster, visitors: &Visitors) -> Res
                 "some replicas were not replaced"
             );
             println!(
-                "    all {REPLICAS} replaced; never fewer than {} running in {} looks",
+                "    all {REPLICAS} replaced; never fewer than {} running in {} polls",
                 seen.least, seen.looks
             );
             ensure!(
                 seen.least >= REPLICAS,
-                "fewer replicas than asked ran during the update"
+                "fewer replicas than desired ran during the update"
             );
             all_answered(visitors)
         },
@@ -301,7 +301,7 @@ fn lose_a_host(story: &Story, cluster: &Cluster, visitors: &Visitors) -> Result<
                 last.saturating_duration_since(begin).as_secs_f64()
             });
             println!(
-                "    {} requests from outside answered, {} lost with the host, the last one begun after {last:.2} s",
+                "    {} requests from outside answered, {} lost with the host, the last one sent after {last:.2} s",
                 visits.answered, visits.failed
             );
             Ok(())
@@ -316,7 +316,7 @@ fn lose_a_host(story: &Story, cluster: &Cluster, visitors: &Visitors) -> Result<
     )
 }
 
-/// The worker with the most containers; a forced update brings some where none has any.
+/// The worker with the most containers. If no worker has any, a forced update moves some there.
 fn busiest_worker(cluster: &Cluster) -> Result<&Host> {
     let busiest = || {
         cluster

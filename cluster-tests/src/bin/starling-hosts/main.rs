@@ -1,4 +1,4 @@
-//! Makes hosts out of namespaces on this machine, and tells the demo on them. Needs root.
+//! Creates hosts out of namespaces on this machine, and runs the demo on them. Needs root.
 #![forbid(unsafe_code)]
 
 mod demo;
@@ -24,7 +24,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Tell the story: a cluster, a service, a forced update, a lost leader, a lost host
+    /// Run the demo: a cluster, a service, a forced update, a lost leader, a lost host
     Demo(demo::Demo),
     /// Show the clusters that were left up
     List,

@@ -20,7 +20,7 @@ impl Client {
     pub(crate) async fn connect(socket: &Path) -> Result<Client> {
         let stream = UnixStream::connect(socket).await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // It ends with the sender; what goes wrong is seen in the answer.
+        // The task exits when the sender is dropped. Errors surface in the response.
         tokio::spawn(connection);
         Ok(Client { sender })
     }
@@ -78,9 +78,9 @@ impl Client {
     }
 }
 
-/// What became of a write.
+/// The outcome of a write.
 pub(crate) enum Posted {
     Done(Value),
-    /// Somebody else wrote the same object: Docker Swarm does so itself after an update.
+    /// The object was modified concurrently. Docker Swarm does that itself after an update.
     OutOfSequence,
 }

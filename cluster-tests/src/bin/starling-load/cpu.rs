@@ -6,11 +6,11 @@ use std::time::Duration;
 
 /// Where CPU time is read.
 pub(crate) enum Meter {
-    /// Nowhere.
+    /// CPU time is not measured.
     None,
-    /// Of these processes.
+    /// The CPU time of these processes.
     Processes(Vec<u32>),
-    /// Of a whole cgroup.
+    /// The CPU time of a cgroup.
     Group(PathBuf),
 }
 
@@ -35,7 +35,7 @@ impl Meter {
             ([], None) => Meter::None,
             (pids, None) => Meter::Processes(pids.to_vec()),
         };
-        // Before anything is measured, so that a slip costs no time.
+        // Read once before measuring, so that a wrong argument fails early.
         meter.read()?;
         Ok(meter)
     }

@@ -5,8 +5,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Between two looks. The list of a hundred tasks costs a manager about a millisecond, so that the looks themselves
-/// are no load; what is measured takes at least twenty of them.
+/// The poll interval. Listing a hundred tasks costs a manager about a millisecond, so polling adds no real load, and
+/// the measured time spans at least twenty polls.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Docker Swarm takes 20 s for a hundred tasks.
 const AT_MOST: Duration = Duration::from_secs(300);
@@ -38,7 +38,7 @@ pub(crate) async fn measure(
 async fn drain(client: &mut Client, service: &str, node: &str, tasks: usize) -> Result<Duration> {
     let node = find_node(client, node).await?;
     wait_for(client, service, |found| found.len() == tasks).await?;
-    // They may go anywhere from here on. A change of constraints that all tasks still fulfil replaces none.
+    // From now on they may run anywhere. A constraint change that all tasks still satisfy replaces none.
     write(client, &format!("/services/{service}"), |spec| {
         spec["TaskTemplate"]["Placement"] = json!({});
     })
@@ -79,7 +79,7 @@ async fn find_node(client: &mut Client, name: &str) -> Result<String> {
         .to_owned())
 }
 
-/// Where the service's running tasks are that are to go on running.
+/// The nodes of the service's tasks that are running and desired to run.
 async fn running(client: &mut Client, service: &str) -> Result<Vec<String>> {
     let filters = format!("%7B%22service%22%3A%5B%22{service}%22%5D%7D");
     let tasks = client.get(&format!("/tasks?filters={filters}")).await?;
@@ -111,7 +111,7 @@ async fn wait_for(
     }
 }
 
-/// Reads the object at `path`, changes its specification and writes it back, again if somebody else was faster.
+/// Reads the object at `path`, changes its spec and writes it back. Retries after a concurrent write.
 async fn write(client: &mut Client, path: &str, change: impl Fn(&mut Value)) -> Result<()> {
     loop {
         let object = client.get(path).await?;
@@ -125,7 +125,7 @@ async fn write(client: &mut Client, path: &str, change: impl Fn(&mut Value)) -> 
     }
 }
 
-/// A service whose tasks end at once when told, so that no grace period is measured.
+/// A service whose tasks stop immediately, so that no grace period is measured.
 fn service(name: &str, image: &str, node: &str, tasks: usize) -> Value {
     json!({
         "Name": name,

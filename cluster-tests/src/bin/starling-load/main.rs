@@ -1,7 +1,7 @@
 //! Measures how many writes a cluster takes, and what one costs: many clients, each with one request under way.
 //!
 //! It speaks Docker's API, so that it measures Docker Swarm and Starling alike. Services have no replicas: what is
-//! measured is the way of a request through API, consensus and store. With `--drain` it measures how long a host with
+//! measured is the path of a request through API, consensus and store. With `--drain` it measures how long a host with
 //! many tasks takes to be emptied instead.
 #![forbid(unsafe_code)]
 
@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use work::{Kind, Work};
 
-/// Writes services to a cluster as fast as it takes them, and says how fast that was.
+/// Writes services to a cluster as fast as it accepts them, and reports the throughput.
 #[derive(Parser)]
 struct Options {
-    /// API sockets; clients are spread over them. The leader's is the shortest way.
+    /// API sockets; clients are spread over them. The leader's socket is the shortest path.
     #[arg(long = "socket", required = true)]
     sockets: Vec<PathBuf>,
     /// Clients at the same time, each with one request under way.
@@ -83,7 +83,7 @@ async fn main() -> Result<()> {
 struct Measured {
     kind: Kind,
     wall: Duration,
-    /// Of each write, ascending.
+    /// The latency of each write, ascending.
     latencies: Vec<Duration>,
     cpu: Option<Usage>,
 }

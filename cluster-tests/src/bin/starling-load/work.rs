@@ -1,4 +1,4 @@
-//! What is written.
+//! The workload.
 
 use crate::client::{Client, Posted};
 use anyhow::{Context, Result};
@@ -32,9 +32,9 @@ impl Kind {
 /// Services to write, handed out one by one.
 pub(crate) struct Work {
     next: AtomicUsize,
-    /// Ids once they are made.
+    /// The IDs of the created services.
     ids: Vec<Mutex<String>>,
-    /// Tells the services of this run from those of others.
+    /// Distinguishes the services of this run from those of other runs.
     run: u32,
 }
 

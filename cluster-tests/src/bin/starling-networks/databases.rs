@@ -26,7 +26,7 @@ const CLIENTS: [&str; 2] = ["asks-redis", "asks-postgres"];
 /// More answers than this, on the same connection, after each thing that happened.
 const ANSWERS: usize = 40;
 
-/// What each client has heard.
+/// The number of replies that each client has received.
 type Heard = [usize; 2];
 
 pub(crate) fn keep(story: &Story, cluster: &Cluster, image: &Path) -> Result<()> {
@@ -106,7 +106,7 @@ fn goes_on(api: &Api, before: Heard) -> Result<Heard> {
             let lines = answers(api, client)?;
             ensure!(lines.len() > least, "{} answers, not {least}", lines.len());
             let connections: BTreeSet<&String> = lines.iter().collect();
-            // Waiting longer would not help: the next look says the same.
+            // Waiting longer would not help: the next poll returns the same.
             ensure!(
                 connections.len() == 1,
                 "several connections: {connections:?}"
@@ -117,7 +117,7 @@ fn goes_on(api: &Api, before: Heard) -> Result<Heard> {
     Ok(now)
 }
 
-/// All that the client's task has heard. A client that began anew has heard less than before.
+/// All replies that the client's task has received. A restarted client has fewer than before.
 fn answers(api: &Api, client: &str) -> Result<Vec<String>> {
     let task = running(api, client)?.pop().context("it does not run")?;
     let id = task["ID"].as_str().context("a task without an id")?;

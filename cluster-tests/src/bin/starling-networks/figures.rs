@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(crate) struct Figures(Vec<[String; 4]>);
 
 impl Figures {
-    /// Adds a line and says it at once: the table comes only at the end.
+    /// Adds a row and prints it immediately, because the table is only printed at the end.
     pub(crate) fn add(&mut self, what: &str, figure: String, aim: &str, command: &str) {
         println!("    {what}: {figure}");
         let line = [what, &figure, aim, command];
@@ -27,15 +27,15 @@ impl Figures {
     }
 }
 
-/// The one in the middle, and the one that 99 of 100 do not exceed.
-pub(crate) fn middle_and_most(mut times: Vec<Duration>) -> (Duration, Duration) {
+/// The median and the 99th percentile.
+pub(crate) fn median_and_p99(mut times: Vec<Duration>) -> (Duration, Duration) {
     times.sort();
     let part = |percent: usize| times[(times.len() - 1) * percent / 100];
     (part(50), part(99))
 }
 
-/// The one in the middle.
-pub(crate) fn middle(mut values: Vec<f64>) -> f64 {
+/// The median.
+pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }

@@ -1,4 +1,4 @@
-//! Proves networks over hosts for long, and measures them. `scripts/soak-networks`, `scripts/measure-networks` and
+//! Soak-tests and measures multi-host networks. `scripts/soak-networks`, `scripts/measure-networks` and
 //! `scripts/measure-scale` run it.
 #![forbid(unsafe_code)]
 
@@ -26,7 +26,7 @@ struct Arguments {
 enum Command {
     /// Load, updates, lost hosts, databases, and a thousand tasks that come and go
     Soak {
-        /// Begin again until so much time is over
+        /// Repeat until this many minutes have passed
         #[arg(long, default_value_t = 0)]
         minutes: u64,
         /// Root file system with Redis and PostgreSQL, as a tar

@@ -12,11 +12,11 @@ use cluster_tests::hosts::service::{Service, running, settled, summary, update};
 use cluster_tests::hosts::{Api, Cluster, Host, ProcessId, Story, eventually};
 use serde_json::{Value, json};
 
-use crate::figures::{Figures, middle, middle_and_most};
-use crate::pairs::{IPERF, Place, latency, throughput};
+use crate::figures::{Figures, median, median_and_p99};
+use crate::pairs::{IPERF, Peer, latency, throughput};
 
 const LIMIT: Duration = Duration::from_secs(120);
-/// Of each figure that is compared with another one, in turn.
+/// The number of alternating rounds for figures that are compared.
 const ROUNDS: usize = 3;
 const TASKS: usize = 100;
 const PORTS: u16 = 1_000;
@@ -80,13 +80,13 @@ fn wire(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
         eventually(name, LIMIT, || {
             let known = left.look_up(name)?;
             let first = known.first().copied();
-            first.with_context(|| format!("nobody is {name}"))
+            first.with_context(|| format!("{name} does not resolve"))
         })
     };
-    let hosts = (Place::Host(w1), Place::Host(w2));
-    let containers = (Place::Container(&left), Place::Container(&right));
-    let ways: [(&str, (Place<'_>, Place<'_>), IpAddr); 4] = [
-        ("cable between the hosts", hosts, w2.address().into()),
+    let hosts = (Peer::Host(w1), Peer::Host(w2));
+    let containers = (Peer::Container(&left), Peer::Container(&right));
+    let paths: [(&str, (Peer<'_>, Peer<'_>), IpAddr); 4] = [
+        ("link between the hosts", hosts, w2.address().into()),
         ("overlay", containers, known("tasks.right.plain")?),
         (
             "overlay, virtual address",
@@ -101,28 +101,28 @@ fn wire(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     ];
     let (mut rates, mut times) = (vec![Vec::new(); 4], vec![Vec::new(); 4]);
     for _ in 0..ROUNDS {
-        for (number, (_, (from, to), address)) in ways.iter().enumerate() {
+        for (number, (_, (from, to), address)) in paths.iter().enumerate() {
             rates[number].push(throughput(*from, *to, *address)?);
             let (usual, most) = latency(*from, *to, *address)?;
             times[number].push((usual, most));
         }
     }
-    let rates: Vec<f64> = rates.into_iter().map(middle).collect();
-    for (number, (what, ..)) in ways.iter().enumerate() {
+    let rates: Vec<f64> = rates.into_iter().map(median).collect();
+    for (number, (what, ..)) in paths.iter().enumerate() {
         let (of, of_what, aim) = match number {
             2 => (rates[1], "the member's own", "97 %"),
-            _ => (rates[0], "the cable", ""),
+            _ => (rates[0], "the link", ""),
         };
         let rate = rates[number];
         let part = 100.0 * rate / of;
         let figure = format!("{:.2} Gbit/s, {part:.0} % of {of_what}", rate / 1e9);
         figures.add(what, figure, aim, IPERF);
     }
-    for ((what, ..), mut times) in ways.iter().zip(times) {
+    for ((what, ..), mut times) in paths.iter().zip(times) {
         times.sort();
         let (usual, most) = times[times.len() / 2];
         let figure = format!("{usual:.0?}, 99 % within {most:.0?}");
-        let what = format!("{what}: there and back");
+        let what = format!("{what}: round trip");
         figures.add(&what, figure, "", "one byte over TCP, 5,000 times");
     }
     Ok(())
@@ -154,7 +154,7 @@ fn names(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     let rate = figure("Queries per second:").context("no rate")?;
     let lost = figure("Queries lost:").context("no losses")?;
     figures.add(
-        "questions per second",
+        "queries per second",
         format!("{rate}, lost {lost}"),
         "",
         &command,
@@ -167,13 +167,13 @@ fn names(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     });
     let times: Vec<Duration> = times.collect();
     ensure!(!times.is_empty(), "{said}");
-    let (usual, most) = middle_and_most(times);
+    let (usual, most) = median_and_p99(times);
     let figure = format!("{usual:.0?}, 99 % within {most:.0?}");
-    figures.add("a question", figure, "", &command);
+    figures.add("a query", figure, "", &command);
     new_names(cluster, &api, &left, figures)
 }
 
-/// From the moment when a task says that it runs until another host's containers find it.
+/// Measures the time from a task reporting that it runs until containers on another host resolve it.
 fn new_names(cluster: &Cluster, api: &Api, from: &Inside, figures: &mut Figures) -> Result<()> {
     Service::named("late")
         .replicas(0)
@@ -196,11 +196,11 @@ fn new_names(cluster: &Cluster, api: &Api, from: &Inside, figures: &mut Figures)
         let tasks = settled(api, "late", replicas, LIMIT)?;
         let began = tasks.iter().filter_map(|task| {
             let time = task["Status"]["Timestamp"].as_str()?;
-            // Minutes are enough to tell, and need no calendar.
+            // The seconds within the minute are enough, and need no date parsing.
             let seconds = time.split(':').nth(2)?.trim_end_matches('Z');
             seconds.parse::<f64>().ok()
         });
-        // The latest of them is the new one's, seen from now back.
+        // The most recent timestamp belongs to the new task.
         let now = found.as_secs_f64() % 60.0;
         let waited = began.map(|began| (now - began).rem_euclid(60.0));
         let waited = waited.min_by(f64::total_cmp).context("no task")?;
@@ -212,7 +212,7 @@ fn new_names(cluster: &Cluster, api: &Api, from: &Inside, figures: &mut Figures)
         ensure!(left == 1, "{left} are there");
         Ok::<_, anyhow::Error>(())
     })?;
-    let figure = format!("{:.1} ms", middle(times));
+    let figure = format!("{:.1} ms", median(times));
     let command = "from the task's RUNNING until `tasks.late` has it";
     figures.add("a new name on another host", figure, "20 ms", command);
     Ok(())
@@ -220,10 +220,10 @@ fn new_names(cluster: &Cluster, api: &Api, from: &Inside, figures: &mut Figures)
 
 fn tasks(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     let api = cluster.leader()?.api();
-    let ways = [("host", "host"), ("overlay", "plain")];
+    let paths = [("host", "host"), ("overlay", "plain")];
     let mut times = [Vec::new(), Vec::new()];
     for round in 0..=ROUNDS {
-        for ((_, network), times) in ways.iter().zip(&mut times) {
+        for ((_, network), times) in paths.iter().zip(&mut times) {
             let begin = Instant::now();
             Service::named("many")
                 .replicas(TASKS as u64)
@@ -234,7 +234,7 @@ fn tasks(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
                 ensure!(count == TASKS, "{count} run: {}", summary(&api, "many")?);
                 Ok::<_, anyhow::Error>(())
             })?;
-            // The first round warms everybody up.
+            // The first round is a warm-up.
             if round > 0 {
                 times.push(begin.elapsed().as_secs_f64());
             }
@@ -246,7 +246,7 @@ fn tasks(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
             })?;
         }
     }
-    let [host, overlay] = times.map(middle);
+    let [host, overlay] = times.map(median);
     let figure = format!("{overlay:.2} s, {:.2} times {host:.2} s", overlay / host);
     let what = format!("{TASKS} tasks on an overlay, and on none");
     figures.add(
@@ -275,7 +275,7 @@ fn ports(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
         .with("/EndpointSpec", json!({"Ports": ports}))
         .create(&api)?;
     settled(&api, "ports", 1, LIMIT)?;
-    // A host takes a port for itself when it has heard of it.
+    // A host binds a published port once it has learned of it.
     let last = (host.address(), FIRST_PORT + PORTS - 1);
     eventually("the host has the last port", LIMIT, || {
         host.in_network(|| match std::net::TcpListener::bind(last) {

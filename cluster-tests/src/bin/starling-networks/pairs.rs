@@ -1,4 +1,4 @@
-//! What two ends have of the way between them.
+//! Throughput and latency between two endpoints.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
@@ -10,34 +10,34 @@ use cluster_tests::hosts::packets::Inside;
 use cluster_tests::hosts::{Host, eventually};
 use serde_json::Value;
 
-use crate::figures::middle_and_most;
+use crate::figures::median_and_p99;
 
-/// The default of some machines paces what it sends, which would be measured instead.
+/// Selects cubic, because the default congestion control of some machines paces packets and would skew the result.
 pub(crate) const IPERF: &str = "iperf3 -c ADDRESS -t 3 -C cubic";
 const STARTS: Duration = Duration::from_secs(5);
 const WORDS: usize = 5_000;
 const PORT: u16 = 7001;
 
-/// Where a program can be.
+/// Where a client or server runs.
 #[derive(Clone, Copy)]
-pub(crate) enum Place<'a> {
+pub(crate) enum Peer<'a> {
     /// On a host.
     Host(&'a Host),
     /// In a container.
     Container(&'a Inside),
 }
 
-impl Place<'_> {
+impl Peer<'_> {
     pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         match self {
-            Place::Host(host) => host.in_network(work),
-            Place::Container(container) => container.run(work),
+            Peer::Host(host) => host.in_network(work),
+            Peer::Container(container) => container.run(work),
         }
     }
 }
 
-/// Bits in a second from one place to another.
-pub(crate) fn throughput(from: Place<'_>, to: Place<'_>, address: IpAddr) -> Result<f64> {
+/// The throughput between two endpoints, in bits per second.
+pub(crate) fn throughput(from: Peer<'_>, to: Peer<'_>, address: IpAddr) -> Result<f64> {
     // It ends by itself after one test, or when none comes.
     let serve = ["-s", "-1", "--idle-timeout", "10"];
     let mut server = to.run(|| {
@@ -64,10 +64,10 @@ pub(crate) fn throughput(from: Place<'_>, to: Place<'_>, address: IpAddr) -> Res
     rate.as_f64().context("no rate in the report")
 }
 
-/// One byte there and back: the time in the middle, and that of all but one of a hundred.
+/// The median and the 99th percentile of the round-trip time of one byte.
 pub(crate) fn latency(
-    from: Place<'_>,
-    to: Place<'_>,
+    from: Peer<'_>,
+    to: Peer<'_>,
     address: IpAddr,
 ) -> Result<(Duration, Duration)> {
     let server = to.run(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?))?;
@@ -94,5 +94,5 @@ pub(crate) fn latency(
     })?;
     let answered = answer.join();
     answered.map_err(|_| anyhow::anyhow!("the server panicked"))??;
-    Ok(middle_and_most(times))
+    Ok(median_and_p99(times))
 }

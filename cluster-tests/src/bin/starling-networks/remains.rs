@@ -1,4 +1,4 @@
-//! What is left on a host of tasks that were there.
+//! Checks that tasks leave nothing behind on a host.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::soak::LIMIT;
 
 const ROUNDS: usize = 1_000;
-/// What a daemon makes only once is there after some.
+/// Warm-up rounds, after which the daemon's one-time resources exist.
 const FIRST_ROUNDS: usize = 50;
 const AT_ONCE: u64 = 24;
 
@@ -24,7 +24,7 @@ struct Things {
     rules: HostRules,
     containers: usize,
     mounts: usize,
-    /// Of the daemon, and of its supervisor.
+    /// The open descriptors of the daemon and of its supervisor.
     files: [usize; 2],
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn nothing(story: &Story, cluster: &Cluster) -> Result<()> {
                 .with("/Mode", json!({"ReplicatedJob": job}))
                 .create(&api)?;
             eventually(&what, 10 * LIMIT, || {
-                // The answer is long, and whoever makes it has better things to do.
+                // The response is large, so poll rarely to spare the manager.
                 std::thread::sleep(Duration::from_millis(500));
                 let mut ended = tasks(&api, "brief")?;
                 ended.retain(|task| task["Status"]["State"] == "complete");

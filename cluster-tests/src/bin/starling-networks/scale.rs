@@ -1,4 +1,4 @@
-//! What it takes to start one large service: the table of `docs/scale.md`.
+//! What it takes to start one large service: the table of `docs/performance.md`.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -15,7 +15,7 @@ const REPLICAS_PER_WORKER: u32 = 30;
 const PORT: u16 = 8080;
 /// A service that does not run by then is reported as it is.
 const LIMIT: Duration = Duration::from_secs(180);
-/// Each look costs the leader a little, which is counted.
+/// The poll interval. Each poll costs the leader a little CPU time, which is counted.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Processor time is counted for so much longer: hosts may still be catching up when the last task runs.
 const AFTERWARDS: Duration = Duration::from_secs(2);
@@ -52,7 +52,7 @@ fn row(workers: u8) -> Result<()> {
     let events = || {
         anyhow::Ok([
             logged(&cluster, "this manager leads the cluster")?,
-            logged(&cluster, "the session is over")?,
+            logged(&cluster, "the session was closed")?,
         ])
     };
     let (cpu_before, events_before, began) = (spent()?, events()?, Instant::now());

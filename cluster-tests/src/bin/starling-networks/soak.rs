@@ -17,7 +17,7 @@ use crate::{databases, remains};
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 const REPLICAS: u64 = 6;
 const PAGES: u16 = 8080;
-/// Who is connected to it is answered as long as the task lives.
+/// The port of an echo server, whose connections last as long as the task.
 const WORDS: u16 = 7000;
 const FORCED_UPDATES: usize = 50;
 /// Between two drains; the number of replicas changes half-way.

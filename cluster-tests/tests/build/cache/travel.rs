@@ -46,7 +46,7 @@ fn two_hosts() -> Result<(Cluster, Background)> {
 }
 
 #[test]
-fn a_base_image_that_is_here_needs_no_registry() -> Result<()> {
+fn a_local_base_image_needs_no_registry() -> Result<()> {
     let (cluster, registry) = two_hosts()?;
     let (first, second) = (cluster.host("m1"), cluster.host("w1"));
     sh(
@@ -75,13 +75,13 @@ fn a_base_image_that_is_here_needs_no_registry() -> Result<()> {
         r#"
         build -f c/Foreign --platform linux/s390x -t f; same "$(starling image inspect -f '{{.Architecture}}' f)" s390x
         build; ran
-        build --pull; ran; said 'its registry does not answer'
+        build --pull; ran; said 'its registry does not respond'
         starling rmi $R/base; not build; said 'the image is not on this host'"#,
     )
 }
 
 #[test]
-fn caches_go_from_host_to_host() -> Result<()> {
+fn caches_are_shared_between_hosts() -> Result<()> {
     let (cluster, _registry) = two_hosts()?;
     let (first, second) = (cluster.host("m1"), cluster.host("w1"));
     for host in [first, second] {
@@ -96,24 +96,24 @@ fn caches_go_from_host_to_host() -> Result<()> {
     sh(
         first,
         r#"
-        build --cache-from $R/cache:max --cache-to type=registry,ref=$R/cache:max,mode=max; ran fetch make user; said 'no cache is taken'
+        build --cache-from $R/cache:max --cache-to type=registry,ref=$R/cache:max,mode=max; ran fetch make user; said 'cannot import a cache'
         build --cache-to type=registry,ref=$R/cache:min --cache-to type=local,dest=../../w1/work/max,mode=max; cp id ../../w1/work/plain
         build --build-arg BUILDKIT_INLINE_CACHE=1 -t $R/app --push; cp id ../../w1/work/inline"#,
     )?;
     sh(
         second,
         r#"
-        anew() { starling image prune -f; starling builder prune -af; layers 1; echo $1 >c/source; shift; build "$@"; }
-        anew one --cache-from $R/app --cache-to type=inline; ran; cmp id inline
-        anew one --cache-from $R/cache:max; ran; cmp id plain; layers 3
+        clean_build() { starling image prune -f; starling builder prune -af; layers 1; echo $1 >c/source; shift; build "$@"; }
+        clean_build one --cache-from $R/app --cache-to type=inline; ran; cmp id inline
+        clean_build one --cache-from $R/cache:max; ran; cmp id plain; layers 3
         build; ran
-        anew two --cache-from $R/cache:min; ran fetch make
-        anew two --cache-from $R/cache:max; ran make; same "$(inside $(cat id) cat program | xargs)" 'ran-fetch two'
+        clean_build two --cache-from $R/cache:min; ran fetch make
+        clean_build two --cache-from $R/cache:max; ran make; same "$(inside $(cat id) cat program | xargs)" 'ran-fetch two'
 
-        anew one --cache-from type=local,src=max --cache-to type=local,dest=max,mode=max; ran; cmp id plain
-        anew two --cache-from type=local,src=max; ran make
+        clean_build one --cache-from type=local,src=max --cache-to type=local,dest=max,mode=max; ran; cmp id plain
+        clean_build two --cache-from type=local,src=max; ran make
         sed -i s/ran-user/ran-evil/ max/starling-cache.tar
-        anew one --cache-from type=local,src=max; said 'the cache is damaged'; same "$(inside $(cat id) cat user)" ran-user
+        clean_build one --cache-from type=local,src=max; said 'the cache is damaged'; same "$(inside $(cat id) cat user)" ran-user
 
         starling builder prune -af; starling pull $R/app
         DOCKER_BUILDKIT=0 docker build --network none --cache-from $R/app --iidfile id c >log; cmp id plain"#,

@@ -86,7 +86,7 @@ fn an_image_is_built_changed_and_pruned() -> Result<()> {
 }
 
 #[test]
-fn the_session_gives_and_takes() -> Result<()> {
+fn the_session_transfers_inputs_and_outputs() -> Result<()> {
     with_plugins(|host| {
         let outputs = "docker buildx build --secret id=s,src=password -f app/secret -o out -o type=tar,dest=out.tar app";
         assert_eq!(
@@ -319,7 +319,7 @@ fn a_context_comes_back_as_it_was() -> Result<()> {
 }
 
 #[test]
-fn compose_builds_through_both_doors() -> Result<()> {
+fn compose_builds_through_both_apis() -> Result<()> {
     with_plugins(|host| {
         two_services(host)?;
         says(
@@ -338,7 +338,7 @@ fn compose_builds_through_both_doors() -> Result<()> {
     })
 }
 
-/// Of a file, buildx tells only the size and the time.
+/// buildx reports only a file's size and modification time.
 #[test]
 fn without_the_cache_every_file_is_sent() -> Result<()> {
     with_plugins(|host| {

@@ -122,7 +122,7 @@ fn what_cannot_start_says_why() -> Result<()> {
             (
                 "healthcheck: {test: 'echo no disk; false', interval: 20ms, retries: 1}",
                 "healthy",
-                r#"app-a-1 is unhealthy; its check says "no disk""#,
+                r#"app-a-1 is unhealthy; its health check reported "no disk""#,
             ),
             ("tty: true", "healthy", "has no healthcheck configured"),
             (
@@ -227,7 +227,7 @@ fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
             one.describe("services: {a: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
         }
         app.compose("run --rm a touch /data/kept")?;
-        has(&other.exits(0, "up --plan")?, "app_data has the data of")?;
+        has(&other.exits(0, "up --plan")?, "app_data holds the data of")?;
         has(&other.exits(0, "down -v")?, "volume rm app_data")?;
         assert_eq!(app.compose("run --rm a ls /data")?, "kept");
         has(&app.exits(0, "down -v")?, "Volume app_data Removed")

@@ -56,7 +56,7 @@ secrets: {token: {file: token}}
 
 /// Such as `db`, on a host with a hundred images.
 #[test]
-fn an_image_name_means_no_image_whose_id_begins_so() -> Result<()> {
+fn an_image_name_does_not_match_an_id_prefix() -> Result<()> {
     story(|_, app| {
         let id_of = |image| {
             app.host
@@ -149,7 +149,7 @@ fn every_key_of_build_reaches_the_builder() -> Result<()> {
         // No registry listens there.
         app.host.cli_words("tag", &[IMAGE, "127.0.0.1:1/base"])?;
         app.write("Dockerfile", "FROM 127.0.0.1:1/base AS wanted")?;
-        has(&build(0, "pull: true")?, "its registry does not answer")?;
+        has(&build(0, "pull: true")?, "its registry does not respond")?;
         app.write("Dockerfile", "FROM scratch AS wanted\nCOPY Dockerfile /")?;
         build(0, "platforms: [linux/s390x]")?;
         assert_eq!(shown("{{.Architecture}}")?.trim(), "s390x");

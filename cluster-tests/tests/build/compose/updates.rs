@@ -86,7 +86,7 @@ fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
         app.write(".env", "V=broken")?;
         has(
             &app.exits(1, "up -d")?,
-            "app-web-1 is not replaced and runs on",
+            "app-web-1 was not replaced and keeps running",
         )?;
         assert_eq!(app.states()?, "app-client-1=running app-web-1=running");
 
@@ -202,12 +202,12 @@ networks: {default: {labels: {round: "${ROUND:-1}"}}}
         app.write(".env", "DB=2\nWEB_USER=nobdy")?;
         has(
             &app.exits(1, "up -d")?,
-            "app-web-1 is not replaced and runs again",
+            "app-web-1 was not replaced and is running again",
         )?;
         assert_eq!(web("{{.Id}}")?, id);
         all_is_well()?;
 
-        // A one-off that makes the network anew takes the service off it, for a moment.
+        // A one-off container that recreates the network briefly disconnects the service.
         app.write(".env", "DB=2\nROUND=2")?;
         app.compose("run --rm web true")?;
         all_is_well()?;
@@ -221,7 +221,7 @@ networks: {default: {labels: {round: "${ROUND:-1}"}}}
 }
 
 #[test]
-fn those_that_hang_on_a_container_follow_it_forth_and_back() -> Result<()> {
+fn dependents_follow_a_container_through_replacement_and_rollback() -> Result<()> {
     story(|_, app| {
         app.describe(
             r#"
@@ -236,7 +236,7 @@ services:
         app.write(".env", "OWNER=nobdy\nDB=2")?;
         has(
             &app.exits(1, "up -d")?,
-            "app-owner-1 is not replaced and runs again",
+            "app-owner-1 was not replaced and is running again",
         )?;
         let namespace = |service| app.shell(service, "readlink /proc/self/ns/net");
         assert_eq!(namespace("side")?, namespace("owner")?);

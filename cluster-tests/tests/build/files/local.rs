@@ -135,6 +135,9 @@ fn an_ignore_file_behind_a_link_counts_or_is_named() -> Result<()> {
         "mkdir app; mv Dockerfile app; echo s > app/secret; echo secret > common; ln -s ../common app/.dockerignore; build app",
     )?;
     project.shows("ls /app", "Dockerfile")?;
-    project.says("rm common; build app", ".dockerignore is a link to no file")?;
+    project.says(
+        "rm common; build app",
+        ".dockerignore is a symlink to a file that is not in the context",
+    )?;
     Ok(())
 }

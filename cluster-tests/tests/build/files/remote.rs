@@ -39,7 +39,7 @@ fn works_offline(project: &Project, server: Background, failure: &str) -> Result
     listens(project, false)?;
     project.host().kill_daemon()?;
     project.host().start()?;
-    project.says("build .", "so the copy of")?;
+    project.says("build .", "so the cached copy from")?;
     ensure!(project.layers()? == layers);
     project
         .says(
@@ -147,7 +147,7 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
 }
 
 #[test]
-fn an_authority_of_ones_own_is_trusted_once_the_daemon_is_told() -> Result<()> {
+fn a_custom_ca_is_trusted_once_it_is_configured() -> Result<()> {
     let project = Project::new()?;
     let (host, directory) = (project.host(), project.directory());
     let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
@@ -222,7 +222,7 @@ fn git_ends(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
 }
 
 #[test]
-fn no_door_shows_the_password_of_a_url() -> Result<()> {
+fn no_api_shows_the_password_of_a_url() -> Result<()> {
     let project = Project::new()?;
     let url = |credentials| format!("http://{credentials}@127.0.0.1:8000/f");
     let (given, shown) = (url("me:open,sesame"), url("xxxxx"));

@@ -1,4 +1,4 @@
-//! How commands run, and what is told when they fail.
+//! How commands run, and how their failures are reported.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Cluster, IMAGE};
@@ -102,11 +102,11 @@ fn a_failure_names_its_cause() -> Result<()> {
         ),
         (
             "COPY setup /bin\nRUN true && setup",
-            "setup has Windows line ends",
+            "setup has Windows line endings",
         ),
         (
             "RUN --mount=target=/src /src/other",
-            "for another architecture",
+            "for a different architecture",
         ),
         ("RUN [\"absent\"]", "executable file not found"),
         ("USER absent\nRUN true", "unable to find user absent"),

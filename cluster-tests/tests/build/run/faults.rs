@@ -1,4 +1,4 @@
-//! Somebody dies in the middle of a step.
+//! A client, daemon, supervisor or host dies in the middle of a step.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host};
@@ -29,7 +29,7 @@ fn goes_on(app: &Project, round: &str, earlier: &str) -> Result<()> {
 }
 
 #[test]
-fn a_step_is_not_shown_and_goes_with_its_client() -> Result<()> {
+fn a_step_is_hidden_and_stops_with_its_client() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;
@@ -47,7 +47,7 @@ fn a_step_is_not_shown_and_goes_with_its_client() -> Result<()> {
 }
 
 #[test]
-fn a_step_goes_with_its_daemon_its_supervisor_or_its_host() -> Result<()> {
+fn a_step_stops_with_its_daemon_its_supervisor_or_its_host() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;

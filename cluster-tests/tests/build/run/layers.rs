@@ -1,4 +1,4 @@
-//! The layer of a step is its directory, moved. Whoever gets its tar has to see the same.
+//! A step's layer is its directory, moved into the store. Its tar must have the same contents.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::Cluster;
@@ -19,15 +19,15 @@ fn all_changes_survive_save_and_load() -> Result<()> {
         "WORKDIR /w
          ADD marked.tar .
          VOLUME /volume
-         RUN mkdir -p anew/sub old/sub gone to-file; touch anew/a anew/sub/a old/sub/a gone/a file to-dir linked
-         RUN rm -r anew gone file to-file to-dir; mkdir -p anew/sub to-dir /volume; touch anew/b to-file; mv old new; \\
-           ln linked link; ln -s new symbolic; mkfifo fifo; chown 7:8 anew/b; chmod 4750 anew/b; \\
+         RUN mkdir -p again/sub old/sub gone to-file; touch again/a again/sub/a old/sub/a gone/a file to-dir linked
+         RUN rm -r again gone file to-file to-dir; mkdir -p again/sub to-dir /volume; touch again/b to-file; mv old new; \\
+           ln linked link; ln -s new symbolic; mkfifo fifo; chown 7:8 again/b; chmod 4750 again/b; \\
            ln -s /w/socket /dev/log; syslogd -O /dev/null; until test -S socket; do sleep 0.01; done; \\
            echo more >> marked; echo kept > /volume/file",
     )?;
     assert_eq!(
         here.run("find * | sort | xargs; cat /volume/file; stat -c %h link")?,
-        "anew anew/b anew/sub fifo link linked marked new new/sub new/sub/a symbolic to-dir to-file\nkept\n2"
+        "again again/b again/sub fifo link linked marked new new/sub new/sub/a symbolic to-dir to-file\nkept\n2"
     );
     let archive = cluster.dir().join("app.tar").display().to_string();
     here.host.cli(&["save", "-o", &archive, "app"])?;

@@ -116,7 +116,7 @@ fn caches_are_shared_as_asked_and_kept_until_pruned() -> Result<()> {
 }
 
 #[test]
-fn no_secret_covers_what_the_kernel_says() -> Result<()> {
+fn secrets_cannot_cover_kernel_files() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let app = Project::new(cluster.host("m1"), "app")?;
     let token = app.shell("echo hush > token; echo $PWD/token")?;

@@ -1,4 +1,4 @@
-//! Somebody sits at a terminal.
+//! Interactive use on a terminal.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::termios::{LocalFlags, tcgetattr};
 use nix::unistd::{Pid, ttyname};
 
-use super::{DEADLINE, Desk};
+use super::{DEADLINE, Shell};
 
 struct Terminal {
     keyboard: File,
@@ -22,11 +22,11 @@ struct Terminal {
 
 impl Terminal {
     /// Returns when the client has made it raw.
-    fn open(desk: &Desk, line: &str) -> Result<Terminal> {
+    fn open(shell: &Shell, line: &str) -> Result<Terminal> {
         let pty = openpty(None, None)?;
         fcntl(&pty.master, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let device = File::from(pty.slave);
-        let client = desk
+        let client = shell
             .command("sh")?
             .args(["-c", &format!("stty rows 31 cols 97; exec $S {line}")])
             .stdin(device.try_clone()?)
@@ -81,11 +81,11 @@ impl Terminal {
 
 #[test]
 fn the_terminal_is_the_containers_and_comes_back() -> Result<()> {
-    let desk = Desk::new()?;
+    let shell = Shell::new()?;
     for line in ["run -it --name a $I sh", "exec -it a sh", "attach a"] {
-        let mut terminal = Terminal::open(&desk, line)?;
+        let mut terminal = Terminal::open(&shell, line)?;
         terminal.has_size("31 97")?;
-        desk.says(
+        shell.says(
             &format!(
                 "stty -F {} rows 40 cols 120",
                 ttyname(&terminal.device)?.display()
@@ -96,14 +96,14 @@ fn the_terminal_is_the_containers_and_comes_back() -> Result<()> {
         terminal.has_size("40 120")?;
         terminal.ends("\x10\x11", 0)?;
     }
-    Terminal::open(&desk, "attach --detach-keys ctrl-a,d a")?.ends("\x01d", 0)?;
-    Terminal::open(&desk, "exec -it a sh")?.ends("exit 4\r", 4)?;
-    let terminal = Terminal::open(&desk, "attach a")?;
+    Terminal::open(&shell, "attach --detach-keys ctrl-a,d a")?.ends("\x01d", 0)?;
+    Terminal::open(&shell, "exec -it a sh")?.ends("exit 4\r", 4)?;
+    let terminal = Terminal::open(&shell, "attach a")?;
     terminal.signal(Signal::SIGTERM)?;
     terminal.ends("", 143)?;
-    Terminal::open(&desk, "attach a")?.ends("exit 3\r", 3)?;
-    let terminal = Terminal::open(&desk, "start -ai a")?;
-    desk.cluster.host("m1").kill_daemon()?;
+    Terminal::open(&shell, "attach a")?.ends("exit 3\r", 3)?;
+    let terminal = Terminal::open(&shell, "start -ai a")?;
+    shell.cluster.host("m1").kill_daemon()?;
     terminal.ends("", 1)?;
-    desk.cluster.take_down()
+    shell.cluster.take_down()
 }

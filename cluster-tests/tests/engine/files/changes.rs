@@ -94,7 +94,7 @@ fn a_daemon_that_dies_in_a_commit_leaves_nothing() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     run(host, "-d --name c", "sleep 1000")?;
-    // A hole: it takes no room here, and the commit many seconds.
+    // A sparse file: it uses no space here, but takes many seconds to commit.
     exec(host, "c", "truncate -s 4G /large")?;
     let stored = || {
         shell(
@@ -123,7 +123,7 @@ fn a_daemon_that_dies_in_a_commit_leaves_nothing() -> Result<()> {
         ensure!(now == before, "{now}");
         Ok(())
     })?;
-    // A pause by hand is not the commit's to end.
+    // A commit must not unpause a container that the user paused.
     shell(host, "docker pause c; docker commit c")?;
     assert_eq!(status()?, "paused");
     host.docker_words("rm -f c", &[]).map(drop)

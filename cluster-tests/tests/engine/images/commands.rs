@@ -10,15 +10,15 @@ use cluster_tests::hosts::registries::{
 
 #[test]
 fn by_dockers_command_line() -> Result<()> {
-    a_days_work("docker")
+    common_commands("docker")
 }
 
 #[test]
 fn by_our_command_line() -> Result<()> {
-    a_days_work("starling")
+    common_commands("starling")
 }
 
-fn a_days_work(cli: &str) -> Result<()> {
+fn common_commands(cli: &str) -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let _registry = registry(host, REGISTRY, json!({}))?;

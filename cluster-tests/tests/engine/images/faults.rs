@@ -1,4 +1,4 @@
-//! A daemon that is killed, a line that stalls and breaks, and disks that are full or unfit.
+//! A killed daemon, a connection that stalls and breaks, and full or unsuitable disks.
 
 use std::io::{self, Read};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -53,7 +53,7 @@ fn a_mirror_is_asked_first_and_the_origin_after() -> Result<()> {
     refuses(
         host,
         "docker pull app",
-        "the mirror http://127.0.0.1:5000/ was asked first",
+        "the mirror http://127.0.0.1:5000/ was tried first",
     )?;
     cluster.take_down()
 }

@@ -1,4 +1,4 @@
-//! Who reaches whom, and by which name.
+//! Connectivity and name resolution between containers.
 
 use super::*;
 
@@ -164,7 +164,7 @@ fn containers_know_those_of_their_networks_and_no_others() -> Result<()> {
 }
 
 #[test]
-fn options_of_a_network_say_who_gets_through() -> Result<()> {
+fn network_options_control_connectivity() -> Result<()> {
     let cluster = hosts(1, &["--icc=false", "--bip", "10.70.0.1/24"])?;
     let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
     let outside = neighbour.address().to_string();

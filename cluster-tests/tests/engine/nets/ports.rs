@@ -33,7 +33,7 @@ fn ports_are_reached_where_they_are_published_and_are_nobody_elses() -> Result<(
         &at(chosen.rsplit(':').next().context("no port")?.parse()?),
         "all",
     )?;
-    // Docker beside us has bridged frames pass the packet filter.
+    // A Docker on the same host makes bridged frames pass through netfilter.
     for filtered in [0, 1] {
         let setting = "/proc/sys/net/bridge/bridge-nf-call-iptables";
         on_host(
@@ -94,7 +94,7 @@ fn datagrams_find_a_container_that_came_after_their_client() -> Result<()> {
 }
 
 #[test]
-fn ipv6_leads_in_and_out() -> Result<()> {
+fn ipv6_works_inbound_and_outbound() -> Result<()> {
     let cluster = hosts(1, &[])?;
     let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
     for (host, last) in [(host, 1), (neighbour, 2)] {
@@ -111,7 +111,7 @@ fn ipv6_leads_in_and_out() -> Result<()> {
     serve(host, "app", "--network six")?;
     has(inside(host, "app", "ping -6 -c1 web")?, &["fd78::80"])?;
     reaches(host, "app", "[fd77::2]", "far")?;
-    // The kernel alone leads there.
+    // The kernel forwards this without the daemon.
     host.kill_daemon()?;
     answers(neighbour, "[fd77::1]:8080", "web")
 }

@@ -3,7 +3,7 @@
 use super::{exec, file, has, idle, inside, on_a_host};
 use anyhow::Result;
 
-/// Major 60 is kept free for local use: no driver answers, but control groups are asked first.
+/// Major 60 is kept free for local use: no driver answers, but cgroups are asked first.
 const OPEN_DEVICE: &str = "mknod /dev/mine c 60 0; cat /dev/mine";
 const RIGHTS: &str = "grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status";
 

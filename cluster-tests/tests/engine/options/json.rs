@@ -170,6 +170,6 @@ fn lists_are_filtered() -> Result<()> {
             "{size}"
         );
         refuses(host, "ps -f status=runing", "use one of")?;
-        refuses(host, "ps -f name=*a", "no regular expression")
+        refuses(host, "ps -f name=*a", "not a valid regular expression")
     })
 }

@@ -1,4 +1,4 @@
-//! Limits of control groups, at the start and by `update`.
+//! Limits of cgroups, at the start and by `update`.
 
 use super::{IMAGE, docker, exec, has, idle, on_a_host, refuses};
 use anyhow::{Context, Result};
@@ -63,7 +63,7 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
 }
 
 #[test]
-fn too_much_memory_is_the_end() -> Result<()> {
+fn exceeding_the_memory_limit_kills_the_container() -> Result<()> {
     on_a_host(|host| {
         docker(
             host,

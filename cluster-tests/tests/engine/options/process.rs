@@ -108,7 +108,7 @@ fn namespaces_are_shared_with_the_host_or_a_container() -> Result<()> {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_leaves_nothing() -> Result<()> {
+fn invalid_options_are_refused_and_leave_nothing() -> Result<()> {
     on_a_host(|host| {
         docker(host, &format!("create --name taken {IMAGE} true"))?;
         for (options, why) in [

@@ -1,4 +1,4 @@
-//! Plain containers on attachable overlay networks.
+//! Standalone containers on attachable overlay networks.
 
 use super::{DEADLINE, says, shell};
 use anyhow::Result;
@@ -48,12 +48,12 @@ fn containers_and_tasks_meet_on_an_overlay() -> Result<()> {
     story.step("it is back after a loss of power", || {
         soon(
             worker,
-            "docker start guest; docker update --restart always guest",
-            "guest",
+            "docker start standalone; docker update --restart always standalone",
+            "standalone",
         )?;
         worker.crash()?;
         worker.start()?;
-        fetches(worker, "docker exec guest", "web", "the-task")
+        fetches(worker, "docker exec standalone", "web", "the-task")
     })?;
     story.step("the address is free when its node has left", || {
         manager.docker_words("service rm web", &[])?;
@@ -83,20 +83,25 @@ fn take_fixed() -> String {
 
 fn names(manager: &Host, worker: &Host) -> Result<()> {
     let run = format!(
-        "run -d --init --name guest -h the-guest --network shop --network-alias friend --ip {FIXED}"
+        "run -d --init --name standalone -h the-standalone --network shop --network-alias friend --ip {FIXED}"
     );
     worker.docker_words(&run, &[IMAGE, "sh", "-c", SERVE_PAGES])?;
     says(
         worker,
-        "docker inspect -f '{{.NetworkSettings.Networks.shop.IPAddress}}' guest",
+        "docker inspect -f '{{.NetworkSettings.Networks.shop.IPAddress}}' standalone",
         FIXED,
     )?;
-    fetches(worker, "docker exec guest", "web", "the-task")?;
-    fetches(manager, "starling service exec web", "guest", "the-guest")?;
+    fetches(worker, "docker exec standalone", "web", "the-task")?;
+    fetches(
+        manager,
+        "starling service exec web",
+        "standalone",
+        "the-standalone",
+    )?;
     soon(
         manager,
         &format!("docker run --rm --network shop {IMAGE} wget -qO- http://friend"),
-        "the-guest",
+        "the-standalone",
     )
 }
 
@@ -107,31 +112,33 @@ fn connect(manager: &Host, worker: &Host) -> Result<()> {
     )?;
     manager.docker_words("network connect --alias newcomer shop late", &[])?;
     says(manager, "docker network inspect shop", "\"Name\": \"late\"")?;
-    fetches(worker, "docker exec guest", "newcomer", "the-late")?;
-    fetches(manager, "docker exec late", "guest", "the-guest")?;
-    worker.docker_words("network disconnect shop guest", &[])?;
+    fetches(worker, "docker exec standalone", "newcomer", "the-late")?;
+    fetches(manager, "docker exec late", "standalone", "the-standalone")?;
+    worker.docker_words("network disconnect shop standalone", &[])?;
     shell(
         worker,
-        "docker exec guest ip address >addresses; ! grep 10.77 addresses",
+        "docker exec standalone ip address >addresses; ! grep 10.77 addresses",
     )?;
     soon(manager, &take_fixed(), FIXED)?;
     soon(
         worker,
-        &format!("docker network connect --ip {FIXED} shop guest; docker exec guest ip address"),
+        &format!(
+            "docker network connect --ip {FIXED} shop standalone; docker exec standalone ip address"
+        ),
         FIXED,
     )?;
-    fetches(worker, "docker exec guest", "late", "the-late")?;
+    fetches(worker, "docker exec standalone", "late", "the-late")?;
     manager.docker_words("rm -f late", &[]).map(drop)
 }
 
 fn ends(manager: &Host, worker: &Host) -> Result<()> {
     worker.kill_daemon()?;
     worker.start()?;
-    fetches(worker, "docker exec guest", "web", "the-task")?;
+    fetches(worker, "docker exec standalone", "web", "the-task")?;
     says(manager, &format!("! {}", take_fixed()), "already in use")?;
-    // Nobody hears of this end: the next daemon has to find it out.
+    // No daemon sees this exit, so the next one must detect it.
     manager.kill_daemon()?;
-    worker.docker_words("stop guest", &[])?;
+    worker.docker_words("stop standalone", &[])?;
     worker.kill_daemon()?;
     manager.start()?;
     worker.start()?;

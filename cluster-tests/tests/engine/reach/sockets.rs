@@ -54,7 +54,7 @@ fn daemons_are_reached_from_elsewhere() -> Result<()> {
                 "it is w1",
             )?;
         }
-        says(plain, "cat daemon.log", "asks for no certificate")
+        says(plain, "cat daemon.log", "requires no client certificate")
     })?;
     story.step("a foreign Origin", || {
         let post = "busybox wget -O- --header 'Origin: http://other.example' --post-data '{\"Name\":\"made\"}'";

@@ -1,4 +1,4 @@
-//! The host's devices, control groups and security modules.
+//! The host's devices, cgroups and security modules.
 
 use super::{on_a_host, says, shell};
 use anyhow::Result;

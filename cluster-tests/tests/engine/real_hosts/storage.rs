@@ -121,7 +121,7 @@ fn starts_that_hang_hold_up_no_other_and_can_be_ended() -> Result<()> {
         says(
             host,
             "! $S volume rm shared",
-            "try again when its server answers",
+            "try again when its server responds",
         )?;
         server.stop()?;
         until(host, "$S volume rm shared")
@@ -161,9 +161,9 @@ fn dockers_directories_are_refused_and_left_as_they_are() -> Result<()> {
         says(
             host,
             "! $RUN --rm -v shared:/s $IMAGE true",
-            "volume of Docker",
+            "Docker volume",
         )?;
-        says(host, "! $S swarm leave --force", "swarm of Docker")?;
+        says(host, "! $S swarm leave --force", "Docker's swarm state")?;
         shell(
             host,
             "cd data; ls volumes/empty/_data swarm/raft/wal swarm/state.json",

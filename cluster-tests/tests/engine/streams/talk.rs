@@ -16,7 +16,7 @@ const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 
 pub(crate) struct Talk {
     stream: File,
-    /// Read and not asked for yet.
+    /// Bytes that were read but not consumed yet.
     heard: Vec<u8>,
     client: Option<Child>,
 }
@@ -126,7 +126,7 @@ impl Talk {
             .to_string()
     }
 
-    /// Says whether more came.
+    /// Returns whether more data arrived.
     fn listen(&mut self) -> Result<bool> {
         let mut asked = [PollFd::new(self.stream.as_fd(), PollFlags::POLLIN)];
         ensure!(
@@ -140,7 +140,7 @@ impl Talk {
         Ok(count > 0)
     }
 
-    /// What comes up to these words, and they.
+    /// Reads up to and including these words.
     pub(crate) fn until(&mut self, words: &str) -> Result<String> {
         loop {
             if let Some(at) = self

@@ -1,4 +1,4 @@
-//! A daemon with a `daemon.json`: each key takes effect, and a file that cannot be is refused.
+//! A daemon with a `daemon.json`: each key takes effect, and an invalid file is refused.
 
 use std::fs;
 use std::io::Read;
@@ -21,12 +21,12 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 const REGISTRY_LIMIT: Duration = Duration::from_secs(5);
 
 /// Where a second daemon of a host lives, besides the one that the host came with.
-struct Place<'a> {
+struct SecondDaemon<'a> {
     host: &'a Host,
     dir: PathBuf,
 }
 
-impl Place<'_> {
+impl SecondDaemon<'_> {
     fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
@@ -62,25 +62,25 @@ impl Place<'_> {
 pub(crate) fn a_daemon_is_set_by_its_file(host: &Host) -> Result<()> {
     let dir = host.dir().join("from-file");
     fs::create_dir_all(&dir)?;
-    let place = Place { host, dir };
+    let second = SecondDaemon { host, dir };
     let registry = host.in_network(|| Ok(TcpListener::bind((host.address(), 0))?))?;
-    let settings = place.settings(registry.local_addr()?.port());
-    let file = place.write(&settings.to_string())?;
+    let settings = second.settings(registry.local_addr()?.port());
+    let file = second.write(&settings.to_string())?;
     let binary = host.binary()?.display().to_string();
     // Images of this daemon come from a registry unless it is told otherwise; the host's own daemon is told so, too.
     let offline = "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1";
     let command = ["env", offline, &binary, "daemon", "--config-file", &file];
     let mut daemon = host.run("from-file", &command)?;
-    let api = ready(&place, &daemon)?;
-    information(&place, &api)?;
+    let api = ready(&second, &daemon)?;
+    information(&second, &api)?;
     plain_registry(&api, &registry)?;
-    container_and_addresses(&place, &api)?;
-    signals(&place, &api, &settings, &daemon)?;
-    ends(&place, &mut daemon)
+    container_and_addresses(&second, &api)?;
+    signals(&second, &api, &settings, &daemon)?;
+    ends(&second, &mut daemon)
 }
 
-fn ready(place: &Place, daemon: &Background) -> Result<Api> {
-    let apis = ["one.sock", "two.sock"].map(|name| Api::new(&place.path(name)));
+fn ready(second: &SecondDaemon, daemon: &Background) -> Result<Api> {
+    let apis = ["one.sock", "two.sock"].map(|name| Api::new(&second.path(name)));
     eventually("both sockets answer", DEADLINE, || {
         ensure!(daemon.runs(), "it ended: {}", daemon.output());
         apis.iter().try_for_each(|api| {
@@ -93,19 +93,19 @@ fn ready(place: &Place, daemon: &Background) -> Result<Api> {
     Ok(api)
 }
 
-fn information(place: &Place, api: &Api) -> Result<()> {
+fn information(second: &SecondDaemon, api: &Api) -> Result<()> {
     let info = api.get("/info")?;
-    ensure!(info["DockerRootDir"] == place.text("data"), "{info}");
+    ensure!(info["DockerRootDir"] == second.text("data"), "{info}");
     ensure!(info["Labels"] == json!(["disk=ssd", "row=7"]), "{info}");
     let registries = &info["RegistryConfig"];
     let networks = json!(["::1/128", "127.0.0.0/8", "10.9.0.0/16"]);
     ensure!(registries["InsecureRegistryCIDRs"] == networks, "{info}");
     for name in ["data/engine-id", "exec/supervisor.sock"] {
-        ensure!(place.path(name).exists(), "no {name}");
+        ensure!(second.path(name).exists(), "no {name}");
     }
-    let pid: i32 = fs::read_to_string(place.path("pid"))?.trim().parse()?;
+    let pid: i32 = fs::read_to_string(second.path("pid"))?.trim().parse()?;
     // In the host's own numbers: the file is the host's.
-    let name = place.host.exec(&["cat", &format!("/proc/{pid}/comm")])?;
+    let name = second.host.exec(&["cat", &format!("/proc/{pid}/comm")])?;
     let name = String::from_utf8_lossy(&name.stdout).into_owned();
     ensure!(name.trim() == "starling", "process {pid} is {name}");
     Ok(())
@@ -126,7 +126,7 @@ fn plain_registry(api: &Api, registry: &TcpListener) -> Result<()> {
     })
 }
 
-/// Hangs up on whoever comes until one asks in plain HTTP.
+/// Closes each connection until one sends a plain HTTP request.
 fn plain_request(registry: &TcpListener) -> Result<bool> {
     registry.set_nonblocking(true)?;
     let mut asked = false;
@@ -143,8 +143,8 @@ fn plain_request(registry: &TcpListener) -> Result<bool> {
     looked.map(|()| asked)
 }
 
-/// A swarm that listens on an interface by its name, with one container in the file's control group.
-fn container_and_addresses(place: &Place, api: &Api) -> Result<()> {
+/// A swarm that listens on an interface by its name, with one container in the file's cgroup.
+fn container_and_addresses(second: &SecondDaemon, api: &Api) -> Result<()> {
     let (name, tag) = IMAGE.split_once(':').context("the test image has a tag")?;
     let import = format!("/images/create?fromSrc=-&repo={name}&tag={tag}");
     api.upload(&import, rootfs_tar()?)?;
@@ -160,7 +160,7 @@ fn container_and_addresses(place: &Place, api: &Api) -> Result<()> {
     api.post("/swarm/init", &json!({"ListenAddr": "eth0:2377"}))?;
     let address = &api.get("/info")?["Swarm"]["NodeAddr"];
     ensure!(
-        *address == place.host.address().to_string(),
+        *address == second.host.address().to_string(),
         "the address of eth0 is not {address}"
     );
     Service::named("one")
@@ -170,8 +170,8 @@ fn container_and_addresses(place: &Place, api: &Api) -> Result<()> {
         ensure!(running(api, "one")?.len() == 1);
         Ok::<_, anyhow::Error>(())
     })?;
-    let groups = containers_below(&place.cgroup());
-    ensure!(groups == 1, "{groups} control groups in {}", place.cgroup());
+    let groups = containers_below(&second.cgroup());
+    ensure!(groups == 1, "{groups} cgroups in {}", second.cgroup());
     api.post("/swarm/leave?force=1", &json!({})).map(drop)
 }
 
@@ -186,8 +186,8 @@ fn containers_below(parent: &str) -> usize {
     groups.filter(|entry| entry.path().is_dir()).count()
 }
 
-/// SIGHUP makes it read its file again, a bad file changes nothing, and SIGUSR1 ends nobody.
-fn signals(place: &Place, api: &Api, settings: &Value, daemon: &Background) -> Result<()> {
+/// SIGHUP reloads the file, an invalid file changes nothing, and SIGUSR1 does not kill the daemon.
+fn signals(second: &SecondDaemon, api: &Api, settings: &Value, daemon: &Background) -> Result<()> {
     let has_labels = |labels: Value| {
         eventually("the labels", DEADLINE, || {
             let info = api.get("/info")?;
@@ -199,18 +199,18 @@ fn signals(place: &Place, api: &Api, settings: &Value, daemon: &Background) -> R
     next["labels"] = json!(["disk=nvme"]);
     next["insecure-registries"] = json!(["10.9.8.0/24"]);
     next["hosts"] = json!(["unix:///elsewhere.sock"]);
-    place.write(&next.to_string())?;
+    second.write(&next.to_string())?;
     daemon.signal(Signal::SIGHUP)?;
     has_labels(json!(["disk=nvme"]))?;
     let registries = api.get("/info")?["RegistryConfig"]["InsecureRegistryCIDRs"].to_string();
     ensure!(registries.contains("10.9.8.0/24"), "{registries}");
-    place.write(r#"{"labels": ["#)?;
+    second.write(r#"{"labels": ["#)?;
     daemon.signal(Signal::SIGHUP)?;
     daemon.signal(Signal::SIGUSR1)?;
     eventually("the bad file is told", DEADLINE, || {
         let said = daemon.output();
         ensure!(
-            said.contains("those in force stay") && said.contains("EOF while parsing"),
+            said.contains("keeping the current one") && said.contains("EOF while parsing"),
             "{said}"
         );
         ensure!(
@@ -224,25 +224,25 @@ fn signals(place: &Place, api: &Api, settings: &Value, daemon: &Background) -> R
 }
 
 /// It ends as it was asked to, and what it said was warnings at most.
-fn ends(place: &Place, daemon: &mut Background) -> Result<()> {
+fn ends(second: &SecondDaemon, daemon: &mut Background) -> Result<()> {
     daemon.signal(Signal::SIGTERM)?;
     let status = daemon.ended(DEADLINE)?;
     let said = daemon.output();
     ensure!(status.success(), "{status}: {said}");
     ensure!(!said.contains("INFO"), "log-level has no effect: {said}");
     for name in ["pid", "one.sock", "two.sock"] {
-        ensure!(!place.path(name).exists(), "{name} is left");
+        ensure!(!second.path(name).exists(), "{name} is left");
     }
     Ok(())
 }
 
-/// Files and flags that cannot be: the daemon says why and does not start.
-pub(crate) fn settings_that_cannot_be(host: &Host) -> Result<()> {
+/// With an invalid file or flag, the daemon prints the reason and does not start.
+pub(crate) fn invalid_settings(host: &Host) -> Result<()> {
     let dir = host.dir().join("refused");
     fs::create_dir_all(&dir)?;
-    let place = Place { host, dir };
+    let second = SecondDaemon { host, dir };
     let file =
-        place.write(r#"{"data-root": "/var/lib/one", "labels": ["a=b"], "log-level": "warn"}"#)?;
+        second.write(r#"{"data-root": "/var/lib/one", "labels": ["a=b"], "log-level": "warn"}"#)?;
     let with = |file: &str, flags: &[&str]| {
         let limit = REFUSAL_LIMIT.as_secs().to_string();
         let binary = host.binary()?.display().to_string();
@@ -275,14 +275,14 @@ pub(crate) fn settings_that_cannot_be(host: &Host) -> Result<()> {
         ),
         (
             r#"{"log-level": "loud"}"#,
-            "log-level 'loud' is none of trace, debug",
+            "log-level 'loud' is not one of trace, debug",
         ),
     ] {
-        let said = with(&place.write(text)?, &[])?;
+        let said = with(&second.write(text)?, &[])?;
         ensure!(said.contains(words), "no word of {words:?} in: {said}");
         ensure!(said.contains(&file), "{file} is not named: {said}");
     }
-    let missing = place.text("missing.json");
+    let missing = second.text("missing.json");
     let said = with(&missing, &[])?;
     ensure!(
         said.contains(&missing) && said.contains("No such file or directory"),
@@ -291,7 +291,7 @@ pub(crate) fn settings_that_cannot_be(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// What a daemon said that did not start.
+/// The output of a daemon that refused to start.
 fn refused(output: &Output) -> Result<String> {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     let status = output.status.code();

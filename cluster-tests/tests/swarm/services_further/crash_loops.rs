@@ -1,4 +1,4 @@
-//! What ends again and again.
+//! Tasks that exit repeatedly.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(super) fn slows_down(cluster: &Cluster) -> Result<()> {
         .managers()
         .find(|m| m.name() != leader.name())
         .context("no other")?;
-    // The next leader neither begins anew nor loses the wait.
+    // The next leader neither resets the backoff nor loses the current delay.
     let listed = waits(next, "(restart 6 of this replica, ")?;
     ensure!(!listed.contains("restart 1 "), "{listed}");
     let gaps = pauses(&next.api())?;
@@ -58,7 +58,7 @@ pub(super) fn slows_down(cluster: &Cluster) -> Result<()> {
     leader.start()?;
     cluster.wait_all_ready()?;
     history(cluster)?;
-    // Who mends the cause does not wait for the end of the back-off.
+    // An update that fixes the cause does not wait for the backoff.
     let begin = std::time::Instant::now();
     let fix = ["--args", &format!("sh -c \"{RUN_UNTIL_STOPPED}\""), "crash"];
     next.docker_words("service update -d --no-resolve-image", &fix)?;

@@ -51,7 +51,7 @@ pub(super) fn attributes(cluster: &Cluster) -> Result<()> {
         Ok(())
     })?;
     host.docker_words("node demote w1", &[])?;
-    eventually("w1 is no manager", DEADLINE, || {
+    eventually("w1 is not a manager", DEADLINE, || {
         let info = cluster.host("w1").api().get("/info")?;
         ensure!(
             info["Swarm"]["ControlAvailable"] == false,
@@ -174,7 +174,7 @@ fn parsed(lines: &str) -> Result<Indexed> {
     for line in lines.lines().filter(|line| line.starts_with('{')) {
         let event: Value = serde_json::from_str(line).with_context(|| line.to_owned())?;
         let (action, actor) = (&event["Action"], &event["Actor"]);
-        // Each manager tells by itself who leads: that is not in the log.
+        // Each manager reports leader changes on its own; they are not in the log.
         if !actor["Attributes"]["leader.new"].is_null() {
             continue;
         }
@@ -278,11 +278,11 @@ pub(super) fn over_leaders(cluster: &Cluster) -> Result<()> {
     ensure!(leaders > 2 * WRITES, "too few writes were seen: {leaders}");
     leader.start()?;
     cluster.wait_all_ready()?;
-    // A host that is no manager any more says so.
+    // A host that is no longer a manager reports that.
     let worker = cluster
         .host("w1")
         .cli_refuses("events --since-index 1", &[])?;
-    ensure!(worker.contains("no manager"), "{worker}");
+    ensure!(worker.contains("not a manager"), "{worker}");
     serves(&others[0].api(), "idx", 2, DEADLINE)?;
     others[0].docker_words("service rm idx", &[]).map(drop)
 }

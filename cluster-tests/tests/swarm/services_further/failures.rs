@@ -127,7 +127,7 @@ pub(super) fn out_of_sequence(cluster: &Cluster) -> Result<()> {
 pub(super) fn roles(cluster: &Cluster) -> Result<()> {
     let host = cluster.leader()?;
     let says = |line: &str, words: &str| -> Result<()> {
-        // Its word may come on either stream.
+        // The message may be printed on either stream.
         let output = host.try_docker(&line.split(' ').collect::<Vec<_>>())?;
         let told = [output.stdout, output.stderr].concat();
         let told = String::from_utf8_lossy(&told).into_owned();
@@ -137,7 +137,7 @@ pub(super) fn roles(cluster: &Cluster) -> Result<()> {
         );
         Ok(())
     };
-    // What is so already is named by its id, what changes as it was asked for.
+    // A node that already has the role is named by its ID, a changed one as it was given.
     let nodes = cluster.nodes()?;
     let id = |name: &str| nodes[name]["ID"].as_str().unwrap_or_default().to_owned();
     says(
@@ -161,7 +161,7 @@ pub(super) fn roles(cluster: &Cluster) -> Result<()> {
         Ok(())
     })?;
     says("node demote w2", "Manager w2 demoted in the swarm.")?;
-    eventually("w2 is no manager", DEADLINE, || {
+    eventually("w2 is not a manager", DEADLINE, || {
         let info = cluster.host("w2").api().get("/info")?;
         ensure!(
             info["Swarm"]["ControlAvailable"] == false,

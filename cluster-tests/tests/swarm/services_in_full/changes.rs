@@ -1,4 +1,4 @@
-//! What gates a change, takes it back, or tells it before.
+//! Health checks that gate a change, rollbacks, and dry runs.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{

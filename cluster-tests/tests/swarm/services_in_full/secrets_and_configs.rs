@@ -82,7 +82,7 @@ pub(super) fn secrets_and_configs(cluster: &Cluster, host: &Host, api: &Api) -> 
         let inspected = host.docker(&[what, "inspect", name])?;
         ensure!(!inspected.contains(secret), "{inspected}");
     }
-    // Nobody has it in a file, the manager's log included.
+    // No file contains the secret, not even the manager's log.
     for directory in ["m1", "w1", "w2"] {
         let files = files_without(cluster.host(directory).dir(), secret)?;
         ensure!(

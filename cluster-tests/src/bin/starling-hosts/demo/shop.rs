@@ -63,7 +63,7 @@ pub(super) fn tell(story: &Story, cluster: &Cluster) -> Result<()> {
     Ok(std::env::set_current_dir("/")?)
 }
 
-/// Asks the first host for the page, from another one.
+/// Requests the page from the first host, with another host as the client.
 fn offers(cluster: &Cluster, offer: &str) -> Result<()> {
     let address = (cluster.host("m1").address(), PORT).into();
     let page = cluster.host("m2").in_network(|| ask(address))?;

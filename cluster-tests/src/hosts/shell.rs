@@ -1,4 +1,4 @@
-//! Our command line in a shell.
+//! Runs shell scripts that use Starling's CLI.
 
 use std::process::Command;
 
@@ -6,24 +6,24 @@ use super::{Cluster, IMAGE, eventually};
 use anyhow::{Result, ensure};
 use test_support::DEADLINE;
 
-/// A host, and a shell in an empty directory in which `$S` is our command line and `$I` the image.
-pub struct Desk {
+/// A host, and a shell in an empty directory in which `$S` is Starling's CLI and `$I` the image.
+pub struct Shell {
     /// One host without a swarm.
     pub cluster: Cluster,
     /// The shell's directory.
     pub dir: tempfile::TempDir,
 }
 
-impl Desk {
+impl Shell {
     /// Starts the host.
-    pub fn new() -> Result<Desk> {
-        Ok(Desk {
+    pub fn new() -> Result<Shell> {
+        Ok(Shell {
             cluster: Cluster::builder().without_swarm().start()?,
             dir: tempfile::tempdir()?,
         })
     }
 
-    /// A program with the directory and the variables of the shell.
+    /// A command with the shell's directory and environment.
     pub fn command(&self, program: &str) -> Result<Command> {
         let host = self.cluster.host("m1");
         let mut command = Command::new(program);
@@ -38,7 +38,7 @@ impl Desk {
         Ok(command)
     }
 
-    /// The script succeeds and prints these words.
+    /// Checks that the script succeeds and prints these words.
     pub fn says(&self, script: &str, expected: &str) -> Result<()> {
         let limit = DEADLINE.as_secs().to_string();
         let output = self
