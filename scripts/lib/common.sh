@@ -9,7 +9,7 @@ run() { printf '+ %s\n' "$*" >&2; "$@"; }
 die() { printf '%s: %s\n' "$(basename "$0")" "$*" >&2; exit 1; }
 is_root() { [ "$(id -u)" = 0 ]; }
 
-# need COMMAND...  Installs by apt the packages of those commands that are missing; says what to do where it cannot.
+# need COMMAND...  Installs the packages of missing commands with apt, or prints what to install if it cannot.
 need() {
     missing=
     for command in "$@"; do
@@ -29,8 +29,8 @@ need() {
     done
 }
 
-# Runs apt-get so that the services of the packages are not started: we want their programs only. systemd's helper and
-# sysvinit's both ask policy-rc.d, and nothing else; one that is there stays in force.
+# Runs apt-get without starting the packages' services, since only their binaries are needed. The helpers of systemd
+# and sysvinit both consult only policy-rc.d. An existing policy-rc.d stays in force.
 without_services() {
     (
         policy=/usr/sbin/policy-rc.d
@@ -48,7 +48,7 @@ without_services() {
 have() {
     case $1 in
     busybox) command -v busybox >/dev/null && is_static "$(command -v busybox)" ;;
-    # Debian's is in no directory of programs.
+    # Debian does not install it on the PATH.
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;

@@ -54,7 +54,7 @@ with tempfile.TemporaryDirectory(dir=os.path.dirname(target)) as work:
         archive()
         for kind in ("gzip", "zstd"):
             copy = ["skopeo", "--insecure-policy", "copy", "-q"]
-            # By way of a directory: it would take the layers that the registry has for good enough.
+            # Copy through a directory, or skopeo would reuse the layers that the registry already has.
             subprocess.check_call([*copy, "--dest-compress-format", kind, "docker-archive:image.tar", f"oci:{kind}"])
             subprocess.check_call([*copy, "--preserve-digests", "--dest-tls-verify=false", f"oci:{kind}", f"docker://127.0.0.1:5000/large:{kind}"])
     finally:

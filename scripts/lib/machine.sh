@@ -30,10 +30,10 @@ add_program() {
     done
 }
 
-# archive DIRECTORY: as the kernel takes its first file system.
+# archive DIRECTORY: packs it as an initramfs.
 archive() { (cd "$1" && find . | cpio -o -H newc --quiet | gzip -1); }
 
-# try_machine DIRECTORY [OPTION OF QEMU]...: boots DIRECTORY/root, whose first program has to say ALL-IS-WELL.
+# try_machine DIRECTORY [OPTION OF QEMU]...: boots DIRECTORY/root, whose init must print ALL-IS-WELL.
 try_machine() {
     machine=$1
     shift

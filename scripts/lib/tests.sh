@@ -29,7 +29,7 @@ install_test_tools() {
     fi
 }
 
-# Tells the tests where those are, and the released versions, unless the caller has named others.
+# Exports the paths of those tools and of the released versions, unless the caller has set them.
 export_test_tools() {
     [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
