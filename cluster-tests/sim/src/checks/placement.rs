@@ -239,4 +239,11 @@ pub(super) fn suits(view: &Store, service: &Service, task: &Task, node: &Arc<Nod
         && reserved.0 <= has.0
         && reserved.1 <= has.1
         && has_its_own(view, task, node).is_ok()
+        && !only_reads_a_claim_elsewhere(view, task, node)
+}
+
+fn only_reads_a_claim_elsewhere(view: &Store, task: &Task, node: &Node) -> bool {
+    let volumes = task.local_volumes();
+    let mut claims = volumes.iter().filter_map(|volume| view.claim(&volume.name));
+    volumes.iter().all(|volume| !volume.writable) && claims.any(|claim| claim.node != node.id)
 }
