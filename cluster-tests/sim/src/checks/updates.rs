@@ -257,9 +257,12 @@ fn enough_are_left(step: &Step<'_>, service: &Service) -> Rule {
         };
     };
     let slots = step.view.slots_of_service(&service.id);
-    let left = slots
-        .filter(|(_, tasks)| tasks.iter().any(|t| t.is_wanted()))
-        .count() as u64;
+    // With a volume for each slot the lowest slots stay, also those whose task has ended for good.
+    let volumes = service.spec.local_volumes(&service.id);
+    let keeps_lowest = step.view.claims_are_on() && volumes.iter().any(|v| v.per_slot);
+    let stays =
+        |t: &Arc<Task>| t.is_wanted() || (keeps_lowest && t.desired != DesiredState::Remove);
+    let left = slots.filter(|(_, tasks)| tasks.iter().any(stays)).count() as u64;
     let asked = service.spec.replicas();
     if left < asked {
         return Err(format!(
