@@ -12,6 +12,7 @@ mod images_in_a_cluster;
 mod joining;
 mod logs_and_limits;
 mod main_path;
+mod manual;
 mod networks;
 mod nodes_in_full;
 mod one_replica;

@@ -15,7 +15,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// update thus query the registry once, and a registry that is down does not delay each of them. A new spec
 /// (`service update`, including `--force`) or another service pulls immediately, so only a restart or a replica
 /// added within this time misses a tag that has moved.
-/// restart or a replica that is added within this time does not see a tag that has moved meanwhile.
 const PULL_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of remembered pulls at which expired ones are dropped.
 const REMEMBERED: usize = 1024;

@@ -111,9 +111,9 @@ fn again<T>() -> Result<T, Failed> {
     Err(Failed::Again(forward::NOT_LEADING.into()))
 }
 
-fn unusable(error: super::CaError) -> ControlError {
+fn unusable(error: pki::CaError) -> ControlError {
     match error {
-        super::CaError::Authority(_) | super::CaError::Make(_) => {
+        pki::CaError::Authority(_) | pki::CaError::Make(_) => {
             ControlError::FailedPrecondition(error.to_string())
         }
         _ => ControlError::InvalidArgument(error.to_string()),

@@ -208,7 +208,7 @@ fn is_decided_for(step: &Step<'_>, service: &Service) -> bool {
     !step.is_fresh(service.meta.version) || step.changes.iter().any(creates)
 }
 
-/// The configuration that counts: the rollback's on the way back.
+/// The configuration in force, which is the rollback's during a rollback.
 pub(super) fn config_of(service: &Service) -> UpdateConfig {
     match service.update_status.as_ref().map(|s| s.state) {
         Some(UpdateState::RollbackStarted) => service.spec.rollback_config(),

@@ -1,4 +1,4 @@
-//! The rules of the architecture that a program can check; `crates/README.md` tells them to people.
+//! The rules of the architecture that a program can check; `docs/architecture.md` tells them to people.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

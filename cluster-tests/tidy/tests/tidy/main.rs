@@ -2,4 +2,5 @@
 
 mod architecture;
 mod dependencies;
+mod prose;
 mod support;

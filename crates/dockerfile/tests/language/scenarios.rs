@@ -59,9 +59,12 @@ fn each_file_gives_its_transcript() {
 }
 
 #[test]
-fn the_readme_names_a_scenario_for_each_instruction_and_flag() {
-    let (all, readme) = (all(), include_str!("../../README.md"));
-    let rows: Vec<Vec<&str>> = readme
+fn the_manual_names_a_scenario_for_each_instruction_and_flag() {
+    let (all, manual) = (
+        all(),
+        include_str!("../../../../docs/dockerfile-reference.md"),
+    );
+    let rows: Vec<Vec<&str>> = manual
         .lines()
         .filter(|line| line.starts_with("| `"))
         .map(|line| {
