@@ -29,6 +29,10 @@ impl RequestBody {
         RequestBody(Some(body))
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
     fn take(mut self) -> Incoming {
         self.0
             .take()

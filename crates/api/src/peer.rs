@@ -2,7 +2,8 @@
 
 use crate::ApiError;
 use crate::router::Call;
-use http::{Method, StatusCode};
+use crate::router::route::{Access, Resource, Route};
+use http::StatusCode;
 
 /// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,43 +17,41 @@ pub enum Peer {
     },
 }
 
-impl Peer {
-    /// Refuses requests that this peer may not make.
-    pub(crate) fn admit(self, call: &Call, method: &Method, path: &[&str]) -> Result<(), ApiError> {
-        if self == Peer::Client {
-            return Ok(());
-        }
-        let id = match (method.as_str(), path) {
-            ("GET" | "HEAD", ["_ping"]) => return Ok(()),
-            ("GET", ["containers", id, "json" | "stats" | "top"])
-            | ("GET" | "HEAD" | "PUT", ["containers", id, "archive"])
-            | ("POST", ["containers", id, "attach" | "exec" | "resize" | "wait"]) => {
-                (*id).to_owned()
-            }
-            ("GET", ["exec", id, "json"]) | ("POST", ["exec", id, "start" | "resize"]) => {
-                let exec = call.engine()?.inspect_exec(id)?;
-                // A local client may have created the exec, and the task's `ExecIDs` reveal its ID.
-                if exec.config.privileged {
-                    self.admit_privileges()?;
-                }
-                exec.container
-            }
-            _ => {
-                return Err(forbidden(
-                    "a manager may only inspect, exec, attach, copy, and request stats and top of tasks: use the node's own socket for anything else",
-                ));
-            }
-        };
-        // Require the full ID: a name may belong to another container by the time the handler resolves it.
-        let found = call.engine()?.inspect(&id);
-        match found {
-            Ok(container) if container.record.id == id && container.record.config.managed => Ok(()),
-            _ => Err(ApiError::not_found(format!(
-                "no task of this node has a container with the id {id}"
-            ))),
-        }
+/// Identifies the caller and refuses a request that it may not make. Every request passes through here before it is
+/// handled, forwarded or upgraded. `id` is the route's path parameter.
+pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError> {
+    let caller = call.peer;
+    tracing::trace!(?caller, route = route.name, action = ?route.action, "admitting a request");
+    if caller == Peer::Client {
+        return Ok(());
     }
+    let id = match (route.access, route.resource) {
+        (Access::Tunnel, Resource::System) => return Ok(()),
+        (Access::Tunnel, Resource::Container) => id.to_owned(),
+        (Access::Tunnel, Resource::Exec) => {
+            let exec = call.engine()?.inspect_exec(id)?;
+            // A local client may have created the exec, and the task's `ExecIDs` reveal its ID.
+            if exec.config.privileged {
+                caller.admit_privileges()?;
+            }
+            exec.container
+        }
+        _ => {
+            return Err(forbidden(
+                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks: use the node's own socket for anything else",
+            ));
+        }
+    };
+    // Require the full ID: a name may belong to another container by the time the handler resolves it.
+    match call.engine()?.inspect(&id) {
+        Ok(container) if container.record.id == id && container.record.config.managed => Ok(()),
+        _ => Err(ApiError::not_found(format!(
+            "no task of this node has a container with the id {id}"
+        ))),
+    }
+}
 
+impl Peer {
     /// Refuses a peer that may not run a privileged exec.
     pub(crate) fn admit_privileges(self) -> Result<(), ApiError> {
         match self {

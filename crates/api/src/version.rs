@@ -9,6 +9,10 @@ use http::{HeaderMap, HeaderValue};
 pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
 
 impl Version {
+    pub(crate) fn newest() -> Version {
+        Version::parse(API_VERSION).expect("a version")
+    }
+
     fn parse(text: &str) -> Option<Version> {
         let (major, minor) = text.split_once('.')?;
         Some(Version(major.parse().ok()?, minor.parse().ok()?))
@@ -17,7 +21,7 @@ impl Version {
 
 /// Splits a path into its version (the newest, if it has none) and the rest.
 pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
-    let newest = Version::parse(API_VERSION).expect("a version");
+    let newest = Version::newest();
     let oldest = Version::parse(MIN_API_VERSION).expect("a version");
     let Some(rest) = path.strip_prefix("/v") else {
         return Ok((newest, path));

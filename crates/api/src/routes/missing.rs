@@ -3,7 +3,7 @@
 use super::networks;
 use crate::ApiError;
 use crate::body::Body;
-use crate::router::Call;
+use crate::router::{self, Call};
 use http::{Method, Response};
 
 /// The top-level paths of Docker's API. An unrouted request below one is unimplemented rather than unknown.
@@ -36,12 +36,10 @@ const DOCKER_AREAS: [&str; 24] = [
 
 /// Returns 404 for a nonexistent object or path, so that a typo is not mistaken for a missing feature, and 501
 /// otherwise.
-pub(crate) async fn refuse(
-    call: Call,
-    method: &Method,
-    path: &[&str],
-) -> Result<Response<Body>, ApiError> {
-    match path {
+pub(crate) async fn refuse(call: Call) -> Result<Response<Body>, ApiError> {
+    let (method, segments) = (&call.method, router::segments(&call.uri));
+    let path: Vec<&str> = segments.iter().map(String::as_str).collect();
+    match path.as_slice() {
         ["containers", "create" | "prune"] => {}
         ["containers", id, ..] => drop(call.engine()?.inspect(id)?),
         ["networks", id, ..] => drop(networks::find(&call.api, id, "").await?),

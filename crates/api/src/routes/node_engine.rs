@@ -1,13 +1,14 @@
 //! `/nodes/{id}/engine/...`: a manager forwards a request to the API of a node, which decides whether to allow it.
 
 use super::nodes;
-use crate::body::{self, Body, RequestBody};
+use crate::body::{self, Body};
 use crate::hijack::{LINGER, PROBE_INTERVAL, send};
-use crate::{Api, ApiError, query, version};
+use crate::router::Call;
+use crate::{ApiError, query, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Body as _, Frame, Incoming};
+use hyper::body::Frame;
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -22,7 +23,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The node that a request is for, and the URI to request there.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    node: String,
+    pub(crate) node: String,
     uri: Uri,
 }
 
@@ -44,15 +45,9 @@ impl Target {
     }
 }
 
-pub(crate) async fn pass_on(
-    api: &Api,
-    target: Target,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, ApiError> {
-    let (mut parts, content) = request.into_parts();
-    let client = parts.extensions.remove::<OnUpgrade>();
-    let is_empty = content.is_end_stream();
-    let content = RequestBody::new(content);
+pub(crate) async fn pass_on(call: Call) -> Result<Response<Body>, ApiError> {
+    let target = Target::of(&call.uri).ok_or_else(|| ApiError::not_found("page not found"))?;
+    let (api, client) = (&call.api, call.upgrade);
     let node = nodes::find(api, &target.node).await?.node;
     let tunnel = api
         .swarm
@@ -72,15 +67,14 @@ pub(crate) async fn pass_on(
         .await
         .map_err(broken)?;
     tokio::spawn(connection.with_upgrades());
-    let content = match is_empty {
+    let mut request = Request::new(match call.body.is_empty() {
         true => body::full(""),
-        false => StreamBody::new(body::incoming(content).map_ok(Frame::data)).boxed_unsync(),
-    };
-    (parts.uri, parts.version) = (target.uri, http::Version::HTTP_11);
-    let mut response = sender
-        .send_request(Request::from_parts(parts, content))
-        .await
-        .map_err(broken)?;
+        false => StreamBody::new(body::incoming(call.body).map_ok(Frame::data)).boxed_unsync(),
+    });
+    *request.method_mut() = call.method;
+    *request.uri_mut() = target.uri;
+    *request.headers_mut() = call.headers;
+    let mut response = sender.send_request(request).await.map_err(broken)?;
     refuse_redirect(&target.node, response.status())?;
     if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
         tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));

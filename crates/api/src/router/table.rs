@@ -1,0 +1,182 @@
+//! Every route of the API. The first route that matches a request handles it.
+
+use super::route::{Access, Action, Resource, Route};
+use crate::routes::{
+    attach, claims, commit, container_files, container_logs, container_usage, containers,
+    disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
+    networks, node_engine, nodes, secrets_and_configs, service_actions, service_update, services,
+    swarm, system, tasks, volumes,
+};
+use crate::{body, build};
+use http::StatusCode;
+use model::SecretOrConfigKind::{Config, Secret};
+
+macro_rules! routes {
+    ($($method:ident $path:literal $name:literal $action:ident $resource:ident $access:ident
+        |$call:ident $(, $parameter:ident)?| $handler:expr;)*) => {
+        &[$(Route {
+            method: stringify!($method),
+            path: $path,
+            name: $name,
+            action: Action::$action,
+            resource: Resource::$resource,
+            access: Access::$access,
+            handler: |$call, _parameter| Box::pin(async move {
+                $(let $parameter = _parameter.as_str();)?
+                $handler
+            }),
+        }),*]
+    };
+}
+
+/// Each route has a method, a path, a name, an action, a resource, the callers that may use it, and a handler.
+pub(super) static ROUTES: &[Route] = routes! {
+    ANY     "/nodes/{id}/engine/{path..}" "node.forward"   Forward Node   Client |call| node_engine::pass_on(call).await;
+    OPTIONS "/{path..}"                   "system.options" Read    System Tunnel |_call| Ok(body::empty(StatusCode::OK));
+
+    GET  "/_ping"     "system.ping"       Read System   Tunnel |call| Ok(system::ping(&call, false));
+    HEAD "/_ping"     "system.ping_head"  Read System   Tunnel |call| Ok(system::ping(&call, true));
+    GET  "/version"   "system.version"    Read System   Client |call| Ok(system::version(&call));
+    GET  "/info"      "system.info"       Read System   Client |call| system::info(call).await;
+    GET  "/events"    "system.events"     Read System   Client |call| events::stream(call);
+    GET  "/system/df" "system.disk_usage" Read System   Client |call| disk_usage::measure(call).await;
+    POST "/auth"      "registry.login"    Read Registry Client |call| login::login(call).await;
+    // There are no plugins, and none can be installed.
+    GET  "/plugins"   "plugin.list"       Read Plugin   Client |_call| Ok(body::json(&[(); 0]));
+
+    GET    "/containers/json"           "container.list"      Read   Container Client |call| containers::list(call).await;
+    POST   "/containers/create"         "container.create"    Write  Container Client |call| containers::create(call).await;
+    POST   "/containers/prune"          "container.prune"     Write  Container Client |call| life::prune(call).await;
+    GET    "/containers/{id}/json"      "container.inspect"   Read   Container Tunnel
+        |call, id| containers::inspect(call, id).await;
+    GET    "/containers/{id}/logs"      "container.logs"      Read   Container Client |call, id| container_logs::read(&call, id);
+    GET    "/containers/{id}/top"       "container.top"       Read   Container Tunnel
+        |call, id| container_usage::top(call, id).await;
+    GET    "/containers/{id}/stats"     "container.stats"     Read   Container Tunnel
+        |call, id| container_usage::stats(call, id).await;
+    GET    "/containers/{id}/changes"   "container.diff"      Read   Container Client
+        |call, id| container_files::changes(call, id).await;
+    GET    "/containers/{id}/export"    "container.export"    Read   Container Client
+        |call, id| container_files::export(call, id).await;
+    HEAD   "/containers/{id}/archive"   "container.stat"      Read   Container Tunnel
+        |call, id| container_files::stat(call, id).await;
+    GET    "/containers/{id}/archive"   "container.copy_out"  Read   Container Tunnel
+        |call, id| container_files::copy_out(call, id).await;
+    PUT    "/containers/{id}/archive"   "container.copy_in"   Write  Container Tunnel
+        |call, id| container_files::copy_in(call, id).await;
+    POST   "/containers/{id}/attach"    "container.attach"    Attach Container Tunnel |call, id| Ok(attach::attach(call, id).await);
+    GET    "/containers/{id}/attach/ws" "container.attach_ws" Attach Container Client |call, id| attach::websocket(call, id).await;
+    POST   "/containers/{id}/resize"    "container.resize"    Attach Container Tunnel |call, id| attach::resize(call, id).await;
+    POST   "/containers/{id}/exec"      "container.exec"      Exec   Container Tunnel |call, id| exec::create(call, id).await;
+    POST   "/containers/{id}/update"    "container.update"    Write  Container Client |call, id| containers::update(call, id).await;
+    POST   "/containers/{id}/start"     "container.start"     Write  Container Client |call, id| life::start(call, id).await;
+    POST   "/containers/{id}/stop"      "container.stop"      Write  Container Client |call, id| life::stop(call, id).await;
+    POST   "/containers/{id}/restart"   "container.restart"   Write  Container Client |call, id| life::restart(call, id).await;
+    POST   "/containers/{id}/kill"      "container.kill"      Write  Container Client |call, id| life::kill(call, id).await;
+    POST   "/containers/{id}/pause"     "container.pause"     Write  Container Client |call, id| life::pause(call, id).await;
+    POST   "/containers/{id}/unpause"   "container.unpause"   Write  Container Client |call, id| life::unpause(call, id).await;
+    POST   "/containers/{id}/wait"      "container.wait"      Read   Container Tunnel |call, id| life::wait(&call, id);
+    POST   "/containers/{id}/rename"    "container.rename"    Write  Container Client |call, id| life::rename(call, id).await;
+    POST   "/containers/{id}/take-over" "container.take_over" Write  Container Client |call, id| life::take_over(call, id).await;
+    DELETE "/containers/{id}"           "container.remove"    Write  Container Client |call, id| life::remove(call, id).await;
+
+    POST "/exec/{id}/start"  "exec.start"   Exec Exec Tunnel |call, id| exec::start(call, id).await;
+    POST "/exec/{id}/resize" "exec.resize"  Exec Exec Tunnel |call, id| exec::resize(call, id).await;
+    GET  "/exec/{id}/json"   "exec.inspect" Read Exec Tunnel |call, id| exec::inspect(&call, id);
+
+    GET    "/images/json"             "image.list"      Read  Image Client |call| images::list(call);
+    POST   "/images/create"           "image.create"    Write Image Client |call| images::create(call).await;
+    POST   "/images/prune"            "image.prune"     Write Image Client |call| images::prune(call).await;
+    POST   "/images/load"             "image.load"      Write Image Client |call| images::load(call).await;
+    GET    "/images/get"              "image.save_many" Read  Image Client
+        |call| { let names = call.query.all("names"); images::save(call, names).await };
+    GET    "/images/{name..}/json"    "image.inspect"   Read  Image Client |call, name| images::inspect(call, name);
+    GET    "/images/{name..}/history" "image.history"   Read  Image Client |call, name| images::history(call, name);
+    GET    "/images/{name..}/get"     "image.save"      Read  Image Client
+        |call, name| images::save(call, vec![name.to_owned()]).await;
+    POST   "/images/{name..}/push"    "image.push"      Write Image Client |call, name| images::push(call, name).await;
+    POST   "/images/{name..}/tag"     "image.tag"       Write Image Client |call, name| images::tag(call, name).await;
+    DELETE "/images/{name..}"         "image.remove"    Write Image Client |call, name| images::remove(call, name).await;
+    POST   "/commit"                  "image.commit"    Write Image Client |call| commit::commit(call).await;
+
+    GET  "/images/search"                  "registry.search"    Read  Registry Client |call| images::search(call).await;
+    GET  "/distribution/{name..}/json"     "registry.inspect"   Read  Registry Client
+        |call, name| images::distribution(call, name).await;
+    GET  "/distribution/{name..}/manifest" "registry.manifest"  Read  Registry Client
+        |call, name| images::manifest(call, name).await;
+    POST "/distribution/{name..}/manifest" "registry.push_list" Write Registry Client
+        |call, name| images::push_list(call, name).await;
+
+    POST "/build"        "build.create"  Write Build Client |call| build::classic::build(call).await;
+    POST "/build/cancel" "build.cancel"  Write Build Client |call| build::classic::cancel(&call);
+    POST "/build/prune"  "build.prune"   Write Build Client |call| build::cache::prune(call).await;
+    POST "/session"      "build.session" Write Build Client |call| build::session::open(call);
+    POST "/grpc"         "build.grpc"    Write Build Client |call| build::control::open(call);
+
+    GET    "/volumes"             "volume.list"          Read  Volume Client |call| volumes::list(call).await;
+    POST   "/volumes/create"      "volume.create"        Write Volume Client |call| volumes::create(call).await;
+    POST   "/volumes/prune"       "volume.prune"         Write Volume Client |call| volumes::prune(call).await;
+    GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;
+    DELETE "/volumes/{name}"      "volume.remove"        Write Volume Client |call, name| volumes::remove(call, name).await;
+    DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;
+
+    GET    "/networks"                 "network.list"       Read  Network Client |call| networks::list(call).await;
+    POST   "/networks/create"          "network.create"     Write Network Client |call| networks::create(call).await;
+    POST   "/networks/prune"           "network.prune"      Write Network Client |call| networks::prune(call).await;
+    POST   "/networks/{id}/connect"    "network.connect"    Write Network Client
+        |call, id| network_endpoints::connect(call, id).await;
+    POST   "/networks/{id}/disconnect" "network.disconnect" Write Network Client
+        |call, id| network_endpoints::disconnect(call, id).await;
+    GET    "/networks/{id}"            "network.inspect"    Read  Network Client |call, id| networks::inspect(call, id).await;
+    DELETE "/networks/{id}"            "network.remove"     Write Network Client |call, id| networks::remove(call, id).await;
+
+    GET    "/swarm"               "swarm.inspect"      Read  Swarm Client |call| swarm::inspect(call).await;
+    POST   "/swarm/init"          "swarm.init"         Write Swarm Client |call| swarm::init(call).await;
+    POST   "/swarm/join"          "swarm.join"         Write Swarm Client |call| swarm::join(call).await;
+    POST   "/swarm/leave"         "swarm.leave"        Write Swarm Client |call| swarm::leave(call).await;
+    POST   "/swarm/update"        "swarm.update"       Write Swarm Client |call| swarm::update(call).await;
+    GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
+    GET    "/swarm/unlockkey"     "swarm.unlock_key"   Read  Swarm Client |call| swarm::unlock_key(call).await;
+    POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;
+    POST   "/swarm/tokens"        "swarm.create_token" Write Swarm Client |call| swarm::create_token(call).await;
+    DELETE "/swarm/tokens/{name}" "swarm.remove_token" Write Swarm Client |call, name| swarm::remove_token(call, name).await;
+
+    GET    "/nodes"             "node.list"    Read  Node Client |call| nodes::list(call).await;
+    GET    "/nodes/{id}"        "node.inspect" Read  Node Client |call, id| nodes::inspect(call, id).await;
+    POST   "/nodes/{id}/update" "node.update"  Write Node Client |call, id| nodes::update(call, id).await;
+    DELETE "/nodes/{id}"        "node.remove"  Write Node Client |call, id| nodes::remove(call, id).await;
+
+    GET    "/services"              "service.list"      Read  Service Client |call| services::list(call).await;
+    POST   "/services/create"       "service.create"    Write Service Client |call| services::create(call).await;
+    POST   "/services/rebalance"    "service.rebalance" Write Service Client |call| service_actions::rebalance(call).await;
+    GET    "/services/{id}"         "service.inspect"   Read  Service Client |call, id| services::inspect(call, id).await;
+    DELETE "/services/{id}"         "service.remove"    Write Service Client |call, id| services::remove(call, id).await;
+    POST   "/services/{id}/update"  "service.update"    Write Service Client |call, id| service_update::update(call, id).await;
+    POST   "/services/{id}/restart" "service.restart"   Write Service Client |call, id| service_actions::restart(call, id).await;
+    GET    "/services/{id}/history" "service.history"   Read  Service Client |call, id| service_actions::history(call, id).await;
+    GET    "/services/{id}/logs"    "service.logs"      Read  Service Client |call, id| logs::of_service(call, id).await;
+
+    GET "/tasks"           "task.list"    Read Task Client |call| tasks::list(call).await;
+    GET "/tasks/{id}"      "task.inspect" Read Task Client |call, id| tasks::inspect(call, id).await;
+    GET "/tasks/{id}/logs" "task.logs"    Read Task Client |call, id| logs::of_task(call, id).await;
+
+    GET    "/secrets"             "secret.list"    Read  Secret Client |call| secrets_and_configs::list(call, Secret).await;
+    POST   "/secrets/create"      "secret.create"  Write Secret Client |call| secrets_and_configs::create(call, Secret).await;
+    GET    "/secrets/{id}"        "secret.inspect" Read  Secret Client
+        |call, id| secrets_and_configs::inspect(call, Secret, id).await;
+    DELETE "/secrets/{id}"        "secret.remove"  Write Secret Client
+        |call, id| secrets_and_configs::remove(call, Secret, id).await;
+    POST   "/secrets/{id}/update" "secret.update"  Write Secret Client
+        |call, id| secrets_and_configs::update(call, Secret, id).await;
+
+    GET    "/configs"             "config.list"    Read  Config Client |call| secrets_and_configs::list(call, Config).await;
+    POST   "/configs/create"      "config.create"  Write Config Client |call| secrets_and_configs::create(call, Config).await;
+    GET    "/configs/{id}"        "config.inspect" Read  Config Client
+        |call, id| secrets_and_configs::inspect(call, Config, id).await;
+    DELETE "/configs/{id}"        "config.remove"  Write Config Client
+        |call, id| secrets_and_configs::remove(call, Config, id).await;
+    POST   "/configs/{id}/update" "config.update"  Write Config Client
+        |call, id| secrets_and_configs::update(call, Config, id).await;
+
+    ANY "/{path..}" "system.unknown" Read System Client |call| missing::refuse(call).await;
+};
