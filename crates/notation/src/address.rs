@@ -1,8 +1,12 @@
-//! Parses daemon addresses as given to `-H`.
+//! Parses addresses as given to `-H` and `--add-host`.
+
+use std::net::IpAddr;
 
 /// Docker's ports for its API.
 const PLAIN_PORT: u16 = 2375;
 const TLS_PORT: u16 = 2376;
+/// Stands for the host's address in `--add-host`.
+const HOST_GATEWAY: &str = "host-gateway";
 
 /// Parses `tcp://HOST:PORT`. Host and port are both optional. An IPv6 address keeps its brackets.
 ///
@@ -39,6 +43,24 @@ pub fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "-._[]:%".contains(c));
     (is_name && !host.starts_with('-')).then_some((host, port))
+}
+
+/// Parses `NAME:ADDRESS` of `--add-host`.
+pub fn extra_host(host: &str) -> Result<(&str, &str), String> {
+    let parts = host.split_once(['=', ':']);
+    let Some((names, address)) = parts.filter(|(names, _)| names.split(' ').all(is_word)) else {
+        return Err(format!("bad format for add-host: {host:?}"));
+    };
+    let address = address.trim_start_matches('[').trim_end_matches(']');
+    if address != HOST_GATEWAY && address.parse::<IpAddr>().is_err() {
+        return Err(format!("invalid IP address in add-host: {address:?}"));
+    }
+    Ok((names, address))
+}
+
+/// Whether the text stays a single word in the file that it is written to.
+fn is_word(text: &str) -> bool {
+    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
 #[cfg(test)]

@@ -60,6 +60,17 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("buildkit", &["rooted", "dockerfile"]),
+    (
+        "build-server",
+        &[
+            "notation",
+            "api-types",
+            "images",
+            "engine",
+            "builder",
+            "buildkit",
+        ],
+    ),
     ("api-types", &["notation"]),
     ("compose", &["notation", "api-types"]),
     (
@@ -71,7 +82,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "images",
             "engine",
             "builder",
-            "buildkit",
+            "build-server",
         ],
     ),
     (

@@ -1,12 +1,8 @@
 //! `POST /build` and `/build/cancel`.
 
 use super::Builds;
-use super::client::Client;
-use super::feed::{Feed, Timed};
 use super::query::{self, SECOND_REQUEST};
-use super::rendezvous::RENDEZVOUS_TIMEOUT;
 use super::text::{self, Text};
-use super::trace::Trace;
 use crate::body::{self, Body, RequestBody, incoming};
 use crate::router::Call;
 use crate::routes::images::progress::progress_line;
@@ -14,12 +10,11 @@ use crate::{ApiError, auth};
 use api_types::image::{ErrorDetail, ProgressMessage};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use build_server::{Client, Feed, RENDEZVOUS_TIMEOUT, Timed, Trace};
 use builder::{Error, ErrorKind, Exported, Reader, Result};
-use buildkit::Message;
 use futures_util::{StreamExt, stream};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::io::StreamReader;
 use tokio_util::sync::CancellationToken;
@@ -123,16 +118,10 @@ async fn run_build(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
                     Error::invalid("the request with the context did not arrive")
                 })?);
         }
-        let client = Client::find(&builds, query.get("session"), &Default::default()).await?;
-        let client = Arc::new(client.with_request(context, auth::of_build(&headers)));
-        let progress = feed.progress();
-        let solved = client
-            .while_connected(builds.builder.solve(request, client.clone(), &progress))
-            .await?;
-        let exported = builds
-            .export(&api, &solved, &export, &client, &progress)
-            .await?;
-        Ok((exported, solved.unused_args().to_vec()))
+        let server = &builds.server;
+        let client = Client::find(server, query.get("session"), &Default::default()).await?;
+        let client = client.with_request(context, auth::of_build(&headers));
+        server.build(&api, client, request, &export, feed).await
     };
     cancel
         .run_until_cancelled(work)
@@ -204,7 +193,7 @@ impl Style {
                 .filter_map(|(_, event)| text.line(event))
                 .collect(),
             Style::Trace(trace) => {
-                let status = BASE64_STANDARD.encode(trace.status(events).encode_to_vec());
+                let status = BASE64_STANDARD.encode(trace.encode(events));
                 vec![aux("moby.buildkit.trace", status.into())]
             }
         }

@@ -1,37 +1,27 @@
 //! The builder's two endpoints: `POST /build`, and gRPC behind `POST /grpc`. A client of either one offers its files,
 //! secrets and credentials through `POST /session`.
 
-mod attributes;
-mod bridge;
 pub(crate) mod cache;
 pub(crate) mod classic;
-mod client;
-pub(crate) mod control;
-mod directory;
-mod feed;
-mod job;
-mod options;
-mod policy;
 mod query;
-mod rendezvous;
-mod report;
-pub(crate) mod session;
 mod text;
-mod trace;
+pub(crate) mod upgrade;
 
+use crate::events::event;
 use crate::routes::images::publish_image_event;
 use crate::{Api, ApiError};
-use builder::{Builder, Error, ErrorKind, Export, Exported, Progress, Solved};
-use client::Client;
+use api_types::StringMap;
+use api_types::system::VersionInfo;
+use async_trait::async_trait;
+use build_server::{BuildServer, Rendezvous};
+use builder::{Builder, Error, ErrorKind};
 use http::StatusCode;
-use rendezvous::Rendezvous;
-use std::sync::Arc;
+use std::net::IpAddr;
 
 /// A builder and its connected clients. Cheap to clone.
 #[derive(Clone)]
 pub struct Builds {
-    builder: Builder,
-    sessions: Rendezvous<session::Link>,
+    server: BuildServer,
     /// The `POST /build` builds that have a client-chosen ID.
     named: Rendezvous<classic::Handle>,
 }
@@ -40,8 +30,7 @@ impl Builds {
     /// Wraps a builder that has no clients yet.
     pub fn new(builder: Builder) -> Builds {
         Builds {
-            builder,
-            sessions: Rendezvous::new("session"),
+            server: BuildServer::new(builder),
             named: Rendezvous::new("build"),
         }
     }
@@ -55,34 +44,28 @@ impl Builds {
         };
         api.builds.clone().ok_or_else(none)
     }
+}
 
-    /// Exports a result to its targets and publishes the resulting events.
-    async fn export(
-        &self,
-        api: &Api,
-        solved: &Solved,
-        export: &Export,
-        client: &Arc<Client>,
-        progress: &Progress,
-    ) -> Result<Exported, Error> {
-        let work = self
-            .builder
-            .export(solved, export, client.clone(), progress);
-        let exported = client.while_connected(work).await?;
-        let is_local = export
-            .outputs
-            .iter()
-            .any(|output| matches!(output, builder::Output::Image { .. }));
-        if let Some(id) = exported.image.as_ref().filter(|_| is_local) {
-            publish_image_event(api, "create", id.as_str(), id.as_str());
-            for name in &exported.tagged {
-                publish_image_event(api, "tag", id.as_str(), &name.familiar());
-            }
-        }
-        for (name, _) in &exported.pushed {
-            publish_image_event(api, "push", &name.familiar(), &name.familiar_name());
-        }
-        Ok(exported)
+#[async_trait]
+impl build_server::Host for Api {
+    fn version(&self) -> VersionInfo {
+        self.host.version()
+    }
+
+    async fn gateway(&self) -> Option<IpAddr> {
+        let gateways = self.engine.as_ref()?.networks().host_gateway().await;
+        gateways.ok()?.first().copied()
+    }
+
+    fn publish_image_event(&self, action: &str, id: &str, name: &str) {
+        publish_image_event(self, action, id, name);
+    }
+
+    fn publish_prune_event(&self, reclaimed_bytes: u64) {
+        let attributes = StringMap::from([("reclaimed".into(), reclaimed_bytes.to_string())]);
+        let now = self.host.now();
+        self.events
+            .publish(event("builder", "prune", "", attributes, "local", now));
     }
 }
 

@@ -1,10 +1,10 @@
 //! The query of `POST /build`. `rm` and `forcerm` have no effect, because no step leaves a container behind.
 
-use super::client::BODY;
-use super::options::{self, list, number};
 use crate::query::Query;
 use api_types::StringMap;
 use api_types::container::Ulimit;
+use build_server::BODY;
+use build_server::options::{self, list, number};
 use builder::{
     CacheSource, ContextSource, Error, Export, NoCache, Output, Request, Result, RunOptions,
 };

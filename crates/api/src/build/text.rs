@@ -1,8 +1,8 @@
 //! Build output in the format of Docker's classic builder, which clients parse.
 
-use super::report;
 use crate::routes::images::progress::step;
 use api_types::image::ProgressMessage;
+use build_server::warning_line;
 use builder::{Error, ErrorKind, Event, Exported};
 use serde_json::json;
 
@@ -41,7 +41,7 @@ impl Text {
                     text => text,
                 }
             }
-            Event::Warning { warning, .. } => format!("[Warning] {}\n", report::short(&warning)),
+            Event::Warning { warning, .. } => format!("[Warning] {}\n", warning_line(&warning)),
             Event::Started { .. } | Event::Finished { .. } | Event::Status { .. } => return None,
         };
         Some(ProgressMessage::text(text))

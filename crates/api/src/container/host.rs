@@ -7,12 +7,11 @@ use engine::{
     ContainerConfig, ContainerDefaults, DnsConfig, IpcMode, LogConfig, NamespaceMode,
     RestartPolicy, SHM_SIZE, UlimitConfig,
 };
+use notation::address::extra_host;
 use std::net::IpAddr;
 
 /// The only runtime.
 const RUNTIME: &str = "starling";
-/// Stands for the host's address in `--add-host`.
-const HOST_GATEWAY: &str = "host-gateway";
 
 pub(super) fn read(
     asked: &HostConfig,
@@ -143,11 +142,6 @@ fn namespace(kind: &str, mode: &str) -> Result<NamespaceMode, ApiError> {
     }
 }
 
-/// Whether the text stays a single word in the file that it is written to.
-fn is_word(text: &str) -> bool {
-    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
-}
-
 fn dns(asked: &HostConfig) -> Result<DnsConfig, ApiError> {
     let dns = DnsConfig {
         nameservers: asked.dns.clone().unwrap_or_default(),
@@ -174,20 +168,8 @@ fn dns(asked: &HostConfig) -> Result<DnsConfig, ApiError> {
 
 /// Converts `name:address` into a line of `/etc/hosts`.
 fn hosts_line(host: &str) -> Result<String, ApiError> {
-    extra_host(host).map(|(names, address)| format!("{address} {names}"))
-}
-
-/// The two parts of `name:address`.
-pub(crate) fn extra_host(host: &str) -> Result<(&str, &str), ApiError> {
-    let parts = host.split_once(['=', ':']);
-    let Some((names, address)) = parts.filter(|(names, _)| names.split(' ').all(is_word)) else {
-        return invalid(format!("bad format for add-host: {host:?}"));
-    };
-    let address = address.trim_start_matches('[').trim_end_matches(']');
-    if address != HOST_GATEWAY && address.parse::<IpAddr>().is_err() {
-        return invalid(format!("invalid IP address in add-host: {address:?}"));
-    }
-    Ok((names, address))
+    let (names, address) = extra_host(host).map_err(ApiError::bad_request)?;
+    Ok(format!("{address} {names}"))
 }
 
 pub(super) fn show(config: &ContainerConfig) -> HostConfig {

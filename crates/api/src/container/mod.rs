@@ -12,7 +12,7 @@ pub(crate) mod resources;
 mod security;
 mod short_mounts;
 
-pub(crate) use host::{extra_host, restart_policy};
+pub(crate) use host::restart_policy;
 pub(crate) use inspect::{inspected, summary};
 
 use crate::ApiError;

@@ -110,8 +110,8 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST "/build"        "build.create"  Write Build Client |call| build::classic::build(call).await;
     POST "/build/cancel" "build.cancel"  Write Build Client |call| build::classic::cancel(&call);
     POST "/build/prune"  "build.prune"   Write Build Client |call| build::cache::prune(call).await;
-    POST "/session"      "build.session" Write Build Client |call| build::session::open(call);
-    POST "/grpc"         "build.grpc"    Write Build Client |call| build::control::open(call);
+    POST "/session"      "build.session" Write Build Client |call| build::upgrade::session(call);
+    POST "/grpc"         "build.grpc"    Write Build Client |call| build::upgrade::grpc(call);
 
     GET    "/volumes"             "volume.list"          Read  Volume Client |call| volumes::list(call).await;
     POST   "/volumes/create"      "volume.create"        Write Volume Client |call| volumes::create(call).await;

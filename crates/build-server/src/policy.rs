@@ -1,9 +1,9 @@
 //! Source policies are rejected. However, newer versions of buildx search for one by default whenever the context is
 //! not a directory, and those builds must work.
 
-use super::client::Client;
-use super::control::BuildServer;
-use super::job::Job;
+use crate::client::Client;
+use crate::control::Connection;
+use crate::job::Job;
 use api_types::StringMap;
 use builder::{ContextSource, Error, Progress, Result};
 use buildkit::proto::{Definition, Op, PolicyResponse, SourcePolicy, StatFileRequest};
@@ -12,7 +12,7 @@ use buildkit::{Message, names};
 /// The prefix before the address in the ID of a remote context, which can only be searched for a policy.
 const REMOTE: &str = "remote:";
 /// The client checks for each of these before it sends the graph of [`remote_context`].
-pub(super) const CAPS: &[&str] = &[
+pub(crate) const CAPS: &[&str] = &[
     "constraints",
     "platform",
     "meta.description",
@@ -35,7 +35,7 @@ fn refusal() -> Error {
     )
 }
 
-pub(super) fn refuse_rules(policies: &[SourcePolicy]) -> Result<()> {
+pub(crate) fn refuse_rules(policies: &[SourcePolicy]) -> Result<()> {
     policies
         .iter()
         .all(|policy| policy.rules.is_empty())
@@ -44,11 +44,11 @@ pub(super) fn refuse_rules(policies: &[SourcePolicy]) -> Result<()> {
 }
 
 /// Rejects a session that has a policy. Only a session without one allows a request that names no source.
-pub(super) async fn refuse_verifier(server: &BuildServer, session: &str) -> Result<()> {
+pub(crate) async fn refuse_verifier(connection: &Connection, session: &str) -> Result<()> {
     if session.is_empty() {
         return Ok(());
     }
-    let client = Client::find(&server.builds, session, &StringMap::new()).await?;
+    let client = Client::find(&connection.server, session, &StringMap::new()).await?;
     match client.ask(names::CHECK_POLICY, "").await {
         Ok(Some(PolicyResponse {
             decision: Some(decision),
@@ -58,7 +58,7 @@ pub(super) async fn refuse_verifier(server: &BuildServer, session: &str) -> Resu
 }
 
 /// An id for a graph that only fetches a repository, or fetches and unpacks a tar.
-pub(super) fn remote_context(graph: &Definition) -> Option<String> {
+pub(crate) fn remote_context(graph: &Definition) -> Option<String> {
     let source = Op::decode(graph.def.first()?.clone()).ok()?.source?;
     match (source.identifier.split_once("://")?, graph.def.len()) {
         (("git", rest), 2) => {
@@ -74,7 +74,7 @@ pub(super) fn remote_context(graph: &Definition) -> Option<String> {
 }
 
 /// `LLBBridge/StatFile`. Always returns an error. The client continues if the error is that the file does not exist.
-pub(super) async fn search(server: &BuildServer, job: &Job, request: StatFileRequest) -> Error {
+pub(crate) async fn search(connection: &Connection, job: &Job, request: StatFileRequest) -> Error {
     let Some(address) = request.reference.strip_prefix(REMOTE) else {
         return Error::unsupported(
             "the files of a result cannot be read here: use an output of type local",
@@ -85,10 +85,10 @@ pub(super) async fn search(server: &BuildServer, job: &Job, request: StatFileReq
     let found = async {
         let (context, client) = (
             ContextSource::Remote(address.to_owned()),
-            job.client(server, &StringMap::new()).await?,
+            job.client(connection, &StringMap::new()).await?,
         );
-        server
-            .builds
+        connection
+            .server
             .builder
             .require_file(&context, &request.path, client, &silent)
             .await

@@ -1,55 +1,53 @@
-//! `POST /grpc`: BuildKit's services, as far as clients need them to build a Dockerfile.
+//! BuildKit's services, as far as clients need them to build a Dockerfile.
 
-use super::job::{self, Job};
-use super::rendezvous::Rendezvous;
-use super::report::status;
-use super::trace::Trace;
-use super::{Builds, bridge, cache, policy, session};
-use crate::body::Body;
-use crate::router::Call;
-use crate::{Api, ApiError, ENGINE_VERSION};
+use crate::job::{self, Job};
+use crate::rendezvous::Rendezvous;
+use crate::report::status;
+use crate::trace::Trace;
+use crate::{BuildServer, Host, bridge, cache, policy, session};
 use api_types::StringMap;
+use buildkit::grpc::{self, Io};
 use buildkit::proto::{
     BuildkitVersion, Empty, InfoResponse, ListWorkersResponse, Platform, SolveResponse,
     StatusRequest, WorkerRecord,
 };
-use buildkit::{Status, grpc, names};
+use buildkit::{Status, names};
 use futures_util::FutureExt;
-use http::Response;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// The label from which clients read the address for `--add-host NAME:host-gateway`.
 const HOST_GATEWAY: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
 
-/// The server for one connection. It sees only the builds of that connection.
-pub(super) struct BuildServer {
-    pub(super) api: Api,
-    pub(super) builds: Builds,
-    pub(super) jobs: Rendezvous<Arc<Job>>,
-    pub(super) closed: CancellationToken,
+/// The state of one gRPC connection. It sees only its own builds.
+pub(crate) struct Connection {
+    pub(crate) host: Box<dyn Host>,
+    pub(crate) server: BuildServer,
+    pub(crate) jobs: Rendezvous<Arc<Job>>,
+    pub(crate) closed: CancellationToken,
 }
 
-pub(crate) fn open(call: Call) -> Result<Response<Body>, ApiError> {
-    let server = Arc::new(BuildServer {
-        builds: Builds::of(&call.api)?,
-        api: call.api.clone(),
-        jobs: Rendezvous::new("build"),
-        closed: CancellationToken::new(),
-    });
-    session::upgrade(call, |io| async move {
-        let _closes = server.closed.clone().drop_guard();
+impl BuildServer {
+    /// Serves gRPC on `io` until the client closes it.
+    pub async fn serve(self, host: impl Host + 'static, io: impl Io + 'static) {
+        let connection = Arc::new(Connection {
+            host: Box::new(host),
+            server: self,
+            jobs: Rendezvous::new("build"),
+            closed: CancellationToken::new(),
+        });
+        let _closes = connection.closed.clone().drop_guard();
         grpc::serve(
-            io,
-            Arc::new(move |call| answer(server.clone(), call).boxed()),
+            Box::new(io),
+            Arc::new(move |call| answer(connection.clone(), call).boxed()),
         )
         .await;
-    })
+    }
 }
 
-async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status> {
+async fn answer(connection: Arc<Connection>, call: grpc::Call) -> Result<(), Status> {
     let build = call.get(names::BUILD_ID).unwrap_or_default().to_owned();
-    let job = async { server.jobs.wait(&build).await.map_err(status) };
+    let job = async { connection.jobs.wait(&build).await.map_err(status) };
     let grpc::Call {
         method,
         mut input,
@@ -60,8 +58,8 @@ async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status
         names::LIST_WORKERS => {
             input.end().await?;
             let record = WorkerRecord {
-                labels: labels(&server.api).await,
-                ..worker(&server.api)
+                labels: labels(&*connection.host).await,
+                ..worker(&*connection.host)
             };
             output
                 .send(&ListWorkersResponse {
@@ -73,17 +71,17 @@ async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status
             input.end().await?;
             output
                 .send(&InfoResponse {
-                    buildkit_version: worker(&server.api).buildkit_version,
+                    buildkit_version: worker(&*connection.host).buildkit_version,
                 })
                 .await
         }
         names::SOLVE => {
-            let exporter_response = job::solve(&server, input.only().await?).await?;
+            let exporter_response = job::solve(&connection, input.only().await?).await?;
             output.send(&SolveResponse { exporter_response }).await
         }
         names::STATUS => {
             let StatusRequest { reference } = input.only().await?;
-            let feed = server
+            let feed = connection
                 .jobs
                 .wait(&reference)
                 .await
@@ -96,17 +94,20 @@ async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status
             }
             Ok(())
         }
-        names::SESSION => session::tunnel(server.builds.clone(), &metadata, input, output).await,
+        names::SESSION => {
+            session::tunnel(connection.server.clone(), &metadata, input, output).await
+        }
         names::DISK_USAGE => {
-            let usage = cache::usage_records(&server.builds, input.only().await?)
+            let usage = cache::usage_records(&connection.server, input.only().await?)
                 .await
                 .map_err(status)?;
             output.send(&usage).await
         }
         names::PRUNE => {
-            let pruned = cache::prune_records(&server.api, &server.builds, input.only().await?)
-                .await
-                .map_err(status)?;
+            let pruned =
+                cache::prune_records(&*connection.host, &connection.server, input.only().await?)
+                    .await
+                    .map_err(status)?;
             for record in pruned {
                 output.send(&record).await?;
             }
@@ -114,33 +115,35 @@ async fn answer(server: Arc<BuildServer>, call: grpc::Call) -> Result<(), Status
         }
         names::BRIDGE_PING => {
             input.end().await?;
-            output.send(&bridge::pong(worker(&server.api))).await
+            output.send(&bridge::pong(worker(&*connection.host))).await
         }
         names::BRIDGE_SOLVE => {
             let (request, job) = (input.only().await?, job.await?);
             output
-                .send(&bridge::solve(&server, &job, request).await?)
+                .send(&bridge::solve(&connection, &job, request).await?)
                 .await
         }
         names::BRIDGE_EVALUATE => {
-            bridge::evaluate(&server, &input.only().await?).map_err(status)?;
+            bridge::evaluate(&connection, &input.only().await?).map_err(status)?;
             output.send(&Empty {}).await
         }
         names::BRIDGE_STAT_FILE => {
             let (request, job) = (input.only().await?, job.await?);
-            Err(status(policy::search(&server, &job, request).await))
+            Err(status(policy::search(&connection, &job, request).await))
         }
         names::BRIDGE_RETURN => {
             let request = input.only().await?;
             job.await?.returned.send_replace(Some(request));
             output.send(&Empty {}).await
         }
-        other => Err(Status::unimplemented(ApiError::not_built(other).message)),
+        other => Err(Status::unimplemented(format!(
+            "{other} is not built yet in this version of Starling"
+        ))),
     }
 }
 
-fn worker(api: &Api) -> WorkerRecord {
-    let host = api.host.version();
+fn worker(host: &dyn Host) -> WorkerRecord {
+    let host = host.version();
     WorkerRecord {
         id: "starling".into(),
         platforms: vec![Platform {
@@ -150,7 +153,7 @@ fn worker(api: &Api) -> WorkerRecord {
         }],
         buildkit_version: Some(BuildkitVersion {
             package: "starling".into(),
-            version: format!("v{ENGINE_VERSION}"),
+            version: concat!("v", env!("CARGO_PKG_VERSION")).into(),
             ..BuildkitVersion::default()
         }),
         ..WorkerRecord::default()
@@ -158,14 +161,7 @@ fn worker(api: &Api) -> WorkerRecord {
 }
 
 /// Omits the snapshotter label, which would make clients request manifest lists, attestations and BuildKit's caches.
-async fn labels(api: &Api) -> StringMap {
-    let gateways = match &api.engine {
-        Some(engine) => engine.networks().host_gateway().await.unwrap_or_default(),
-        None => Vec::new(),
-    };
-    StringMap::from_iter(
-        gateways
-            .first()
-            .map(|address| (HOST_GATEWAY.into(), address.to_string())),
-    )
+async fn labels(host: &dyn Host) -> StringMap {
+    let gateway = host.gateway().await;
+    StringMap::from_iter(gateway.map(|address| (HOST_GATEWAY.into(), address.to_string())))
 }

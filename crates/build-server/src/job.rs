@@ -1,12 +1,12 @@
 //! One `Control/Solve` call. With a frontend, the call runs the whole build. Without one, the client builds through the
 //! bridge and returns the result to export.
 
-use super::client::Client;
-use super::control::BuildServer;
-use super::feed::Feed;
-use super::rendezvous::{RENDEZVOUS_TIMEOUT, Registration};
-use super::report::{self, status};
-use super::{attributes, bridge, policy};
+use crate::client::Client;
+use crate::control::Connection;
+use crate::feed::Feed;
+use crate::rendezvous::{RENDEZVOUS_TIMEOUT, Registration};
+use crate::report::{self, status};
+use crate::{attributes, bridge, policy};
 use api_types::StringMap;
 use builder::{CacheSource, CacheTarget, Error, Export, Output, Request, Result, Solved};
 use buildkit::Status;
@@ -16,14 +16,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The state shared by the calls of one build.
-pub(super) struct Job {
-    pub(super) solve_request: SolveRequest,
-    pub(super) feed: Feed,
+pub(crate) struct Job {
+    pub(crate) solve_request: SolveRequest,
+    pub(crate) feed: Feed,
     /// The results built through the bridge.
-    pub(super) results: Mutex<Vec<Solved>>,
-    pub(super) returned: watch::Sender<Option<ReturnRequest>>,
+    pub(crate) results: Mutex<Vec<Solved>>,
+    pub(crate) returned: watch::Sender<Option<ReturnRequest>>,
     /// The error for other calls after the job has ended. Clients show the first error that any call returns.
-    pub(super) ended: watch::Sender<Option<Status>>,
+    pub(crate) ended: watch::Sender<Option<Status>>,
 }
 
 /// A guard that ends a job, even if its call is cancelled.
@@ -53,8 +53,8 @@ impl Drop for JobGuard {
     }
 }
 
-pub(super) async fn solve(
-    server: &BuildServer,
+pub(crate) async fn solve(
+    connection: &Connection,
     solve_request: SolveRequest,
 ) -> Result<StringMap, Status> {
     let job = Arc::new(Job {
@@ -64,7 +64,7 @@ pub(super) async fn solve(
         returned: watch::Sender::new(None),
         ended: watch::Sender::new(None),
     });
-    let registration = server
+    let registration = connection
         .jobs
         .register(&job.solve_request.reference, job.clone())
         .map_err(status)?;
@@ -72,14 +72,14 @@ pub(super) async fn solve(
         job,
         registration: Some(registration),
         failure: None,
-        closed: server.closed.clone(),
+        closed: connection.closed.clone(),
     };
     let answer = match guard.job.export() {
         Err(error) => Err(status(error)),
         Ok(export) if guard.job.solve_request.frontend.is_empty() => {
-            guard.job.bridged(server, export).await
+            guard.job.bridged(connection, export).await
         }
-        Ok(export) => guard.job.whole(server, export).await.map_err(status),
+        Ok(export) => guard.job.whole(connection, export).await.map_err(status),
     };
     guard.failure = answer.as_ref().err().cloned();
     drop(guard);
@@ -87,7 +87,7 @@ pub(super) async fn solve(
 }
 
 /// Waits until the channel holds a value.
-pub(super) async fn once<T: Clone>(slot: &watch::Sender<Option<T>>) -> T {
+pub(crate) async fn once<T: Clone>(slot: &watch::Sender<Option<T>>) -> T {
     let mut changes = slot.subscribe();
     loop {
         if let Some(value) = changes.borrow_and_update().clone() {
@@ -128,19 +128,19 @@ impl Job {
     }
 
     /// Converts a frontend call into a build request, with the job's caches and entitlements.
-    pub(super) async fn request(
+    pub(crate) async fn request(
         &self,
-        server: &BuildServer,
+        connection: &Connection,
         call: &BridgeSolveRequest,
     ) -> Result<Request> {
         bridge::refuse_llb(call.definition.as_ref())?;
         policy::refuse_rules(&call.source_policies)?;
-        policy::refuse_verifier(server, &self.solve_request.source_policy_session).await?;
+        policy::refuse_verifier(connection, &self.solve_request.source_policy_session).await?;
         // These inputs would replace the client's directories.
         for name in ["context", "dockerfile"] {
             bridge::refuse_llb(call.frontend_inputs.get(name))?;
         }
-        let input = |name: &str| bridge::input(server, name, call.frontend_inputs.get(name));
+        let input = |name: &str| bridge::input(connection, name, call.frontend_inputs.get(name));
         let mut request = attributes::read(&call.frontend, &call.frontend_opt, input)?;
         for entry in self
             .solve_request
@@ -168,26 +168,26 @@ impl Job {
         Ok(request)
     }
 
-    pub(super) async fn client(
+    pub(crate) async fn client(
         &self,
-        server: &BuildServer,
+        connection: &Connection,
         attributes: &StringMap,
     ) -> Result<Arc<Client>> {
-        Client::find(&server.builds, &self.solve_request.session, attributes)
+        Client::find(&connection.server, &self.solve_request.session, attributes)
             .await
             .map(Arc::new)
     }
 
-    async fn whole(&self, server: &BuildServer, export: Export) -> Result<StringMap> {
+    async fn whole(&self, connection: &Connection, export: Export) -> Result<StringMap> {
         let call = BridgeSolveRequest {
             frontend: self.solve_request.frontend.clone(),
             frontend_opt: self.solve_request.frontend_attrs.clone(),
             frontend_inputs: self.solve_request.frontend_inputs.clone(),
             ..BridgeSolveRequest::default()
         };
-        let request = self.request(server, &call).await?;
-        let client = self.client(server, &call.frontend_opt).await?;
-        let (builder, progress) = (&server.builds.builder, self.feed.progress());
+        let request = self.request(connection, &call).await?;
+        let client = self.client(connection, &call.frontend_opt).await?;
+        let (builder, progress) = (&connection.server.builder, self.feed.progress());
         if attributes::is_check(&call.frontend_opt)? {
             let mut checked = client
                 .while_connected(builder.check(request, client.clone(), &progress))
@@ -200,10 +200,10 @@ impl Job {
         let solved = client
             .while_connected(builder.solve(request, client.clone(), &progress))
             .await?;
-        self.deliver(server, &solved, &export).await
+        self.deliver(connection, &solved, &export).await
     }
 
-    async fn bridged(&self, server: &BuildServer, export: Export) -> Result<StringMap, Status> {
+    async fn bridged(&self, connection: &Connection, export: Export) -> Result<StringMap, Status> {
         let returned = once(&self.returned).await;
         if let Some(error) = returned.error {
             return Err(error.into());
@@ -221,20 +221,28 @@ impl Job {
         else {
             return Ok(StringMap::new());
         };
-        let solved = bridge::result(server, &reference.id).map_err(status)?;
-        self.deliver(server, &solved, &export).await.map_err(status)
+        let solved = bridge::result(connection, &reference.id).map_err(status)?;
+        self.deliver(connection, &solved, &export)
+            .await
+            .map_err(status)
     }
 
     async fn deliver(
         &self,
-        server: &BuildServer,
+        connection: &Connection,
         solved: &Solved,
         export: &Export,
     ) -> Result<StringMap> {
-        let client = self.client(server, &StringMap::new()).await?;
-        let exported = server
-            .builds
-            .export(&server.api, solved, export, &client, &self.feed.progress())
+        let client = self.client(connection, &StringMap::new()).await?;
+        let exported = connection
+            .server
+            .export(
+                &*connection.host,
+                solved,
+                export,
+                &client,
+                &self.feed.progress(),
+            )
             .await?;
         Ok(report::exported(&exported))
     }

@@ -13,11 +13,11 @@ const PORTION: usize = 512 << 10;
 const CLIPPED: &[u8] = b"\n[output clipped: it is produced faster than the client reads it]\n";
 
 /// An event with its time.
-pub(super) type Timed = (SystemTime, Event);
+pub type Timed = (SystemTime, Event);
 
 /// A queue of events. Clones share it, and only one of them reads.
 #[derive(Clone, Default)]
-pub(super) struct Feed(Arc<(Mutex<Waiting>, Notify)>);
+pub struct Feed(Arc<(Mutex<Waiting>, Notify)>);
 
 #[derive(Default)]
 struct Waiting {
@@ -40,7 +40,7 @@ fn weight(event: &Event) -> usize {
 }
 
 impl Feed {
-    pub(super) fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         let feed = self.clone();
         Progress::new(move |event| feed.push(event))
     }
@@ -70,13 +70,13 @@ impl Feed {
     }
 
     /// Marks the build as finished.
-    pub(super) fn close(&self) {
+    pub fn close(&self) {
         self.waiting().is_closed = true;
         self.0.1.notify_one();
     }
 
     /// Returns the next batch of at least one event, or `None` after the last event.
-    pub(super) async fn next(&self) -> Option<Vec<Timed>> {
+    pub async fn next(&self) -> Option<Vec<Timed>> {
         loop {
             {
                 let mut waiting = self.waiting();

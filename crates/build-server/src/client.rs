@@ -1,8 +1,8 @@
 //! The builder's interface to the client of a build.
 
-use super::Builds;
-use super::directory::Directory;
-use super::session::{Link, PIPE};
+use crate::BuildServer;
+use crate::directory::Directory;
+use crate::session::{Link, PIPE};
 use api_types::StringMap;
 use async_trait::async_trait;
 use builder::{ClientDirectory, Error, Reader, Session, Writer};
@@ -26,12 +26,12 @@ use tokio::sync::oneshot;
 use tokio_util::io::StreamReader;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The name of the upload that is the body of `POST /build`.
-pub(super) const BODY: &str = "body";
+/// The name of the upload that [`Client::with_request`] provides.
+pub const BODY: &str = "body";
 
 /// The data that came with the build request, and the sessions that provide the rest.
 #[derive(Default)]
-pub(super) struct Client {
+pub struct Client {
     session: Option<Link>,
     /// The dedicated sessions of directories that several builds share.
     shared: BTreeMap<String, Link>,
@@ -44,20 +44,20 @@ pub(super) struct Client {
 
 impl Client {
     /// Waits for the session, unless its ID is empty, and for the sessions that the attributes name.
-    pub(super) async fn find(
-        builds: &Builds,
+    pub async fn find(
+        server: &BuildServer,
         session: &str,
         attributes: &StringMap,
     ) -> builder::Result<Client> {
         let mut client = Client::default();
         if !session.is_empty() {
-            client.session = Some(builds.sessions.wait(session).await?);
+            client.session = Some(server.sessions.wait(session).await?);
         }
         for (key, value) in attributes {
             if let Some(name) = key.strip_prefix("local-sessionid:") {
                 client
                     .shared
-                    .insert(name.to_owned(), builds.sessions.wait(value).await?);
+                    .insert(name.to_owned(), server.sessions.wait(value).await?);
             } else if let Some(name) = key.strip_prefix("sharedkey:localdir:") {
                 client.keys.insert(name.to_owned(), value.clone());
             }
@@ -65,7 +65,8 @@ impl Client {
         Ok(client)
     }
 
-    pub(super) fn with_request(self, body: Reader, credentials: BTreeMap<String, Auth>) -> Client {
+    /// Adds the build context and the registry credentials that came with the request.
+    pub fn with_request(self, body: Reader, credentials: BTreeMap<String, Auth>) -> Client {
         Client {
             body: Mutex::new(Some(body)),
             credentials,
@@ -74,7 +75,7 @@ impl Client {
     }
 
     /// Runs `work`, and cancels it if the session closes.
-    pub(super) fn while_connected<T>(
+    pub(crate) fn while_connected<T>(
         &self,
         work: impl Future<Output = builder::Result<T>>,
     ) -> impl Future<Output = builder::Result<T>> {
@@ -110,7 +111,7 @@ impl Client {
     }
 
     /// Requests an item from the client. Returns `None` if the client lacks the item or does not implement the method.
-    pub(super) async fn ask<A: Message + Default>(
+    pub(crate) async fn ask<A: Message + Default>(
         &self,
         method: &'static str,
         id: &str,
@@ -133,7 +134,7 @@ impl Client {
 }
 
 /// Converts a client's gRPC error into an I/O error.
-pub(super) fn failed(status: Status) -> io::Error {
+pub(crate) fn failed(status: Status) -> io::Error {
     let kind = match status.code() {
         Code::NotFound => io::ErrorKind::NotFound,
         Code::Unavailable => io::ErrorKind::ConnectionAborted,

@@ -1,9 +1,9 @@
 //! The `LLBBridge` service, without LLB: the only supported graphs name a result or a remote context.
 
-use super::control::BuildServer;
-use super::job::{Job, once};
-use super::report::{self, status};
-use super::{attributes, policy};
+use crate::control::Connection;
+use crate::job::{Job, once};
+use crate::report::{self, status};
+use crate::{attributes, policy};
 use builder::{Error, Result, Solved};
 use buildkit::proto::{
     ApiCap, BridgeResult, BridgeSolveRequest, BridgeSolveResponse, Definition, Empty,
@@ -35,7 +35,7 @@ const BUILDER_CAPS: &[&str] = &[
 /// The prefix of a result ID that is used as the source of a graph.
 const RESULT_SCHEME: &str = "starling-result://";
 
-pub(super) fn pong(worker: WorkerRecord) -> PongResponse {
+pub(crate) fn pong(worker: WorkerRecord) -> PongResponse {
     let enabled = |ids: &[&str]| {
         ids.iter()
             .map(|id| ApiCap {
@@ -51,28 +51,32 @@ pub(super) fn pong(worker: WorkerRecord) -> PongResponse {
     }
 }
 
-pub(super) async fn solve(
-    server: &BuildServer,
+pub(crate) async fn solve(
+    connection: &Connection,
     job: &Job,
     call: BridgeSolveRequest,
 ) -> Result<BridgeSolveResponse, Status> {
     tokio::select! {
         biased;
         why = once(&job.ended) => Err(why),
-        result = build(server, job, call) => Ok(BridgeSolveResponse { result: Some(result.map_err(status)?) }),
+        result = build(connection, job, call) => Ok(BridgeSolveResponse { result: Some(result.map_err(status)?) }),
     }
 }
 
-async fn build(server: &BuildServer, job: &Job, call: BridgeSolveRequest) -> Result<BridgeResult> {
+async fn build(
+    connection: &Connection,
+    job: &Job,
+    call: BridgeSolveRequest,
+) -> Result<BridgeResult> {
     if let Some(id) = call.definition.as_ref().and_then(policy::remote_context) {
         return Ok(BridgeResult {
             reference: Some(Ref { id, def: None }),
             ..BridgeResult::default()
         });
     }
-    let request = job.request(server, &call).await?;
-    let client = job.client(server, &call.frontend_opt).await?;
-    let (builder, progress) = (&server.builds.builder, job.feed.progress());
+    let request = job.request(connection, &call).await?;
+    let client = job.client(connection, &call.frontend_opt).await?;
+    let (builder, progress) = (&connection.server.builder, job.feed.progress());
     if attributes::is_check(&call.frontend_opt)? {
         let checked = client
             .while_connected(builder.check(request, client.clone(), &progress))
@@ -107,13 +111,13 @@ async fn build(server: &BuildServer, job: &Job, call: BridgeSolveRequest) -> Res
 }
 
 /// Evaluation is never lazy: a result that has an ID is already built.
-pub(super) fn evaluate(server: &BuildServer, request: &EvaluateRequest) -> Result<()> {
-    result(server, &request.reference).map(drop)
+pub(crate) fn evaluate(connection: &Connection, request: &EvaluateRequest) -> Result<()> {
+    result(connection, &request.reference).map(drop)
 }
 
-pub(super) fn result(server: &BuildServer, id: &str) -> Result<Solved> {
+pub(crate) fn result(connection: &Connection, id: &str) -> Result<Solved> {
     let found = id.rsplit_once('/').and_then(|(job, number)| {
-        let job = server.jobs.get(job)?;
+        let job = connection.jobs.get(job)?;
         let results = job.results.lock().unwrap_or_else(PoisonError::into_inner);
         results.get(number.parse::<usize>().ok()?).cloned()
     });
@@ -158,8 +162,8 @@ fn graph(id: &str) -> Definition {
 }
 
 /// The result that a [`graph`] names.
-pub(super) fn input(
-    server: &BuildServer,
+pub(crate) fn input(
+    connection: &Connection,
     name: &str,
     graph: Option<&Definition>,
 ) -> Result<Solved> {
@@ -171,12 +175,12 @@ pub(super) fn input(
         }) = Op::decode(source.clone())
         && let Some(id) = source.identifier.strip_prefix(RESULT_SCHEME)
     {
-        return result(server, id);
+        return result(connection, id);
     }
     Err(no_llb())
 }
 
-pub(super) fn refuse_llb(graph: Option<&Definition>) -> Result<()> {
+pub(crate) fn refuse_llb(graph: Option<&Definition>) -> Result<()> {
     match graph {
         Some(graph) if !graph.def.is_empty() => Err(no_llb()),
         _ => Ok(()),

@@ -6,31 +6,33 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// How long a request waits for another one that was sent with it. Long enough for a new SSH connection.
-pub(super) const RENDEZVOUS_TIMEOUT: Duration = Duration::from_secs(15);
+pub const RENDEZVOUS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Entries by client-chosen ID. Clones share the entries.
 #[derive(Clone)]
-pub(super) struct Rendezvous<T> {
+pub struct Rendezvous<T> {
     /// The name of the entry type, for error messages.
     noun: &'static str,
     entries: watch::Sender<BTreeMap<String, T>>,
 }
 
 /// A guard that removes its entry when dropped.
-pub(super) struct Registration<T> {
+pub struct Registration<T> {
     rendezvous: Rendezvous<T>,
     id: String,
 }
 
 impl<T: Clone> Rendezvous<T> {
-    pub(super) fn new(noun: &'static str) -> Self {
+    /// Creates an empty rendezvous. Error messages call an entry `noun`.
+    pub fn new(noun: &'static str) -> Self {
         Rendezvous {
             noun,
             entries: watch::Sender::new(BTreeMap::new()),
         }
     }
 
-    pub(super) fn register(&self, id: &str, entry: T) -> Result<Registration<T>> {
+    /// Adds an entry. Fails if the ID is in use.
+    pub fn register(&self, id: &str, entry: T) -> Result<Registration<T>> {
         let is_new = self.entries.send_if_modified(|entries| {
             !entries.contains_key(id) && entries.insert(id.to_owned(), entry).is_none()
         });
@@ -46,12 +48,13 @@ impl<T: Clone> Rendezvous<T> {
         })
     }
 
-    pub(super) fn get(&self, id: &str) -> Option<T> {
+    /// Returns the entry with this ID.
+    pub fn get(&self, id: &str) -> Option<T> {
         self.entries.borrow().get(id).cloned()
     }
 
     /// Like `get`, but waits for an entry that has not arrived yet.
-    pub(super) async fn wait(&self, id: &str) -> Result<T> {
+    pub async fn wait(&self, id: &str) -> Result<T> {
         let mut entries = self.entries.subscribe();
         let registration = async {
             entries

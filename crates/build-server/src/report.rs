@@ -14,7 +14,7 @@ const LANGUAGE: &str = "Dockerfile";
 const MAX_SOURCE: usize = 512 << 10;
 
 /// Converts an error to a gRPC status, with the source lines for the client to show.
-pub(super) fn status(error: Error) -> Status {
+pub(crate) fn status(error: Error) -> Status {
     let location = error
         .location
         .as_ref()
@@ -45,7 +45,7 @@ fn ranges(location: Option<&Location>) -> Value {
 }
 
 /// `Rule: text (line N)`.
-pub(super) fn short(warning: &Warning) -> String {
+pub fn short(warning: &Warning) -> String {
     let line = warning
         .location
         .as_ref()
@@ -59,7 +59,7 @@ pub(super) fn short(warning: &Warning) -> String {
     )
 }
 
-pub(super) fn warning(vertex: String, warning: &Warning) -> VertexWarning {
+pub(crate) fn warning(vertex: String, warning: &Warning) -> VertexWarning {
     let position = |line: u32| {
         Some(Position {
             line: line.cast_signed(),
@@ -87,7 +87,7 @@ pub(super) fn warning(vertex: String, warning: &Warning) -> VertexWarning {
 }
 
 /// The response to `--check`.
-pub(super) fn checked(checked: &Checked) -> StringMap {
+pub(crate) fn checked(checked: &Checked) -> StringMap {
     let warnings = checked.warnings.iter().map(|warning| {
         json!({
             "ruleName": warning.rule,
@@ -112,7 +112,7 @@ pub(super) fn checked(checked: &Checked) -> StringMap {
 }
 
 /// The data for `--iidfile` and `--metadata-file`.
-pub(super) fn exported(exported: &Exported) -> StringMap {
+pub(crate) fn exported(exported: &Exported) -> StringMap {
     let mut answer = StringMap::new();
     if let Some(id) = &exported.image {
         // Only a pushed image has a manifest.

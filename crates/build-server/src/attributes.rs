@@ -1,13 +1,13 @@
 //! The attributes of BuildKit's Dockerfile frontend. Unknown attributes are ignored, as the protocol requires, because
 //! clients add their own.
 
-use super::options::{self, list, number};
+use crate::options::{self, list, number};
 use api_types::StringMap;
 use builder::{ContextSource, Error, NamedContext, NoCache, Request, Result, RunOptions, Solved};
 use buildkit::names::UPLOAD_URL;
 
 /// `input` finds the result of another build by the name that the client gave it.
-pub(super) fn read(
+pub(crate) fn read(
     frontend: &str,
     attributes: &StringMap,
     input: impl Fn(&str) -> Result<Solved>,
@@ -74,7 +74,7 @@ pub(super) fn read(
 }
 
 /// Whether the Dockerfile is only to be checked.
-pub(super) fn is_check(attributes: &StringMap) -> Result<bool> {
+pub(crate) fn is_check(attributes: &StringMap) -> Result<bool> {
     match attributes
         .get("requestid")
         .map(|id| id.trim_start_matches("frontend."))

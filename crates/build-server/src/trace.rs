@@ -1,16 +1,17 @@
 //! Converts build events into the messages from which BuildKit's clients render progress.
 
-use super::feed::Timed;
-use super::report;
-use crate::container::signed;
+use crate::feed::Timed;
+use crate::report;
+use crate::signed;
 use builder::{Event, VertexId};
+use buildkit::Message;
 use buildkit::proto::{StatusResponse, Timestamp, Vertex, VertexLog, VertexStatus};
 use images::ProgressMessage;
 use std::collections::BTreeMap;
 
 /// The vertexes and statuses in progress. They are kept because each message repeats all of their fields.
 #[derive(Default)]
-pub(super) struct Trace {
+pub struct Trace {
     vertexes: BTreeMap<VertexId, Vertex>,
     parts: BTreeMap<VertexId, BTreeMap<String, VertexStatus>>,
 }
@@ -20,7 +21,12 @@ fn digest(vertex: VertexId) -> String {
 }
 
 impl Trace {
-    pub(super) fn status(&mut self, events: Vec<Timed>) -> StatusResponse {
+    /// Converts events into an encoded `StatusResponse`.
+    pub fn encode(&mut self, events: Vec<Timed>) -> Vec<u8> {
+        self.status(events).encode_to_vec()
+    }
+
+    pub(crate) fn status(&mut self, events: Vec<Timed>) -> StatusResponse {
         let mut out = StatusResponse::default();
         for (time, event) in events {
             self.add(Some(time.into()), event, &mut out);

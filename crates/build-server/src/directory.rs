@@ -1,6 +1,6 @@
 //! A client's directory, converted from the protocol's types to the builder's.
 
-use super::client::failed;
+use crate::client::failed;
 use async_trait::async_trait;
 use builder::{ClientDirectory, Offered, Selection, Transfer};
 use buildkit::grpc::Channel;
@@ -14,11 +14,11 @@ use std::io;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// A named directory that a session offers.
-pub(super) struct Directory {
-    pub(super) channel: Channel,
-    pub(super) name: String,
+pub(crate) struct Directory {
+    pub(crate) channel: Channel,
+    pub(crate) name: String,
     /// The key that distinguishes it from the directories of other projects; may be empty.
-    pub(super) key: String,
+    pub(crate) key: String,
 }
 
 #[async_trait]
