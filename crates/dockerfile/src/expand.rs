@@ -18,6 +18,8 @@ pub(crate) enum Mode {
     Heredoc,
     /// For progress output: quotes, escapes and unset variables stay as written.
     Shown,
+    /// For the unsplit arguments of `--change`: quotes and escapes stay as written, except in `\$`.
+    Verbatim,
 }
 
 pub(crate) struct Expander<'a> {
@@ -47,7 +49,7 @@ impl Expander<'_> {
             undeclared: BTreeSet::new(),
         };
         let out = reader
-            .until(None, mode == Mode::Shown)
+            .until(None, matches!(mode, Mode::Shown | Mode::Verbatim))
             .map_err(|why| format!("failed to process {text:?}: {why}"))?;
         Ok((out, reader.undeclared))
     }
@@ -81,14 +83,15 @@ impl<'a> Reader<'a> {
                 c if quote.is_none() && stop == Some(c) => return Ok(out),
                 '\'' | '"' if self.mode != Mode::Heredoc && quote.is_none_or(|open| open == c) => {
                     quote = quote.xor(Some(c));
-                    out.extend((self.mode == Mode::Shown).then_some(c));
+                    out.extend(matches!(self.mode, Mode::Shown | Mode::Verbatim).then_some(c));
                 }
                 c if quote == Some('\'') => out.push(c),
                 '$' => out += &self.variable()?,
                 c if c == self.escape
                     && (quote.is_none() || self.rest.starts_with(['"', '$', c])) =>
                 {
-                    out.extend(keep_escapes.then_some(c));
+                    let is_dollar = self.mode == Mode::Verbatim && self.rest.starts_with('$');
+                    out.extend((keep_escapes && !is_dollar).then_some(c));
                     out.extend(self.next());
                 }
                 c => out.push(c),
@@ -96,6 +99,7 @@ impl<'a> Reader<'a> {
         }
         let open = match (quote, stop) {
             (None, None) => return Ok(out),
+            (_, None) if self.mode == Mode::Verbatim => return Ok(out),
             (None, Some(stop)) => return Err(format!("syntax error: missing '{stop}'")),
             (Some('"'), _) => "double",
             (Some(_), _) => "single",

@@ -7,7 +7,6 @@
 mod budget;
 mod checks;
 mod chmod;
-mod config;
 mod expand;
 mod graph;
 mod key;
@@ -24,13 +23,12 @@ mod text;
 mod values;
 
 pub use chmod::Chmod;
-pub use config::{ImageConfig, StringSet};
 pub use graph::*;
+pub use oci::ImageConfig;
 pub use options::*;
 pub use pattern::{Patterns, Wildcard};
 pub use plan::plan;
 pub use redact::{quotable, without_credentials};
 pub use report::{Error, Lines, Warning};
 pub use step::*;
-pub use syntax::{Dockerfile, INSTRUCTIONS};
-pub use values::exposed_ports;
+pub use syntax::{Dockerfile, INSTRUCTIONS, apply_changes};

@@ -1,11 +1,13 @@
 //! A Dockerfile as written, before variable expansion.
 
 mod arguments;
+mod changes;
 mod health;
 mod lines;
 mod print;
 mod words;
 
+pub use changes::apply_changes;
 pub(crate) use health::Health;
 pub(crate) use lines::{check_frontend, trigger};
 pub(crate) use words::{heredoc, shell_words};

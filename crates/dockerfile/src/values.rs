@@ -27,7 +27,7 @@ pub(crate) fn is_signal(text: &str) -> bool {
 }
 
 /// The keys of `ExposedPorts` for `80`, `80/udp` or `8000-8002/tcp` (both ends included).
-pub fn exposed_ports(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn exposed_ports(text: &str) -> Result<Vec<String>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol.to_ascii_lowercase();
     if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {

@@ -10,7 +10,6 @@ use crate::digest::Digest;
 use crate::document;
 use crate::error::{FormatError, ImportError, LookupError};
 use crate::holds::{Held, Hold};
-use crate::import::changes;
 use crate::layers::{self, MAX_LAYERS, StagedLayer};
 use crate::pull::platform::Wanted;
 use crate::record::ImageId;
@@ -27,10 +26,8 @@ const INHERITED: [&str; 5] = ["architecture", "variant", "os", "os.version", "hi
 pub struct Commit {
     /// The image below the new layer.
     pub parent: Option<ImageId>,
-    /// How its containers run, before `changes`.
+    /// How its containers run.
     pub config: ImageConfig,
-    /// Dockerfile instructions: `CMD ["sh"]`, `ENV A=b`.
-    pub changes: Vec<String>,
     /// The image's author.
     pub author: String,
     /// The commit message.
@@ -42,19 +39,18 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Validates the name and the changes, so that callers can fail before producing an expensive layer.
+    /// Validates the name, so that callers can fail before producing an expensive layer.
     pub fn check(&self) -> Result<(), ImportError> {
-        self.parse().map(drop)
+        self.name().map(drop)
     }
 
-    fn parse(&self) -> Result<(Option<Reference>, ImageConfig), ImportError> {
+    fn name(&self) -> Result<Option<Reference>, ImportError> {
         let name = self.reference.as_deref().filter(|text| !text.is_empty());
         let name = name.map(Reference::parse_normalized).transpose()?;
         if name.as_ref().is_some_and(|name| name.digest().is_some()) {
             return Err(ImportError::DigestReference);
         }
-        let config = changes::apply(self.config.clone(), &self.changes)?;
-        Ok((name.map(Reference::or_latest), config))
+        Ok(name.map(Reference::or_latest))
     }
 }
 
@@ -74,13 +70,13 @@ pub(crate) fn make(
     platform: &Wanted,
 ) -> Result<ImageId, ImportError> {
     let store = &inner.store;
-    let (name, config) = commit.parse()?;
+    let name = commit.name()?;
     let base = match &commit.parent {
         Some(parent) => Base::of(inner, parent)?,
         None => Base::empty(platform),
     };
     let (staged, blob) = receive(store, tar, base.top.clone())?;
-    let document = base.describe(&staged.layer.diff_id, &config, commit);
+    let document = base.describe(&staged.layer.diff_id, commit);
     let chain_id = staged.layer.chain_id.clone();
     let staged = vec![staged];
     layers::complete(store, &staged).map_err(|invalid| invalid.source)?;
@@ -173,7 +169,7 @@ impl Base {
     }
 
     /// The new image's configuration document.
-    fn describe(&self, diff_id: &Digest, config: &ImageConfig, commit: &Commit) -> Vec<u8> {
+    fn describe(&self, diff_id: &Digest, commit: &Commit) -> Vec<u8> {
         let created = timestamp::format(timestamp::now());
         let mut document = Value::Object(self.fields.clone());
         let mut step = json!({});
@@ -198,7 +194,7 @@ impl Base {
         history.push(step);
         let diff_ids: Vec<&Digest> = self.diff_ids.iter().chain([diff_id]).collect();
         document["history"] = history.into();
-        document["config"] = json!(config);
+        document["config"] = json!(commit.config);
         document["rootfs"] = json!({ "type": "layers", "diff_ids": diff_ids });
         document.to_string().into_bytes()
     }

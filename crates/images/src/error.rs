@@ -281,14 +281,6 @@ pub enum ImportError {
     /// The name has a digest, but the digest is a result of the import.
     #[error("cannot import digest reference")]
     DigestReference,
-    /// A `--change` is invalid.
-    #[error("change {change:?}: {why}")]
-    Change {
-        /// The instruction.
-        change: String,
-        /// What is wrong with it.
-        why: String,
-    },
     /// An operation on this host failed.
     #[error(transparent)]
     Store(#[from] StoreError),

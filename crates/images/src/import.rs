@@ -1,13 +1,10 @@
 //! `image import`: creates a single-layer image from the tar of a root file system.
 
-pub(crate) mod changes;
-mod instruction;
-mod variables;
-
 use futures_util::TryStreamExt;
 use tokio::io::AsyncRead;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
+use crate::ImageConfig;
 use crate::catalog::Images;
 use crate::commit::{self, Commit};
 use crate::error::{FormatError, ImportError, StoreError};
@@ -19,17 +16,17 @@ use crate::record::ImageId;
 const DEFAULT_MESSAGE: &str = "Imported from -";
 
 impl Images {
-    /// Creates an image from the tar of a root file system, which may be compressed. `changes` are Dockerfile
-    /// instructions (`CMD ["sh"]`, `ENV A=b`). The image is named `reference`, if given. On error, nothing is changed.
+    /// Creates an image from the tar of a root file system, which may be compressed. The image is named
+    /// `reference`, if given. On error, nothing is changed.
     pub async fn import(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,
         reference: Option<&str>,
-        changes: &[String],
+        config: ImageConfig,
         message: &str,
     ) -> Result<ImageId, ImportError> {
         let commit = Commit {
-            changes: changes.to_vec(),
+            config,
             comment: message.to_owned(),
             reference: reference.map(str::to_owned),
             ..Commit::default()

@@ -48,12 +48,12 @@ pub use built::Bundle;
 pub use catalog::{Images, Pruned, Removal, Usage};
 pub use chain::{Chain, ChainError, Lower};
 pub use commit::Commit;
-pub use dockerfile::{ImageConfig, StringSet};
 pub use error::{
     ErrorKind, FormatError, ImportError, LayerError, LoadError, LookupError, OpenError, PullError,
     RemoveError, SaveError, StoreError, TagError,
 };
 pub use login::LoginError;
+pub use oci::{ImageConfig, StringSet};
 pub use progress::{Progress, ProgressMessage};
 pub use pull::peek::Peeked;
 pub use pull::platform::Wanted as WantedPlatform;

@@ -34,8 +34,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("rooted", &[]),
     ("sandbox", &["notation", "rooted"]),
     ("registry", &["notation"]),
-    ("dockerfile", &["notation"]),
-    ("images", &["notation", "rooted", "dockerfile", "registry"]),
+    ("oci", &[]),
+    ("dockerfile", &["notation", "oci"]),
+    ("images", &["notation", "rooted", "oci", "registry"]),
     ("network", &["model"]),
     (
         "engine",
@@ -79,6 +80,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "notation",
             "api-types",
             "model",
+            "dockerfile",
             "images",
             "engine",
             "builder",
@@ -109,6 +111,7 @@ const PURE: &[&str] = &[
     "orchestrator",
     "allocator",
     "scheduler",
+    "oci",
     "dockerfile",
     "compose",
 ];

@@ -7,6 +7,7 @@ use crate::container::inspected;
 use crate::router::Call;
 use api_types::container::{Config, StrSlice};
 use api_types::files::CommitResponse;
+use dockerfile::apply_changes;
 use http::{Response, StatusCode};
 use images::{Commit, ImageConfig, StringSet};
 
@@ -21,9 +22,9 @@ pub(crate) async fn commit(call: Call) -> Result<Response<Body>, ApiError> {
         (repository, "") => Some(repository.to_owned()),
         (repository, tag) => Some(format!("{repository}:{tag}")),
     };
+    let config = merge(asked.flatten().unwrap_or_default(), own);
     let commit = Commit {
-        config: merge(asked.flatten().unwrap_or_default(), own),
-        changes: query.all("changes"),
+        config: apply_changes(config, &query.all("changes")).map_err(ApiError::bad_request)?,
         author: query.get("author").into(),
         comment: query.get("comment").into(),
         reference: reference.clone(),

@@ -175,7 +175,7 @@ fn arg(word: &str) -> Result<(String, Option<String>), String> {
     }
 }
 
-fn pairs(name: &str, text: &str, escape: char) -> Result<Pairs, String> {
+pub(super) fn pairs(name: &str, text: &str, escape: char) -> Result<Pairs, String> {
     let (first, _, rest) = words::first_quoted(text, escape);
     if !first.contains('=') {
         if rest.is_empty() {

@@ -22,7 +22,7 @@ impl Engine {
     /// secrets and the engine's files are excluded. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
-    /// When the name or a change is invalid, or on an I/O error. Nothing is left behind.
+    /// When the name is invalid, or on an I/O error. Nothing is left behind.
     pub async fn commit(
         &self,
         reference: &str,

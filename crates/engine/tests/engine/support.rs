@@ -1,7 +1,7 @@
 //! An engine with a supervisor, a directory and a cgroup of its own.
 
 use engine::{ContainerConfig, ContainerDefaults, Engine, EngineConfig, State};
-use images::{Digest, Images, Progress};
+use images::{Digest, ImageConfig, Images, Progress};
 use model::logs::LogOptions;
 use rustix::fs::Mode;
 use rustix::process::{Pid, Signal, kill_process, umask};
@@ -48,8 +48,7 @@ impl Host {
             "ENV FROM=image",
             "LABEL of=image",
         ];
-        let changes = changes.map(str::to_owned);
-        let imported = images.import(tar, Some(IMAGE), &changes, "");
+        let imported = images.import(tar, Some(IMAGE), image_config(&changes), "");
         imported.await.expect("busybox is imported");
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let mut host = Host {
@@ -66,8 +65,9 @@ impl Host {
     /// Another image with the same content.
     pub(crate) async fn import(&self, name: &str, changes: &[&str]) {
         let tar = tokio::fs::File::open(self.path("image.tar")).await.unwrap();
-        let changes: Vec<String> = changes.iter().map(|change| (*change).into()).collect();
-        let imported = self.images.import(tar, Some(name), &changes, "");
+        let imported = self
+            .images
+            .import(tar, Some(name), image_config(changes), "");
         imported.await.expect("it is imported");
     }
 
@@ -270,4 +270,9 @@ fn tar(directory: &Path, archive: &Path) {
         .arg(".")
         .status();
     assert!(made.unwrap().success());
+}
+
+fn image_config(changes: &[&str]) -> ImageConfig {
+    let changes: Vec<String> = changes.iter().map(|change| (*change).into()).collect();
+    dockerfile::apply_changes(ImageConfig::default(), &changes).expect("the changes are valid")
 }

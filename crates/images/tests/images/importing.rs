@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use images::{ErrorKind, ImportError};
+use images::{ErrorKind, ImageConfig, ImportError};
 
 use crate::support::{Member, TestStore, gzip, simple_layer, tar};
 
@@ -10,13 +10,18 @@ use crate::support::{Member, TestStore, gzip, simple_layer, tar};
 async fn an_import_makes_an_image_as_docker_does() {
     let store = TestStore::new();
     let layer = simple_layer("hello");
-    let changes = ["CMD [\"sh\"]", "ENV A=b", "WORKDIR /srv", "EXPOSE 80"].map(str::to_owned);
+    let config = ImageConfig {
+        cmd: Some(vec!["sh".to_owned()]),
+        env: vec!["A=b".to_owned()],
+        working_dir: "/srv".to_owned(),
+        ..ImageConfig::default()
+    };
     let id = store
         .images
         .import(
             Cursor::new(gzip(&layer)),
             Some("local/base"),
-            &changes,
+            config,
             "from the tests",
         )
         .await
@@ -96,7 +101,12 @@ async fn the_same_tar_shares_its_layer() {
     let layer = simple_layer("x");
     let first = store
         .images
-        .import(Cursor::new(layer.clone()), Some("a"), &[], "")
+        .import(
+            Cursor::new(layer.clone()),
+            Some("a"),
+            ImageConfig::default(),
+            "",
+        )
         .await
         .unwrap();
     let second = store
@@ -104,7 +114,10 @@ async fn the_same_tar_shares_its_layer() {
         .import(
             Cursor::new(gzip(&layer)),
             Some("b"),
-            &["USER 1".to_owned()],
+            ImageConfig {
+                user: "1".to_owned(),
+                ..ImageConfig::default()
+            },
             "",
         )
         .await
@@ -121,23 +134,17 @@ async fn wrong_requests_change_nothing() {
     let store = TestStore::new();
     let before = store.contents();
     let digest = format!("x@sha256:{}", "0".repeat(64));
-    for (name, change, want) in [
+    for (name, want) in [
         (
             "UPPER",
-            "CMD x",
             "invalid reference format: repository name (library/UPPER) must be lowercase",
         ),
-        (digest.as_str(), "CMD x", "cannot import digest reference"),
-        (
-            "x",
-            "RUN x",
-            "change \"RUN x\": RUN is not a valid change command",
-        ),
+        (digest.as_str(), "cannot import digest reference"),
     ] {
         let tar = Cursor::new(simple_layer("x"));
         let error = store
             .images
-            .import(tar, Some(name), &[change.to_owned()], "")
+            .import(tar, Some(name), ImageConfig::default(), "")
             .await
             .unwrap_err();
         assert_eq!(error.to_string(), want);

@@ -9,15 +9,17 @@ use crate::registry::Registry;
 use crate::support::{Member, TestStore, read_through, simple_archive, simple_layer, tar};
 
 fn commit(store: &TestStore, parent: &ImageId, content: &str, name: &str) -> ImageId {
+    let mut config = store
+        .images
+        .inspect(parent.as_str())
+        .unwrap()
+        .config
+        .clone();
+    config.env.retain(|entry| entry != "A=b");
+    config.env.push("A=b".to_owned());
     let commit = Commit {
         parent: Some(parent.clone()),
-        config: store
-            .images
-            .inspect(parent.as_str())
-            .unwrap()
-            .config
-            .clone(),
-        changes: vec!["ENV A=b".to_owned()],
+        config,
         author: "me".to_owned(),
         reference: Some(name.to_owned()),
         ..Commit::default()

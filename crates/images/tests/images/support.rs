@@ -46,7 +46,9 @@ impl TestStore {
     }
 
     pub(crate) async fn import(&self, tar: Vec<u8>) -> Result<ImageId, ImportError> {
-        self.images.import(Cursor::new(tar), None, &[], "").await
+        self.images
+            .import(Cursor::new(tar), None, Default::default(), "")
+            .await
     }
 
     pub(crate) async fn load(&self, archive: Vec<u8>) -> Result<Vec<Loaded>, LoadError> {

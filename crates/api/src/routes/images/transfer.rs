@@ -97,13 +97,14 @@ pub(crate) async fn push(call: Call, name: &str) -> Result<Response<Body>, ApiEr
 async fn import(call: Call) -> Result<Response<Body>, ApiError> {
     let repository = Some(call.query.get("repo")).filter(|name| !name.is_empty());
     let name = repository.map(|name| with_tag(&call, name));
+    let (source, platform) = (call.query.get("fromSrc").to_owned(), platform(&call)?);
+    let config = dockerfile::apply_changes(Default::default(), &call.query.all("changes"));
     let commit = Commit {
-        changes: call.query.all("changes"),
+        config: config.map_err(ApiError::bad_request)?,
         comment: call.query.get("message").to_owned(),
         reference: name.clone(),
         ..Commit::default()
     };
-    let (source, platform) = (call.query.get("fromSrc").to_owned(), platform(&call)?);
     let (api, body) = (call.api, call.body);
     let work = move |progress| async move {
         let imported = if source == "-" {

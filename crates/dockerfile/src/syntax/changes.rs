@@ -1,18 +1,20 @@
 //! `--change`: Dockerfile instructions that change an image's configuration.
 
-use dockerfile::{exposed_ports, path};
-use serde_json::json;
+use super::{Body, Command, arguments, words};
+use crate::budget::Budget;
+use crate::expand::{Expander, Mode, Variables};
+use crate::values::exposed_ports;
+use crate::{ImageConfig, path};
 
-use super::instruction::{self, json_words, pairs, words};
-use super::variables::{Then, expand};
-use crate::ImageConfig;
-use crate::error::ImportError;
+/// A change cannot have an `# escape=` directive.
+const ESCAPE: char = '\\';
 
-/// Applies the instructions to `config`, in order.
-pub(crate) fn apply(
-    mut config: ImageConfig,
-    changes: &[String],
-) -> Result<ImageConfig, ImportError> {
+/// Applies the `--change` instructions of a commit or an import to `config`, in order.
+///
+/// # Errors
+/// Returns a message for the user that names the invalid change.
+pub fn apply_changes(mut config: ImageConfig, changes: &[String]) -> Result<ImageConfig, String> {
+    let budget = Budget::default();
     let (cmd, entrypoint) = (config.cmd.take(), config.entrypoint.take());
     for change in changes {
         // Clients send several instructions as the lines of one change.
@@ -21,11 +23,8 @@ pub(crate) fn apply(
             .lines()
             .map(str::trim)
             .filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let result = lines.try_for_each(|line| apply_one(&mut config, line));
-        result.map_err(|why| ImportError::Change {
-            change: change.clone(),
-            why,
-        })?;
+        let result = lines.try_for_each(|line| apply_one(&mut config, line, &budget));
+        result.map_err(|why| format!("change {change:?}: {why}"))?;
     }
     // The old command holds the arguments of the old entrypoint.
     if config.entrypoint.is_none() {
@@ -34,121 +33,106 @@ pub(crate) fn apply(
     Ok(config)
 }
 
-fn apply_one(config: &mut ImageConfig, change: &str) -> Result<(), String> {
-    let (name, rest) = change
-        .split_once(char::is_whitespace)
-        .unwrap_or((change, ""));
-    let (name, rest) = (name.to_ascii_uppercase(), rest.trim());
+/// Parses only the arguments, where it can: unlike in a Dockerfile, `CMD --help` has no flag, and paths may be quoted.
+fn apply_one(config: &mut ImageConfig, line: &str, budget: &Budget) -> Result<(), String> {
+    let (name, rest) = words::first(line);
+    let name = name.to_ascii_uppercase();
     if rest.is_empty() {
         return Err(format!("{name} requires at least one argument"));
     }
+    let entries = config.env.iter().filter_map(|entry| entry.split_once('='));
+    let variables: Variables = entries
+        .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
+        .collect();
+    let expander = Expander {
+        variables: &variables,
+        budget,
+        escape: ESCAPE,
+    };
+    let expand = |text: &str, mode| expander.expand(text, mode).map(|(text, _)| text);
+    let list = || -> Result<Vec<String>, String> {
+        let mut list = Vec::new();
+        for written in words::quoted(rest, ESCAPE) {
+            let word = expand(written, Mode::Word)?;
+            // An empty variable counts as a word only if it is quoted.
+            list.extend((!word.is_empty() || written.contains(['"', '\''])).then_some(word));
+        }
+        Ok(list)
+    };
+    let one_word = || match list()?.as_slice() {
+        [word] => Ok(word.clone()),
+        _ => Err("exactly one argument is expected".to_owned()),
+    };
     match name.as_str() {
         "CMD" => config.cmd = Some(command(rest)),
         "ENTRYPOINT" => config.entrypoint = Some(command(rest)),
-        "ENV" => {
-            for (key, value) in pairs(rest, &config.env)? {
-                config
-                    .env
-                    .retain(|entry| entry.split('=').next() != Some(&key));
-                config.env.push(format!("{key}={value}"));
+        "ENV" | "LABEL" => {
+            let written = arguments::pairs(&name, rest, ESCAPE)?;
+            for (key, value) in written.pairs {
+                let (key, value) = if written.legacy {
+                    (expand(&key, Mode::Word)?, expand(&value, Mode::Verbatim)?)
+                } else {
+                    // Quotes may enclose the whole pair.
+                    match expand(&format!("{key}={value}"), Mode::Word)?.split_once('=') {
+                        Some((key, value)) if !key.is_empty() => (key.into(), value.into()),
+                        _ => return Err(format!("{name} names can not be blank")),
+                    }
+                };
+                if name == "LABEL" {
+                    config.labels.insert(key, value);
+                } else {
+                    config.env.retain(|old| old.split('=').next() != Some(&key));
+                    config.env.push(format!("{key}={value}"));
+                }
             }
         }
-        "LABEL" => config.labels.extend(pairs(rest, &config.env)?),
         "EXPOSE" => {
-            for port in words(rest, &config.env)? {
+            for port in list()? {
                 config.exposed_ports.0.extend(exposed_ports(&port)?);
             }
         }
         "VOLUME" => {
-            let paths = match json_words(rest) {
-                Some(paths) => paths
-                    .iter()
-                    .map(|path| expand(path, &config.env, Then::Whole))
-                    .collect(),
-                None => words(rest, &config.env),
+            let paths = match words::json(rest) {
+                Ok(Some(paths)) => paths.iter().map(|it| expand(it, Mode::Verbatim)).collect(),
+                _ => list(),
             };
             config.volumes.0.extend(paths?);
         }
         "WORKDIR" => {
-            config.working_dir = path::absolute(
-                &config.working_dir,
-                expand(rest, &config.env, Then::Whole)?.trim_matches('"'),
-            )
+            let directory = expand(rest, Mode::Verbatim)?;
+            config.working_dir = path::absolute(&config.working_dir, directory.trim_matches('"'));
         }
-        "USER" => config.user = one_word(rest, &config.env)?,
-        "STOPSIGNAL" => config.stop_signal = Some(one_word(rest, &config.env)?),
+        "USER" => config.user = one_word()?,
+        "STOPSIGNAL" => config.stop_signal = Some(one_word()?),
         "ONBUILD" => config.on_build.push(rest.to_owned()),
-        "HEALTHCHECK" => config.healthcheck = Some(health_check(rest)?),
+        "HEALTHCHECK" => {
+            if let (_, Body::Healthcheck(health), _) = arguments::parse(line, ESCAPE)? {
+                config.healthcheck = Some(health.config());
+            }
+        }
         other => return Err(format!("{other} is not a valid change command")),
     }
     Ok(())
 }
 
-/// Uses a JSON array as is, and runs anything else through a shell.
+/// Uses a JSON array of strings as is, and runs anything else through a shell.
 fn command(text: &str) -> Vec<String> {
-    json_words(text).unwrap_or_else(|| vec!["/bin/sh".to_owned(), "-c".to_owned(), text.to_owned()])
-}
-
-fn one_word(text: &str, env: &[String]) -> Result<String, String> {
-    match words(text, env)?.as_slice() {
-        [word] => Ok(word.clone()),
-        _ => Err("exactly one argument is expected".to_owned()),
+    match arguments::command(text) {
+        Ok(Command::Exec(words)) => words,
+        _ => vec!["/bin/sh".to_owned(), "-c".to_owned(), text.to_owned()],
     }
-}
-
-/// Parses `NONE`, or options and `CMD` with a command. Durations are stored in nanoseconds, as in Docker.
-fn health_check(text: &str) -> Result<serde_json::Value, String> {
-    let mut check = serde_json::Map::new();
-    let mut rest = text;
-    while let Some(option) = rest.strip_prefix("--") {
-        let (option, after) = option
-            .split_once(char::is_whitespace)
-            .ok_or("a health check needs CMD or NONE")?;
-        let (name, value) = option
-            .split_once('=')
-            .ok_or_else(|| format!("--{option} needs a value"))?;
-        rest = after.trim_start();
-        let key = match name {
-            "interval" => "Interval",
-            "timeout" => "Timeout",
-            "start-period" => "StartPeriod",
-            "start-interval" => "StartInterval",
-            "retries" => {
-                let retries: u32 = value
-                    .parse()
-                    .map_err(|_| format!("--retries={value} is not a number"))?;
-                check.insert("Retries".to_owned(), json!(retries));
-                continue;
-            }
-            other => return Err(format!("unknown flag: {other}")),
-        };
-        let nanos = instruction::duration_nanos(value)
-            .ok_or_else(|| format!("--{name}={value} is not a duration"))?;
-        check.insert(key.to_owned(), json!(nanos));
-    }
-    let (kind, command) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-    let test = match (kind.to_ascii_uppercase().as_str(), command.trim()) {
-        ("NONE", "") => vec!["NONE".to_owned()],
-        ("CMD", "") => return Err("Missing command after HEALTHCHECK CMD".to_owned()),
-        ("CMD", command) => match json_words(command) {
-            Some(words) => [vec!["CMD".to_owned()], words].concat(),
-            None => vec!["CMD-SHELL".to_owned(), command.to_owned()],
-        },
-        (other, _) => return Err(format!("Unknown type {other:?} in HEALTHCHECK (try CMD)")),
-    };
-    check.insert("Test".to_owned(), json!(test));
-    Ok(check.into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     /// Checks the configuration after some changes, as JSON without empty fields.
     fn check(changes: &[&str], want: &str) {
         let changes: Vec<String> = changes.iter().map(|change| (*change).to_owned()).collect();
         let mut config =
-            serde_json::to_value(apply(ImageConfig::default(), &changes).unwrap()).unwrap();
+            serde_json::to_value(apply_changes(ImageConfig::default(), &changes).unwrap()).unwrap();
         let fields = config.as_object_mut().unwrap();
         fields.retain(|_, value| *value != json!("") && *value != json!([]));
         assert_eq!(config.to_string(), want, "{changes:?}");
@@ -192,12 +176,24 @@ mod tests {
     }
 
     #[test]
+    fn changes_accept_more_than_a_dockerfile() {
+        check(&["CMD --help"], r#"{"Cmd":["/bin/sh","-c","--help"]}"#);
+        check(&["ENV \"A=b c\""], r#"{"Env":["A=b c"]}"#);
+        check(&[r"ENV A \$B\c it's"], r#"{"Env":["A=$B\\c it's"]}"#);
+        check(&["VOLUME \"/a b\" $NONE"], r#"{"Volumes":{"/a b":{}}}"#);
+    }
+
+    #[test]
     fn a_new_entrypoint_drops_only_an_inherited_command() {
         let inherited = ImageConfig {
             cmd: Some(vec!["old".into()]),
             ..ImageConfig::default()
         };
-        let cmd = |change: &str| apply(inherited.clone(), &[change.to_owned()]).unwrap().cmd;
+        let cmd = |change: &str| {
+            apply_changes(inherited.clone(), &[change.to_owned()])
+                .unwrap()
+                .cmd
+        };
         assert_eq!(cmd("USER a"), inherited.cmd);
         assert_eq!(cmd("ENTRYPOINT x"), None);
         assert_eq!(cmd("CMD [\"new\"]\nENTRYPOINT x").unwrap(), ["new"]);
@@ -212,13 +208,13 @@ mod tests {
             "STOPSIGNAL SIGQUIT",
             "ONBUILD RUN x",
         ];
-        let config = apply(ImageConfig::default(), &changes.map(str::to_owned)).unwrap();
+        let config = apply_changes(ImageConfig::default(), &changes.map(str::to_owned)).unwrap();
         assert_eq!(config.user, "1:2");
         assert_eq!(config.labels["c"], "d e");
         assert_eq!(config.volumes.iter().collect::<Vec<_>>(), ["/x", "/y"]);
         assert_eq!(config.stop_signal.as_deref(), Some("SIGQUIT"));
         assert_eq!(config.on_build, ["RUN x"]);
-        let config = apply(
+        let config = apply_changes(
             ImageConfig::default(),
             &["HEALTHCHECK --interval=1m30s --retries=2 CMD curl x".to_owned()],
         )
@@ -239,16 +235,17 @@ mod tests {
                 "invalid protocol \"icmp\": use tcp, udp or sctp",
             ),
             ("USER a b", "exactly one argument is expected"),
-            ("ENV =x", "a name is empty in \"=x\""),
+            ("ENV =x", "ENV names can not be blank"),
             (
                 "HEALTHCHECK FOO",
                 "Unknown type \"FOO\" in HEALTHCHECK (try CMD)",
             ),
-            ("LABEL a=\"b", "EOF found when expecting closing quote"),
+            (
+                "LABEL a=\"b",
+                r#"failed to process "a=\"b": unexpected end of statement while looking for matching double-quote"#,
+            ),
         ] {
-            let error = apply(ImageConfig::default(), &[change.to_owned()])
-                .unwrap_err()
-                .to_string();
+            let error = apply_changes(ImageConfig::default(), &[change.to_owned()]).unwrap_err();
             assert_eq!(error, format!("change {change:?}: {want}"));
         }
     }

@@ -1,4 +1,5 @@
 //! The `config` object of an image: the default settings of its containers.
+#![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
 
