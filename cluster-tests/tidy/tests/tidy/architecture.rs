@@ -34,8 +34,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("rooted", &[]),
     ("sandbox", &["notation", "rooted"]),
     ("registry", &["notation"]),
-    ("dockerfile", &["notation"]),
-    ("images", &["notation", "rooted", "dockerfile", "registry"]),
+    ("oci", &[]),
+    ("dockerfile", &["notation", "oci"]),
+    ("images", &["notation", "rooted", "oci", "registry"]),
     ("network", &["model"]),
     (
         "engine",
@@ -60,6 +61,17 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("buildkit", &["rooted", "dockerfile"]),
+    (
+        "build-server",
+        &[
+            "notation",
+            "api-types",
+            "images",
+            "engine",
+            "builder",
+            "buildkit",
+        ],
+    ),
     ("api-types", &["notation"]),
     ("compose", &["notation", "api-types"]),
     (
@@ -68,10 +80,11 @@ const ARROWS: &[(&str, &[&str])] = &[
             "notation",
             "api-types",
             "model",
+            "dockerfile",
             "images",
             "engine",
             "builder",
-            "buildkit",
+            "build-server",
         ],
     ),
     (
@@ -98,6 +111,7 @@ const PURE: &[&str] = &[
     "orchestrator",
     "allocator",
     "scheduler",
+    "oci",
     "dockerfile",
     "compose",
 ];
