@@ -1,7 +1,7 @@
 //! Confirmation prompts before destructive operations.
 
-use crate::error::{Error, Result};
 use crate::session::Session;
+use client::{Error, Result};
 use std::io::Write as _;
 
 /// Prompts on the terminal. EOF means no.

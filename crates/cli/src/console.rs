@@ -1,15 +1,12 @@
 //! A command's output streams.
 
-use crate::error::Result;
+use client::{Notify, Result};
 use std::cell::RefCell;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::rc::Rc;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
-
-/// A callback that prints a message for the user.
-pub type Notify = Box<dyn Fn(&str)>;
 
 /// The output for results (stdout) and for diagnostics (stderr).
 pub struct Console {

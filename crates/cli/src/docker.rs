@@ -1,10 +1,9 @@
 //! Docker's global flags, and the selection of the daemon.
 
-use crate::client::{Environment, Host, Tls};
-use crate::context::{ContextOwner, DEFAULT_CONTEXT, Store};
-use crate::error::{Error, Result};
+use crate::context::{ContextOwner, Store};
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use client::{DEFAULT_CONTEXT, Environment, Error, Host, Result, Tls};
 use std::path::{Path, PathBuf};
 
 /// The global flags of Docker's client. Its logging flags are ignored, since this client has no log.

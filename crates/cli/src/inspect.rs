@@ -1,9 +1,9 @@
 //! `inspect`: prints objects exactly as the daemon returns them.
 
-use crate::error::{Error, Result};
 use crate::session::Session;
 use crate::template::{Missing, Template, unescape};
 use bytes::Bytes;
+use client::{Error, Result};
 use serde_json::Value;
 
 /// Flags of `inspect` commands.

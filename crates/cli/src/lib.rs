@@ -6,7 +6,6 @@
 
 pub mod build;
 mod claims;
-pub mod client;
 pub mod completion;
 pub mod compose;
 mod confirm;
@@ -14,7 +13,6 @@ pub mod console;
 pub mod container;
 pub mod context;
 mod docker;
-pub mod error;
 pub mod image;
 pub mod inspect;
 pub mod listing;
@@ -39,16 +37,14 @@ pub mod system;
 pub mod table;
 pub mod tasks;
 pub mod template;
-pub mod text;
 pub mod times;
 mod usage;
 pub mod volume;
 pub mod wait;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
-use client::{Client, Environment, Host};
+use client::{Client, Environment, Error, Host, Result};
 use console::Console;
-use error::{Error, Result};
 use session::Session;
 use std::ffi::OsString;
 use std::path::PathBuf;

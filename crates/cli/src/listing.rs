@@ -1,9 +1,9 @@
 //! List output: tables, JSON lines, or a user-defined template.
 
-use crate::error::Result;
 use crate::session::Session;
 use crate::table::align;
 use crate::template::{Missing, Template, unescape};
+use client::Result;
 use serde_json::{Map, Value};
 
 /// The fields of one row, under the names that templates use.

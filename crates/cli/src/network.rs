@@ -6,13 +6,13 @@ mod connect;
 pub use change::{CreateArgs, PruneArgs, RmArgs};
 pub use connect::{ConnectArgs, DisconnectArgs};
 
-use crate::error::Result;
 use crate::inspect::{InspectFormat, inspect};
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::session::{Session, filter_query, filters, object};
 use crate::table::short_id;
 use api_types::network::Network;
 use clap::{Args, Subcommand};
+use client::Result;
 
 const LAYOUT: Layout = Layout {
     headings: &[

@@ -1,6 +1,5 @@
 //! Dry runs. The daemon runs its control loops on a copy of the state, and the client prints the result.
 
-use crate::error::{Error, Result};
 use crate::resolver::Resolver;
 use crate::session::Session;
 use crate::table::align;
@@ -8,6 +7,7 @@ use crate::template::{Missing, Template, unescape};
 use api_types::starling::{Difference, DryRunPlan, PlannedReplacement, PlannedTask};
 use bytes::Bytes;
 use clap::Args;
+use client::{Error, Result};
 use serde_json::Value;
 
 /// Longer spec values are truncated in the text format, but not in JSON.
@@ -24,9 +24,6 @@ pub struct PlanFlags {
     #[arg(long, value_name = "FORMAT", requires = "dry_run")]
     pub format: Option<String>,
 }
-
-/// The query parameter that requests a dry run.
-pub const DRY_RUN: (&str, &str) = ("dryRun", "1");
 
 /// The platform name that Starling's daemon reports. Other daemons have no dry runs.
 pub(crate) const OUR_PLATFORM: &str = "Starling";

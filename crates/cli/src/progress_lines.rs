@@ -1,7 +1,7 @@
 //! Progress lines that are redrawn in place on a terminal. Without a terminal, a line is printed again when it changes.
 
 use crate::console::Console;
-use crate::error::Result;
+use client::Result;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind, Read};
 
 use compose::{Files, Loaded, Options, Project, Warning};
 
-use crate::error::{Error, Result};
 use crate::session::Session;
+use client::{Error, Result};
 
 /// The maximum file size in bytes. It is far more than a Compose file or secret needs, and stops reading an endless
 /// device.
@@ -38,15 +38,14 @@ impl Files for Disk {
 
     fn text(&self, path: &str) -> std::result::Result<Option<String>, String> {
         self.read(path)?
-            .map(|bytes| crate::text::decode(&bytes))
+            .map(|bytes| client::text::decode(&bytes))
             .transpose()
     }
 }
 
-impl From<compose::Error> for Error {
-    fn from(err: compose::Error) -> Self {
-        Error::Failed(err.to_string())
-    }
+/// Reports an error in the project as the command's failure.
+pub(crate) fn invalid(err: compose::Error) -> Error {
+    Error::Failed(err.to_string())
 }
 
 // The flags that select the project.
@@ -89,7 +88,7 @@ impl Source {
 
     /// Loads the project, and prints its warnings.
     pub(crate) fn load(&self, session: &Session, services: &[String]) -> Result<Project> {
-        Ok(load(session, &self.options(services)?)?)
+        load(session, &self.options(services)?).map_err(invalid)
     }
 
     /// The project's name, if it is known without a file.
@@ -128,7 +127,7 @@ pub(crate) fn load(
 
 /// Merges a project's files, and prints their warnings.
 pub(crate) fn merged(session: &Session, options: &Options) -> Result<compose::Document> {
-    let (document, warnings) = compose::merged(options, &Disk)?;
+    let (document, warnings) = compose::merged(options, &Disk).map_err(invalid)?;
     warn(session, &warnings);
     Ok(document)
 }

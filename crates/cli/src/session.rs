@@ -1,10 +1,9 @@
 //! The state that every command needs: the daemon's client and the console.
 
-use crate::client::{Client, escape};
 use crate::console::Console;
-use crate::error::{Error, Result};
 use crate::reference::Reference;
 use api_types::Filters;
+use client::{Client, Error, Result, escape};
 use std::path::PathBuf;
 
 /// One run of a command.

@@ -1,6 +1,5 @@
 //! Tables of tasks: `service ps` and `node ps`.
 
-use crate::error::Result;
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::reference;
 use crate::resolver::Resolver;
@@ -11,6 +10,7 @@ use api_types::Timestamp;
 use api_types::swarm::Node;
 use api_types::system::Info;
 use api_types::task::Task;
+use client::Result;
 
 /// The maximum width of the ERROR column without `--no-trunc`.
 const ERROR_WIDTH: usize = 30;

@@ -2,7 +2,6 @@
 
 use crate::claims::{self, WITH_CLAIMS};
 use crate::confirm::confirmed;
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect};
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::{key_value, label, map};
@@ -10,6 +9,7 @@ use crate::session::{Session, filter_query, filters, object};
 use crate::units::human_size;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 
 const LAYOUT: Layout = Layout {
     headings: &[

@@ -1,7 +1,7 @@
 //! Polls the swarm. A wait survives a leader change and can be interrupted at any time.
 
-use crate::error::{Error, Result};
 use crate::session::Session;
+use client::{Error, Result};
 use std::io;
 use std::time::{Duration, Instant};
 

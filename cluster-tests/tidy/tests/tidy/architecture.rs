@@ -74,6 +74,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "buildkit",
         ],
     ),
+    ("client", &["notation", "api-types"]),
     (
         "cli",
         &[
@@ -83,6 +84,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "dockerfile",
             "buildkit",
             "compose",
+            "client",
         ],
     ),
 ];

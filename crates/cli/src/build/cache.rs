@@ -1,7 +1,6 @@
 //! `builder du` and `builder prune`.
 
 use crate::confirm::confirmed;
-use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, Row, row};
 use crate::session::{Session, filters};
 use crate::system::df::size;
@@ -11,6 +10,7 @@ use crate::units::{human_duration, parse_bytes};
 use api_types::usage::DiskUsage;
 use api_types::{Filters, Timestamp};
 use clap::Args;
+use client::{Error, Result};
 use serde_json::Value;
 
 /// The width of a step's description in a table, in characters.

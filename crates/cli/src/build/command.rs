@@ -2,11 +2,11 @@
 
 use super::destination::Destination;
 use super::{BuildArgs, Built, Progress, cache, outputs};
-use crate::error::{Error, Result};
 use crate::session::Session;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
+use client::{Error, Result};
 use serde_json::Value;
 use std::path::PathBuf;
 

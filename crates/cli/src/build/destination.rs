@@ -2,10 +2,10 @@
 
 use super::request::random_id;
 use crate::container::copy::unpack::Target;
-use crate::error::{Error, Result};
 use buildkit::Status;
 use buildkit::grpc::Input;
 use buildkit::proto::BytesMessage;
+use client::{Error, Result};
 use rustix::fs::Access;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};

@@ -2,10 +2,10 @@
 
 use super::outputs::{attributes, invalid};
 use super::{Dockerfile, Options, Progress, Secret};
-use crate::error::{Error, Result};
 use crate::parse::{self, lists};
 use crate::units::parse_bytes;
 use clap::Args;
+use client::{Error, Result};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 

@@ -19,8 +19,8 @@ pub use command::{BuilderCommand, Verb, builder, run};
 pub use flags::BuildArgs;
 pub use options::{Built, Dockerfile, Options, Progress, Secret};
 
-use crate::error::{Error, Result};
 use crate::session::Session;
+use client::{Error, Result};
 use display::Display;
 use request::Request;
 use solve::Failure;

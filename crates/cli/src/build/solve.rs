@@ -3,11 +3,10 @@
 use super::display::Display;
 use super::request::Request;
 use super::{Built, Options};
-use crate::client::Client;
-use crate::error::Error;
 use buildkit::grpc::{self, Channel};
 use buildkit::proto::{SolveResponse, StatusRequest};
 use buildkit::{Status, names};
+use client::{Client, Error};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::cell::RefCell;

@@ -1,8 +1,8 @@
 //! `--ssh`: an SSH agent that build steps may use. Keys never leave this host.
 
-use crate::error::{Error, Result};
 use buildkit::Status;
 use buildkit::grpc::Call;
+use client::{Error, Result};
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::process::CommandExt;

@@ -6,9 +6,10 @@ use super::follow::{Exit, Follower, Range, daemon_time};
 use super::printer::{LineFlags, Printer};
 use super::{Grace, watch};
 use crate::container::{exit, inspect_container};
-use crate::error::{Error, Result};
+use crate::project::invalid;
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::is_one_shot;
 use std::pin::pin;
 use std::time::Duration;
@@ -72,7 +73,7 @@ impl AttachFlags {
             .iter()
             .filter(|it| !ctx.project.disabled.contains_key(*it));
         for name in self.attach.iter().chain(&self.exit_code_from).chain(hidden) {
-            ctx.project.service(name)?;
+            ctx.project.service(name).map_err(invalid)?;
         }
         Ok(())
     }

@@ -4,10 +4,10 @@ use super::context::ProjectContext;
 use super::progress::Style;
 use super::{ComposeArgs, Services};
 use crate::build::{Dockerfile, Options, Progress, Secret};
-use crate::error::{Error, Result};
-use crate::project::Disk;
+use crate::project::{Disk, invalid};
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::labels;
 use compose::{Build, FileUse, Project, Remarks, Service};
 use std::collections::BTreeMap;
@@ -81,7 +81,8 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
     }
     let mut ctx = ProjectContext::of_file(session, all, &args.services.names).await?;
     ctx.project
-        .select(&args.services.names, args.with_dependencies)?;
+        .select(&args.services.names, args.with_dependencies)
+        .map_err(invalid)?;
     if let Some(style) = args.progress {
         ctx.progress.style.set(style);
     }
@@ -274,9 +275,14 @@ fn secret(project: &Project, used: FileUse, remarks: &mut Remarks<'_>) -> Result
     }
     let secret_or_config = project.secrets.get(&source).filter(|it| !it.external);
     let secret_or_config = secret_or_config
-        .ok_or_else(|| remarks.error(&key, "a build secret must come from file or environment"))?;
+        .ok_or_else(|| remarks.error(&key, "a build secret must come from file or environment"))
+        .map_err(invalid)?;
     Ok((
         if target.is_empty() { source } else { target },
-        Secret::Value(project.content_of(&key, secret_or_config, &Disk)?),
+        Secret::Value(
+            project
+                .content_of(&key, secret_or_config, &Disk)
+                .map_err(invalid)?,
+        ),
     ))
 }

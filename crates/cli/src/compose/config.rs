@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use compose::{Document, Options, Project};
 use serde_json::json;
 
-use crate::error::{Error, Result};
-use crate::project::{self, Source};
+use crate::project::{self, Source, invalid};
 use crate::reference::Reference;
 use crate::session::Session;
+use client::{Error, Result};
 
 /// Flags of `compose config`.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -122,8 +122,8 @@ async fn text(session: &Session, source: &Source, args: &Config) -> Result<Strin
             Ok(args.print(&document))
         };
     }
-    let mut project = project::load(session, &options)?;
-    project.select(&args.names, true)?;
+    let mut project = project::load(session, &options).map_err(invalid)?;
+    project.select(&args.names, true).map_err(invalid)?;
     project.drop_unused();
     if args.resolve_image_digests || args.lock_image_digests {
         pin_images(session, &mut project).await?;
@@ -155,7 +155,7 @@ impl Config {
 
 fn list(args: &Config, project: &Project) -> Result<Vec<String>> {
     let hash = |name: &str| -> Result<String> {
-        project.service(name)?;
+        project.service(name).map_err(invalid)?;
         Ok(format!(
             "{name} {}",
             compose::containers::hash(project, name)
@@ -189,7 +189,7 @@ fn list(args: &Config, project: &Project) -> Result<Vec<String>> {
 }
 
 fn variables(args: &Config, document: Document) -> Result<String> {
-    let variables = document.variables()?;
+    let variables = document.variables().map_err(invalid)?;
     if args.format.is_some() {
         return Ok(args.print(&Document::from_json(&json!(variables))));
     }

@@ -2,12 +2,12 @@
 
 use super::Grace;
 use super::context::{ProjectContext, ignore_not_found};
-use crate::client::Query;
 use crate::container::exec::{ExecFlags, exec};
 use crate::container::flags::EnvFlags;
 use crate::container::{Output, Waiting, given, on, path};
-use crate::error::{Error, Result};
+use crate::project::invalid;
 use api_types::container::{CreateRequest, CreateResponse};
+use client::{Error, Query, Result};
 use compose::containers::{Existing, File, Peer, Peers, Template, variables};
 use compose::{Hook, Service};
 use http::Method;
@@ -240,9 +240,17 @@ impl ProjectContext {
         is_first: bool,
         peers: &Peers,
     ) -> Result<()> {
-        let all = self.project.service(service)?.pre_start.iter().enumerate();
+        let all = self
+            .project
+            .service(service)
+            .map_err(invalid)?
+            .pre_start
+            .iter()
+            .enumerate();
         for (index, init) in all.filter(|(_, it)| is_first || it.per_replica) {
-            let request = init.request(&self.project, service, &peer.id, peers)?;
+            let request = init
+                .request(&self.project, service, &peer.id, peers)
+                .map_err(invalid)?;
             let name = format!("{}-pre-start-{index}", peer.name);
             let work = async {
                 let made = self.create_bare(&name, None, &request).await?;

@@ -2,14 +2,13 @@
 
 use super::ComposeArgs;
 use super::progress::Progress;
-use crate::client::Client;
-use crate::error::{Error, Result};
-use crate::project;
+use crate::project::{self, invalid};
 use crate::registry::ConfigFile;
 use crate::session::Session;
 use api_types::Filters;
 use api_types::container::Summary;
 use api_types::volume::Volume;
+use client::{Client, Error, Result};
 use compose::containers::{Existing, Peers, labels};
 use compose::{Options, Project};
 use futures_util::future::join_all;
@@ -70,7 +69,7 @@ impl ProjectContext {
             Ok::<_, Error>(project::load(session, &options))
         };
         let Some(name) = source.given_name().filter(|_| source.files.is_empty()) else {
-            let ctx = ProjectContext::new(session, all, load()??).await?;
+            let ctx = ProjectContext::new(session, all, load()?.map_err(invalid)?).await?;
             let containers = ctx.containers().await?;
             return Ok((ctx, containers));
         };
@@ -101,7 +100,7 @@ impl ProjectContext {
         let loaded = match source.project_name.is_none() || containers.iter().any(is_from_here) {
             true => match load()? {
                 Err(compose::Error::NoFile(_)) => None,
-                loaded => Some(loaded?),
+                loaded => Some(loaded.map_err(invalid)?),
             },
             false => None,
         };
@@ -112,7 +111,7 @@ impl ProjectContext {
             )
         });
         for service in services {
-            ctx.project.service(service)?;
+            ctx.project.service(service).map_err(invalid)?;
         }
         Ok((ctx, containers))
     }
@@ -125,7 +124,7 @@ impl ProjectContext {
     ) -> Result<(ProjectContext, Vec<Existing>)> {
         let (mut ctx, containers) = ProjectContext::of_containers(session, all, services).await?;
         ctx.check_directory(&containers)?;
-        ctx.project.select(services, false)?;
+        ctx.project.select(services, false).map_err(invalid)?;
         Ok((ctx, containers))
     }
 

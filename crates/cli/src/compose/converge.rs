@@ -3,8 +3,9 @@
 use super::containers::{CONTAINER, about};
 use super::context::{ProjectContext, ignore_not_found, peers, temporary_name};
 use super::up::Up;
-use crate::error::{Error, Result};
+use crate::project::invalid;
 use crate::session::object;
+use client::{Error, Result};
 use compose::containers::{
     Action, Existing, Found, Peer, Peers, Step, Template, Templates, UpPlan, inherit_volumes,
     labels, namespaces, needs_peers,
@@ -70,7 +71,7 @@ impl Convergence<'_> {
             } else if stopped().any(|it| it.service() == name) {
                 // The service of a one-off has no steps.
                 let peers = known.borrow().clone();
-                ctx.await_dependencies(ctx.project.service(name)?, &peers)
+                ctx.await_dependencies(ctx.project.service(name).map_err(invalid)?, &peers)
                     .await?;
                 ctx.all(stopped().filter(|it| it.service() == name).map(&again))
                     .await?;
@@ -238,7 +239,10 @@ impl Work<'_> {
 
     /// Creates a container. A replacement has a temporary name until the old container is removed.
     async fn make(&self, step: &Step) -> Result<Peer> {
-        let mut request = self.template.replica(step.number, self.peers)?;
+        let mut request = self
+            .template
+            .replica(step.number, self.peers)
+            .map_err(invalid)?;
         let image = self.whole.found.images.get(&request.config.image);
         request
             .config

@@ -3,11 +3,11 @@
 use super::context::ProjectContext;
 use super::{ComposeArgs, Grace, Services};
 use crate::confirm::confirmed;
-use crate::error::{Error, Result};
 use crate::session::{Session, object};
 use api_types::network::Network;
 use api_types::volume::{Volume, VolumeList};
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Existing, labels};
 use std::collections::BTreeSet;
 

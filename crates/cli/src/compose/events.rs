@@ -2,14 +2,13 @@
 
 use super::context::ProjectContext;
 use super::{ComposeArgs, Services};
-use crate::client::{Client, Download, Lines};
 use crate::console::while_read;
 use crate::container::given;
-use crate::error::{Error, Result};
 use crate::session::Session;
 use api_types::events::Event;
 use api_types::{Filters, Timestamp};
 use clap::Args;
+use client::{Client, Download, Error, Lines, Result};
 use compose::containers::labels;
 use http::Method;
 use std::collections::VecDeque;

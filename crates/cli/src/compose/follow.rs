@@ -6,12 +6,13 @@ use super::printer::{LineFlags, Printer};
 use super::{ComposeArgs, Services};
 use crate::console::while_read;
 use crate::container::{given, inspect_container, on, path};
-use crate::error::{Error, Result};
+use crate::project::invalid;
 use crate::session::Session;
 use api_types::events::Event;
 use api_types::system::Info;
 use api_types::{StringMap, Timestamp};
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Existing, labels};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
@@ -57,7 +58,9 @@ pub(super) struct Range {
 
 pub(super) async fn logs(session: &mut Session, all: &ComposeArgs, args: &LogsArgs) -> Result<()> {
     let (mut ctx, _) = ProjectContext::of_containers(session, all, &args.services.names).await?;
-    ctx.project.select(&args.services.names, false)?;
+    ctx.project
+        .select(&args.services.names, false)
+        .map_err(invalid)?;
     let reader_gone = session.console.reader_gone();
     let printer = Printer::new(&ctx, &mut session.console, &args.lines, args.timestamps);
     let shown = ctx.project.services.keys().cloned().collect();

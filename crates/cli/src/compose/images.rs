@@ -4,13 +4,14 @@ use super::build::BuildFlags;
 use super::context::ProjectContext;
 use super::progress::Style;
 use super::{ComposeArgs, Services};
-use crate::error::{Error, Result};
 use crate::image::{self, ImageCommand};
+use crate::project::invalid;
 use crate::reference::Reference;
 use crate::session::{Session, object};
 use api_types::Timestamp;
 use api_types::image::Image;
 use clap::Args;
+use client::{Error, Result};
 use compose::{PullPolicy, Service};
 use notation::reference::never_a_short_id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -278,7 +279,8 @@ impl Transfer {
     async fn ctx(&self, session: &Session, all: &ComposeArgs) -> Result<ProjectContext> {
         let mut ctx = ProjectContext::of_file(session, all, &self.services.names).await?;
         ctx.project
-            .select(&self.services.names, self.include_deps)?;
+            .select(&self.services.names, self.include_deps)
+            .map_err(invalid)?;
         if self.quiet {
             ctx.progress.style.set(Style::Quiet);
         }

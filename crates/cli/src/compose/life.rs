@@ -6,9 +6,10 @@ use super::down::{DownArgs, down};
 use super::ready::WaitFlags;
 use super::{ComposeArgs, Grace, Services};
 use crate::container::{Waiting, exit};
-use crate::error::{Error, Result};
+use crate::project::invalid;
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Existing, Peer};
 use futures_util::future::select_all;
 
@@ -63,7 +64,7 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
     let names = &args.services.names;
     let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
     ctx.check_directory(&containers)?;
-    ctx.project.select(names, true)?;
+    ctx.project.select(names, true).map_err(invalid)?;
     let (ctx, peers) = (&ctx, &peers(&containers));
     if let Some(name) = names.iter().find(|name| !peers.contains_key(*name)) {
         return Err(Error::Failed(format!(
@@ -81,7 +82,7 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
             one_of_each(&containers, name).partition(|it| it.is_up());
         let down: Vec<Peer> = down.into_iter().map(Existing::peer).collect();
         if !down.is_empty() {
-            ctx.await_dependencies(ctx.project.service(name)?, peers)
+            ctx.await_dependencies(ctx.project.service(name).map_err(invalid)?, peers)
                 .await?;
         }
         for (index, peer) in down.iter().enumerate() {
@@ -187,12 +188,17 @@ impl ProjectContext {
     ) -> Result<()> {
         let mut names = names.to_vec();
         for name in self.project.in_order() {
-            let mut needs = self.project.service(name)?.depends_on.iter();
+            let mut needs = self
+                .project
+                .service(name)
+                .map_err(invalid)?
+                .depends_on
+                .iter();
             if needs.any(|(other, how)| names.contains(other) && follows(how)) {
                 names.push(name.to_owned());
             }
         }
-        Ok(self.project.select(&names, false)?)
+        self.project.select(&names, false).map_err(invalid)
     }
 
     pub(super) async fn stop_all(&self, containers: &[Existing], grace: Grace) -> Result<()> {
@@ -207,7 +213,7 @@ impl ProjectContext {
     pub(super) async fn restart_all(&self, containers: &[Existing], grace: Grace) -> Result<()> {
         let peers = peers(containers);
         let service = async |name: &str| {
-            self.await_dependencies(self.project.service(name)?, &peers)
+            self.await_dependencies(self.project.service(name).map_err(invalid)?, &peers)
                 .await?;
             self.all(one_of_each(containers, name).map(|it| self.restart(it, grace)))
                 .await

@@ -3,7 +3,6 @@
 use super::context::{ProjectContext, list};
 use super::{ComposeArgs, Services};
 use crate::container::{container_row, path};
-use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::flag;
 use crate::reference::Reference;
@@ -14,6 +13,7 @@ use api_types::container::Port;
 use api_types::usage::Top;
 use api_types::{Filters, Timestamp};
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Existing, labels};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

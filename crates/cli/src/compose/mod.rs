@@ -21,10 +21,10 @@ mod ready;
 mod up;
 mod watch;
 
-use crate::error::{Error, Result};
 use crate::project::Source;
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 
 /// Flags of `compose`.
 #[derive(Debug, Clone, Args)]

@@ -2,10 +2,10 @@
 
 use super::context::{ProjectContext, ignore_not_found};
 use crate::container::{inspect_container, path};
-use crate::error::{Error, Result};
 use crate::session::object;
 use api_types::network::Network;
 use api_types::system::Info;
+use client::{Error, Result};
 use compose::containers::{Existing, File, Found, Template, Templates};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,12 +9,13 @@ use super::reach::TerminalFlags;
 use super::up::Up;
 use crate::container::flags::EnvFlags;
 use crate::container::{Attached, DetachFlag, exit, first_and_rest, terminal, volume};
-use crate::error::{Error, Result};
 use crate::parse::lists;
 use crate::parse::publish::{Published, publish};
+use crate::project::invalid;
 use crate::session::Session;
 use api_types::container::{CreateRequest, Nothing, StrSlice};
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Peer, UpOptions, entrypoint};
 use notation::words::{Words, split_all};
 use std::path::PathBuf;
@@ -78,7 +79,7 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &RunArgs
     let names = [name.to_owned()];
     terminal::check(args.terminal.has_input(), args.terminal.has_tty())?;
     let mut ctx = ProjectContext::of_file(session, all, &names).await?;
-    ctx.project.select(&names, !args.no_deps)?;
+    ctx.project.select(&names, !args.no_deps).map_err(invalid)?;
     let mut mounted = ctx.project.volumes.clone();
     mounted.retain(|key, _| {
         args.volume
@@ -160,7 +161,9 @@ async fn create(ctx: &ProjectContext, name: &str, args: &RunArgs) -> Result<(Pee
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect();
-    let mut request = template.one_off(&slug, args.use_aliases, &peers)?;
+    let mut request = template
+        .one_off(&slug, args.use_aliases, &peers)
+        .map_err(invalid)?;
     request.config.env = Some(lists::merge_env(
         request.config.env.take().into_iter().flatten().chain(env),
     ));

@@ -1,10 +1,9 @@
 //! Interleaves the logs of many containers, prefixing each line with its container's name.
 
 use super::context::{ProjectContext, own_name};
-use crate::client::{Download, FrameDecoder, Stream};
 use crate::console::Console;
-use crate::error::{Error, Result};
 use clap::Args;
+use client::{Download, Error, FrameDecoder, Result, Stream};
 use std::cell::RefCell;
 
 /// The terminal's colours except red, which would look like an error.

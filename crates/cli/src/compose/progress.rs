@@ -1,8 +1,8 @@
 //! Progress of containers, networks, volumes and images, printed to stderr.
 
 use crate::console::Console;
-use crate::error::Result;
 use crate::progress_lines::ProgressLines;
+use client::Result;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;

@@ -8,10 +8,10 @@ use crate::container::exec::ExecFlags;
 use crate::container::flags::EnvFlags;
 use crate::container::stats::StatsFlags;
 use crate::container::{self, DetachFlag, exit, first_and_rest};
-use crate::error::{Error, Result};
 use crate::parse::{flag, lists};
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::Existing;
 use std::io::{IsTerminal, stdin, stdout};
 

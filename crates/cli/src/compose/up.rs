@@ -6,10 +6,10 @@ use super::converge::Convergence;
 use super::images::ImageFlags;
 use super::ready::WaitFlags;
 use super::{ComposeArgs, Grace, Services};
-use crate::error::{Error, Result};
-use crate::project::Disk;
+use crate::project::{Disk, invalid};
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use compose::containers::{Templates, UpOptions, plan, templates};
 
 #[derive(Debug, Clone, Default, Args)]
@@ -128,13 +128,13 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
     let stays = !args.detach && !args.wait.wait && !args.no_start;
     let mut ctx = ProjectContext::of_file(session, all, names).await?;
     for (name, count) in &create.scale {
-        ctx.project.service(name)?;
+        ctx.project.service(name).map_err(invalid)?;
         ctx.project
             .services
             .entry(name.clone())
             .and_modify(|it| it.scale = Some(*count));
     }
-    ctx.project.select(names, !args.no_deps)?;
+    ctx.project.select(names, !args.no_deps).map_err(invalid)?;
     if ctx.project.services.is_empty() {
         return Err(Error::usage(
             "no service selected: name one, or enable its profile with --profile",
@@ -190,7 +190,7 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
 impl ProjectContext {
     pub(super) fn templates(&self) -> Result<Templates> {
         let mut warnings = Vec::new();
-        let templates = templates(&self.project, &Disk, &mut warnings)?;
+        let templates = templates(&self.project, &Disk, &mut warnings).map_err(invalid)?;
         warnings
             .iter()
             .for_each(|warning| self.progress.warn(warning));
@@ -242,7 +242,7 @@ impl Up {
         if !self.options.adopt {
             ctx.check_directory(&found.containers)?;
         }
-        let plan = plan(&ctx.project, &templates, &found, &self.options)?;
+        let plan = plan(&ctx.project, &templates, &found, &self.options).map_err(invalid)?;
         Ok(Convergence {
             ctx,
             up: self,

@@ -1,12 +1,12 @@
 //! Commands on a container's whole filesystem: `diff`, `export` and `commit`.
 
 use super::{given, path};
-use crate::error::{Error, Result};
 use crate::parse::flag;
 use crate::reference::Reference;
 use crate::session::Session;
 use api_types::files::{CommitResponse, FileChange};
 use clap::Args;
+use client::{Error, Result};
 use std::path::PathBuf;
 
 /// Flags of `diff`.

@@ -2,12 +2,12 @@
 
 use super::options::Options;
 use super::{first_and_rest, given, terminal};
-use crate::error::{Error, Result};
 use crate::image::{self, ImageCommand, PullArgs};
 use crate::reference::Reference;
 use crate::session::Session;
 use api_types::container::{CreateRequest, CreateResponse};
 use clap::{ArgAction, Args};
+use client::{Error, Result};
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};

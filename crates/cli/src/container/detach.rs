@@ -1,9 +1,9 @@
 //! The key sequence that detaches from a container and leaves it running.
 
-use crate::error::{Error, Result};
 use crate::registry::ConfigFile;
 use crate::session::Session;
 use clap::Args;
+use client::{Error, Result};
 use notation::keys::DetachKeys;
 
 #[derive(Debug, Clone, Default, Args)]

@@ -4,12 +4,11 @@ use super::detach::DetachFlag;
 use super::flags::EnvFlags;
 use super::relay::Relay;
 use super::{first_and_rest, path, terminal};
-use crate::client::Client;
 use crate::console::Console;
-use crate::error::{Error, Result};
 use crate::session::{Session, object};
 use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecStartRequest};
 use clap::Args;
+use client::{Client, Error, Result};
 use std::time::Duration;
 
 /// The exit code may be recorded shortly after the output ends. The polling interval doubles up to this limit.

@@ -1,11 +1,11 @@
 //! Flags shared by standalone containers and services.
 
-use crate::error::{Error, Result};
 use crate::parse::{env_file, flag, lists, mount};
 use crate::units::parse_probe_duration;
 use api_types::container::{HealthConfig, Ulimit};
 use api_types::mount::Mount;
 use clap::Args;
+use client::{Error, Result};
 use std::path::PathBuf;
 
 /// A process's environment.

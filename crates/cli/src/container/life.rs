@@ -2,12 +2,11 @@
 
 use super::options::ChangeableFlags;
 use super::{given, on, path};
-use crate::client::{Client, Download, Query};
-use crate::error::{Error, Result};
 use crate::session::Session;
 use api_types::container::{HostConfig, UpdateResponse};
 use api_types::life::WaitResponse;
 use clap::Args;
+use client::{Client, Download, Error, Query, Result};
 use futures_util::{StreamExt, stream};
 use http::Method;
 

@@ -1,6 +1,5 @@
 //! `ps`.
 
-use crate::error::Result;
 use crate::image::go_time;
 use crate::listing::{Format, Layout, Row, row};
 use crate::reference::display;
@@ -10,6 +9,7 @@ use crate::units::{human_duration, human_size};
 use api_types::Timestamp;
 use api_types::container::Summary;
 use clap::Args;
+use client::Result;
 
 pub(crate) const HEADINGS: &[(&str, &str)] = &[
     ("ID", "CONTAINER ID"),

@@ -3,9 +3,9 @@
 use super::relay::Output;
 use super::{given, inspect_container, on, path};
 use crate::console::while_read;
-use crate::error::Result;
 use crate::session::Session;
 use clap::Args;
+use client::Result;
 use http::Method;
 
 /// Flags of `logs`.

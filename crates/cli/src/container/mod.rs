@@ -27,13 +27,12 @@ pub(crate) use ports::socket_address;
 pub(crate) use relay::Output;
 pub(crate) use start::Attached;
 
-use crate::client::Client;
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect};
 use crate::session::{Session, object};
 use crate::system::prune;
 use api_types::container::Container;
 use clap::{Args, Subcommand};
+use client::{Client, Error, Result};
 
 /// The subcommands for containers.
 #[derive(Debug, Clone, Subcommand)]

@@ -1,11 +1,11 @@
 //! Formats published ports for `port` and the PORTS column of `ps`.
 
 use super::inspect_container;
-use crate::error::{Error, Result};
 use crate::listing::natural_order;
 use crate::session::Session;
 use api_types::container::Port;
 use clap::Args;
+use client::{Error, Result};
 
 /// Flags of `port`.
 #[derive(Debug, Clone, Args)]

@@ -2,9 +2,7 @@
 //! connections.
 
 use super::{given, on, path};
-use crate::client::Client;
 use crate::console::Console;
-use crate::error::Result;
 use crate::listing::{Format, Layout, Row, row};
 use crate::session::Session;
 use crate::table::short_id;
@@ -12,6 +10,7 @@ use crate::units::{binary_size, human_size};
 use api_types::container::Summary;
 use api_types::usage::{CpuStats, Stats};
 use clap::Args;
+use client::{Client, Result};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;

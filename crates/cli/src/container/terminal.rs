@@ -1,6 +1,6 @@
 //! The user's terminal while it is attached to a container.
 
-use crate::error::{Error, Result};
+use client::{Error, Result};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{self, IsTerminal};
 

@@ -1,13 +1,12 @@
 //! `top`.
 
 use super::{first_and_rest, given, path};
-use crate::client::Client;
 use crate::console::Console;
-use crate::error::Result;
 use crate::session::Session;
 use crate::table::align;
 use api_types::usage::Top;
 use clap::Args;
+use client::{Client, Result};
 
 /// Flags of `top`.
 #[derive(Debug, Clone, Args)]

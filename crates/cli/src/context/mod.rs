@@ -4,17 +4,13 @@ mod store;
 
 pub(crate) use store::{ContextOwner, Store};
 
-use crate::client::{Host, Tls};
 use crate::docker::Choice;
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect};
 use crate::listing::{Format, Layout, natural_order, row};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use client::{DEFAULT_CONTEXT, Error, Host, Result, Tls};
 use store::Context;
-
-/// The context that is defined by the environment.
-pub(crate) const DEFAULT_CONTEXT: &str = "default";
 
 const LAYOUT: Layout = Layout {
     headings: &[

@@ -1,7 +1,6 @@
 //! `image ls` and `image history`.
 
 use super::{HistoryArgs, ListArgs};
-use crate::error::Result;
 use crate::listing::{Layout, Row, row};
 use crate::reference::Reference;
 use crate::session::{Session, filter_query, filters, object};
@@ -9,6 +8,7 @@ use crate::table::{ellipsis, short_id};
 use crate::units::{human_duration, human_size};
 use api_types::Timestamp;
 use api_types::image::{HistoryItem, Summary};
+use client::Result;
 
 const HEADINGS: &[(&str, &str)] = &[
     ("Repository", "REPOSITORY"),

@@ -16,13 +16,13 @@ pub use prune::PruneArgs;
 pub use push::PushArgs;
 pub use search::{SearchArgs, search};
 
-use crate::error::Result;
 use crate::inspect::{InspectFormat, inspect};
 use crate::listing::Format;
 use crate::reference::Reference;
 use crate::session::{Session, object};
 use api_types::image::DeleteResponse;
 use clap::{Args, Subcommand};
+use client::Result;
 use std::path::PathBuf;
 
 /// The subcommands for images.
@@ -242,7 +242,7 @@ async fn remove(session: &mut Session, args: &RmArgs) -> Result<()> {
             let path = object("/images", name, "")?;
             let bytes = session.client.delete(&path, &query).await?;
             let removed: Vec<DeleteResponse> =
-                api_types::from_json(&bytes).map_err(|err| crate::error::Error::Answer {
+                api_types::from_json(&bytes).map_err(|err| client::Error::Answer {
                     path,
                     why: err.to_string(),
                 })?;
@@ -259,9 +259,9 @@ async fn remove(session: &mut Session, args: &RmArgs) -> Result<()> {
 }
 
 async fn tag(session: &mut Session, args: &TagArgs) -> Result<()> {
-    let target = Reference::parse(&args.target).map_err(crate::error::Error::Usage)?;
+    let target = Reference::parse(&args.target).map_err(client::Error::Usage)?;
     if target.digest.is_some() {
-        return Err(crate::error::Error::usage(
+        return Err(client::Error::usage(
             "refusing to create a tag with a digest reference: a digest cannot be chosen",
         ));
     }

@@ -1,11 +1,11 @@
 //! `search`.
 
-use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, Row, row};
 use crate::session::{Session, filters};
 use crate::table::ellipsis;
 use api_types::image::SearchResult;
 use clap::Args;
+use client::{Error, Result};
 
 const LAYOUT: Layout = Layout {
     headings: &[

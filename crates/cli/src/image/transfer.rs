@@ -1,13 +1,12 @@
 //! `image load`, `save`, `import` and `pull`: large transfers and their progress.
 
 use super::{ImportArgs, LoadArgs, PullArgs, SaveArgs};
-use crate::client::{Download, Lines};
-use crate::error::{Error, Result};
 use crate::progress_lines::{ProgressLines, bar};
 use crate::reference::Reference;
 use crate::session::Session;
 use crate::units::human_size;
 use api_types::image::ProgressMessage;
+use client::{Download, Error, Lines, Result};
 use http::Method;
 use std::io::{IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;

@@ -1,10 +1,10 @@
 //! `network connect` and `disconnect`.
 
-use crate::error::Result;
 use crate::parse::lists::{key_value, map};
 use crate::session::{Session, object};
 use api_types::network::{ConnectRequest, DisconnectRequest, EndpointIpamConfig, EndpointSettings};
 use clap::Args;
+use client::Result;
 
 /// Flags of `network connect`.
 #[derive(Debug, Clone, Default, Args)]

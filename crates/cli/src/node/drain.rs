@@ -1,8 +1,6 @@
 //! `node drain`: moves tasks off nodes and optionally waits until they are gone.
 
 use super::{DrainArgs, post, read, set_drain, write};
-use crate::error::{Error, Result};
-use crate::plan::DRY_RUN;
 use crate::progress_lines::ProgressLines;
 use crate::resolver::Resolver;
 use crate::service::ended;
@@ -14,6 +12,7 @@ use api_types::Filters;
 use api_types::starling::Drain;
 use api_types::swarm::Node;
 use api_types::task::Task;
+use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -3,11 +3,10 @@
 mod drain;
 mod pretty;
 
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, Pretty, inspect_pretty};
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::label;
-use crate::plan::{DRY_RUN, PlanFlags};
+use crate::plan::PlanFlags;
 use crate::session::{Session, filter_query, filters, object};
 use crate::table::capitalized;
 use crate::tasks::{self, PsFlags, node_id};
@@ -17,6 +16,7 @@ use api_types::swarm::{Node, TlsInfo};
 use api_types::system::Info;
 use api_types::task::Task;
 use clap::{Args, Subcommand};
+use client::{DRY_RUN, Error, Result};
 
 const LAYOUT: Layout = Layout {
     headings: &[

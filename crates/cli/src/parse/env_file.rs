@@ -1,7 +1,6 @@
 //! Parses env files by Docker's rules, and warns about lines that are probably mistakes.
 
-use crate::error::{Error, Result};
-use crate::text;
+use client::{Error, Result, text};
 use std::path::Path;
 
 /// A file with more suspicious lines is probably in another format, so the rest are only counted.

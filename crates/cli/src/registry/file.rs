@@ -1,10 +1,9 @@
 //! `config.json`, where Docker's client and this one store credentials. All other content is preserved.
 
 use super::Credentials;
-use crate::error::{Error, Result};
-use crate::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use client::{Error, Result, text};
 use serde_json::{Map, Value, json};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Credential helpers: `docker-credential-NAME`, which takes a command as its argument and data on stdin.
 
 use super::Credentials;
-use crate::error::{Error, Result};
+use client::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -3,11 +3,11 @@
 use super::file::ConfigFile;
 use super::helper::Helper;
 use super::{Credentials, DEFAULT_REGISTRY_KEY, find, host_name, key, prompt};
-use crate::error::{Error, Result};
 use crate::program;
 use crate::session::Session;
 use api_types::system::AuthResponse;
 use clap::Args;
+use client::{Error, Result};
 use std::io::{IsTerminal, Read};
 
 /// Longer input is not a password. Tokens are a few KiB.

@@ -8,10 +8,10 @@ mod prompt;
 
 pub use login::{LoginArgs, LogoutArgs, login, logout};
 
-use crate::error::{Error, Result};
 use crate::reference::Reference;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
+use client::{Error, Result};
 pub(crate) use file::ConfigFile;
 use helper::Helper;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Prompts on the terminal.
 
-use crate::error::{Error, Result};
 use crate::session::Session;
+use client::{Error, Result};
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use std::io;
 

@@ -3,7 +3,6 @@
 mod pretty;
 mod warnings;
 
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, inspect_pretty};
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::{label, map};
@@ -14,6 +13,7 @@ use api_types::{Driver, Filters, IdResponse, Timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 use std::io::Read;
 
 /// Secrets or configs. Their JSON differs only in the omitted fields.

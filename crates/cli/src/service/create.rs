@@ -5,9 +5,7 @@ use super::own::{OwnCreateFlags, resolve_secret_env};
 use super::progress::{self, Wait};
 use super::spec;
 use crate::container::flags::SetupFlags;
-use crate::error::{Error, Result};
 use crate::parse::{lists, network};
-use crate::plan::DRY_RUN;
 use crate::secret_or_config;
 use crate::session::Session;
 use api_types::container::HealthConfig;
@@ -21,6 +19,7 @@ use api_types::task::{
     ResourceRequirements, Resources, TaskSpec,
 };
 use clap::Args;
+use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeSet;
 
 /// Flags of `service create`.

@@ -3,12 +3,12 @@
 use super::own::OwnFlags;
 use super::spec;
 use crate::container::flags::{ContainerFlags, HealthFlags, set};
-use crate::error::{Error, Result};
 use crate::parse::{flag, unsigned, words};
 use crate::units::{parse_bytes, parse_cpus, parse_duration, parse_positive_duration};
 use api_types::service::ServiceSpec;
 use api_types::task::ContainerSpec;
 use clap::Args;
+use client::{Error, Result};
 use std::num::ParseFloatError;
 
 fn ratio(text: &str) -> std::result::Result<f32, String> {

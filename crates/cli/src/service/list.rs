@@ -1,7 +1,6 @@
 //! `service ls` and `service ps`.
 
 use super::{ListArgs, PsArgs};
-use crate::error::{Error, Result};
 use crate::listing::{Layout, Row, natural_order, row};
 use crate::reference;
 use crate::session::{Session, filter_query, filters};
@@ -9,6 +8,7 @@ use crate::table::short_id;
 use crate::tasks;
 use api_types::service::{PortConfig, Service};
 use api_types::{Filters, task::Task};
+use client::{Error, Result};
 
 const LAYOUT: Layout = Layout {
     headings: &[

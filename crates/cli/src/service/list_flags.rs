@@ -2,7 +2,6 @@
 
 use super::create::{Ports, ports};
 use super::spec;
-use crate::error::{Error, Result};
 use crate::parse::{lists, mount, network};
 use crate::session::Session;
 use api_types::StringMap;
@@ -12,6 +11,7 @@ use api_types::network::NetworkAttachmentConfig;
 use api_types::service::{PortConfig, ServiceSpec};
 use api_types::task::{GenericResource, PlacementPreference};
 use clap::Args;
+use client::{Error, Result};
 
 /// The entries to add and remove.
 #[derive(Debug, Clone, Default, Args)]

@@ -1,8 +1,6 @@
 //! `service logs`: the output of all tasks of a service, or of one task.
 
-use crate::client::{Download, FrameDecoder, Stream};
 use crate::console::while_read;
-use crate::error::{Error, Result};
 use crate::resolver::Resolver;
 use crate::session::{Session, object};
 use crate::table::short_id;
@@ -10,6 +8,7 @@ use crate::tasks::slot;
 use api_types::service::Service;
 use api_types::task::Task;
 use clap::Args;
+use client::{Download, Error, FrameDecoder, Result, Stream};
 use http::Method;
 use std::collections::BTreeMap;
 

@@ -25,13 +25,13 @@ pub use revisions::{HistoryArgs, RollbackArgs};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
 pub use update::UpdateArgs;
 
-use crate::error::{Error, Result};
 use crate::inspect::{InspectFormat, Pretty, inspect_pretty};
 use crate::listing::Format;
 use crate::session::{Session, object};
 use crate::tasks::PsFlags;
 use api_types::service::Service;
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 
 /// The subcommands for services.
 #[derive(Debug, Clone, Subcommand)]

@@ -1,6 +1,5 @@
 //! The flags of `service create` and `service update` that Docker does not have, and what they do to a spec.
 
-use crate::error::{Error, Result};
 use crate::parse::flag;
 use crate::plan::PlanFlags;
 use crate::session::Session;
@@ -8,6 +7,7 @@ use crate::units::parse_positive_duration;
 use api_types::service::ServiceSpec;
 use api_types::starling::{Change, Device, SecretEnv, ServiceDependency, StarlingServiceSpec};
 use clap::Args;
+use client::{Error, Result};
 
 /// The flags of both commands.
 #[derive(Debug, Clone, Default, Args)]

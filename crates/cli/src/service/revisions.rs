@@ -2,16 +2,16 @@
 
 use super::progress::{self, Wait};
 use super::update;
-use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, Row, row};
 use crate::parse::flag;
-use crate::plan::{DRY_RUN, PlanFlags, changed};
+use crate::plan::{PlanFlags, changed};
 use crate::session::{Session, object};
 use crate::units::human_duration;
 use crate::{program, reference};
 use api_types::Timestamp;
 use api_types::starling::Revision;
 use clap::Args;
+use client::{DRY_RUN, Error, Result};
 
 /// Flags of `service rollback`.
 #[derive(Debug, Clone, Default, Args)]

@@ -2,9 +2,7 @@
 
 use super::progress::{self, Wait};
 use super::update;
-use crate::error::{Error, Result};
 use crate::parse::flag;
-use crate::plan::DRY_RUN;
 use crate::resolver::Resolver;
 use crate::session::{Session, object};
 use crate::table::{align, short_id};
@@ -14,6 +12,7 @@ use api_types::starling::{
 };
 use api_types::task::Task;
 use clap::Args;
+use client::{DRY_RUN, Error, Result};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Flags of `service restart`.

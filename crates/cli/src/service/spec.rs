@@ -1,6 +1,5 @@
 //! Parts of a service's spec that commands fill in.
 
-use crate::error::{Error, Result};
 use crate::reference::Reference;
 use crate::session::{Session, object};
 use api_types::image::DistributionInspect;
@@ -8,6 +7,7 @@ use api_types::network::{Network, NetworkAttachmentConfig};
 use api_types::service::{ServiceSpec, UpdateConfig};
 use api_types::swarm::Platform;
 use api_types::task::{ContainerSpec, ResourceRequirements, RestartPolicy};
+use client::{Error, Result};
 
 /// Swarm mode's defaults in nanoseconds. A client sends all defaults of a section if it changes one value.
 const RESTART_DELAY: i64 = 5_000_000_000;

@@ -7,13 +7,12 @@ use super::own::{OwnUpdateFlags, resolve_secret_env};
 use super::progress::{self, Wait};
 use super::revisions::{RollbackArgs, rollback};
 use super::spec;
-use crate::error::{Error, Result};
 use crate::parse::words;
-use crate::plan::DRY_RUN;
 use crate::session::{Session, object};
 use api_types::service::{Service, ServiceMode, ServiceSpec, ServiceUpdateResponse};
 use api_types::starling::{Change, DryRunPlan};
 use clap::Args;
+use client::{DRY_RUN, Error, Result};
 
 /// Flags of `service update`.
 #[derive(Debug, Clone, Default, Args)]

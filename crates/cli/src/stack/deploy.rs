@@ -8,14 +8,15 @@ use serde::de::DeserializeOwned;
 use super::survey::{Survey, survey};
 use super::trial::{self, Outcomes};
 use super::{DeployArgs, about, label, remove};
-use crate::error::Result;
-use crate::project::{self, Disk};
+use crate::project::{self, Disk, invalid};
 use crate::service::progress;
 use crate::session::{Session, object};
+use client::Result;
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
-    let project = project::load(session, &args.files.options(Some(&args.stack))?)?;
+    let project =
+        project::load(session, &args.files.options(Some(&args.stack))?).map_err(invalid)?;
     // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session
@@ -23,10 +24,10 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             .line_err(format!("Using {}", project.files.join(", ")));
     }
     let mut warnings = Vec::new();
-    let stack = stack::convert(&project, &Disk, &mut warnings)?;
+    let stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
     project::warn(session, &warnings);
     let mut survey = survey(session, args, &stack).await?;
-    let plan = stack::plan(&stack, &survey.found, args.prune)?;
+    let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
@@ -95,7 +96,7 @@ async fn write_services(
     outcomes: &Outcomes,
 ) -> Result<()> {
     // Plan again, now that all IDs are known.
-    let plan = stack::plan(stack, &survey.found, args.prune)?;
+    let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
     for orphan in plan
         .orphans
         .iter()

@@ -6,10 +6,10 @@ use compose::stack::{Found, IMAGE, Image, Stack};
 use futures_util::future::join_all;
 
 use super::{DeployArgs, Resolve};
-use crate::error::{Error, Result};
 use crate::reference::Reference;
 use crate::service::spec::{self, lookup_image, retry_with_credentials};
 use crate::session::Session;
+use client::{Error, Result};
 
 pub(super) async fn resolve(
     session: &Session,

@@ -7,11 +7,11 @@ use api_types::service::Service;
 use compose::stack::NAMESPACE;
 
 use super::{filtered, label};
-use crate::error::{Error, Result};
 use crate::listing::{Format, Layout, natural_order, row};
 use crate::service::{self, ListArgs};
 use crate::session::Session;
 use crate::tasks::{self, PsFlags};
+use client::{Error, Result};
 
 const LAYOUT: Layout = Layout {
     headings: &[("Name", "NAME"), ("Services", "SERVICES")],

@@ -15,11 +15,11 @@ use compose::Options;
 use compose::stack::NAMESPACE;
 use serde::de::DeserializeOwned;
 
-use crate::error::{Error, Result};
-use crate::project::{self, Source};
+use crate::project::{self, Source, invalid};
 use crate::service::ListArgs;
 use crate::session::Session;
 use crate::tasks::PsFlags;
+use client::{Error, Result};
 
 /// The subcommands for stacks.
 #[derive(Debug, Clone, Subcommand)]
@@ -158,7 +158,9 @@ pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
             };
             let document = match skip_interpolation {
                 true => project::merged(session, &options)?,
-                false => project::load(session, &options)?.document(),
+                false => project::load(session, &options)
+                    .map_err(invalid)?
+                    .document(),
             };
             session.console.write(document.to_yaml().as_bytes())
         }

@@ -10,8 +10,8 @@ use api_types::swarm::Node;
 use compose::stack::Found;
 
 use super::{DeployArgs, Resolve, label};
-use crate::error::Result;
 use crate::session::{Session, object};
+use client::Result;
 
 /// The container label that holds the ID of a task's service.
 const SERVICE: &str = "com.docker.swarm.service.id";

@@ -7,10 +7,10 @@ use api_types::task::Task;
 use compose::stack::Kind;
 
 use super::{about, label, parts, secrets_and_configs};
-use crate::error::{Error, Result};
 use crate::service::ended;
 use crate::session::{Session, object};
 use crate::wait::poll;
+use client::{Error, Result};
 
 pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool) -> Result<()> {
     stacks.iter().try_for_each(|stack| label(stack).map(drop))?;

@@ -1,5 +1,6 @@
 //! A stack's secrets and configs: finds the version that matches the files, and removes superseded versions.
 
+use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeSet;
 
 use api_types::secret_or_config::{Secret, SecretSpec};
@@ -9,8 +10,6 @@ use api_types::{Filters, IdResponse};
 use compose::stack::{Found, Kind, Stack, WantedSecretOrConfig};
 
 use super::{about, filtered, parts};
-use crate::error::{Error, Result};
-use crate::plan::DRY_RUN;
 use crate::service::ended;
 use crate::session::{Session, object};
 

@@ -7,10 +7,10 @@ use compose::stack::{Found, Stack, is_predefined};
 
 use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, images, parts, rebuilt};
-use crate::error::{Error, Result};
-use crate::project;
+use crate::project::{self, invalid};
 use crate::service::{progress, spec};
 use crate::session::Session;
+use client::{Error, Result};
 
 pub(super) struct Survey {
     pub(super) found: Found,
@@ -69,7 +69,7 @@ async fn networks(
     let all: Vec<Network> = session.client.get("/networks", &[]).await?;
     let (mut missing, mut warnings) = (Vec::new(), Vec::new());
     for wanted in &stack.networks {
-        match wanted.find(&all, &mut warnings)? {
+        match wanted.find(&all, &mut warnings).map_err(invalid)? {
             Some(id) => drop(found.networks.insert(wanted.request.name.clone(), id)),
             None => missing.push(wanted.request.clone()),
         }

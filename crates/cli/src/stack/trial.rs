@@ -1,5 +1,6 @@
 //! Dry-runs a deploy. Each service is tested separately against the current state of the swarm.
 
+use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
@@ -8,8 +9,7 @@ use compose::stack::{Action, DeployPlan, Step};
 use super::deploy::send;
 use super::survey::Survey;
 use super::{DeployArgs, about};
-use crate::error::{Error, Result};
-use crate::plan::{self, DRY_RUN};
+use crate::plan;
 use crate::session::Session;
 
 /// The path of the difference with which a dry run reports changed credentials.

@@ -1,7 +1,6 @@
 //! `swarm token`: named join tokens that assign node labels.
 
 use super::join_command;
-use crate::error::Result;
 use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::{label, map};
 use crate::session::{Session, object};
@@ -9,6 +8,7 @@ use api_types::starling::Token;
 use api_types::swarm::{Node, Swarm};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
+use client::Result;
 
 const LAYOUT: Layout = Layout {
     headings: &[

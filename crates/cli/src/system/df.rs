@@ -2,7 +2,6 @@
 
 use crate::build::cache;
 use crate::container::{self, container_row};
-use crate::error::Result;
 use crate::listing::{Format, Layout, Row, row};
 use crate::session::Session;
 use crate::table::short_id;
@@ -12,6 +11,7 @@ use api_types::usage::DiskUsage;
 use api_types::volume::Volume;
 use api_types::{Timestamp, image};
 use clap::Args;
+use client::Result;
 
 const SIZE_DIGITS: usize = 4;
 const TOTALS: Layout = Layout {

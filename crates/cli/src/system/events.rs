@@ -1,14 +1,13 @@
 //! `events`.
 
 use super::version::template;
-use crate::client::Lines;
 use crate::console::while_read;
-use crate::error::{Error, Result};
 use crate::session::{Session, filter_query, filters};
 use crate::template::{Missing, Template};
 use api_types::Timestamp;
 use api_types::events::Event;
 use clap::Args;
+use client::{Error, Lines, Result};
 use http::Method;
 
 /// Flags of `events`.

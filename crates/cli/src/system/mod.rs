@@ -12,11 +12,11 @@ pub use events::{EventsArgs, events};
 pub use info::{InfoArgs, info};
 pub use version::{VersionArgs, version};
 
-use crate::error::{Error, Result};
 use crate::inspect::InspectFormat;
 use crate::secret_or_config::{CONFIGS, SECRETS};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 
 /// The object types that `inspect` tries, in this order.
 const KINDS: [&str; 9] = [

@@ -1,11 +1,11 @@
 //! `system prune` and `container prune`.
 
 use crate::confirm::confirmed;
-use crate::error::{Error, Result};
 use crate::session::{Session, filters};
 use crate::units::human_size;
 use api_types::{Filters, image, life, network, volume};
 use clap::Args;
+use client::{Error, Result};
 use serde::de::DeserializeOwned;
 
 const SIZE_DIGITS: usize = 4;

@@ -1,10 +1,10 @@
 //! `version`.
 
-use crate::error::Result;
 use crate::session::Session;
 use crate::template::{Missing, Template, unescape};
 use api_types::system::VersionInfo;
 use clap::Args;
+use client::Result;
 use serde_json::{Value, json};
 
 /// Flags of `version`.

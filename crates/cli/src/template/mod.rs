@@ -2,7 +2,7 @@
 
 mod empty;
 
-use crate::error::{Error, Result};
+use client::{Error, Result};
 use notation::template::{Dialect, Found, Map, Value, docker};
 
 pub use notation::template::print;

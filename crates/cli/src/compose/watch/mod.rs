@@ -12,11 +12,12 @@ use super::up::Up;
 use super::{ComposeArgs, Grace, Services};
 use crate::container::copy::copy_list;
 use crate::container::inspect_container;
-use crate::error::{Error, Result};
 use crate::parse::flag;
+use crate::project::invalid;
 use crate::session::{Session, object};
 use changes::{Changes, Paths};
 use clap::Args;
+use client::{Error, Result};
 use compose::Hook;
 use compose::containers::{Existing, UpOptions};
 use rules::Rule;
@@ -44,7 +45,9 @@ pub(super) struct WatchArgs {
 
 pub(super) async fn run(session: &Session, all: &ComposeArgs, args: &WatchArgs) -> Result<()> {
     let mut ctx = ProjectContext::of_file(session, all, &args.services.names).await?;
-    ctx.project.select(&args.services.names, true)?;
+    ctx.project
+        .select(&args.services.names, true)
+        .map_err(invalid)?;
     ctx.drop_unused();
     ctx.check_directory(&ctx.containers().await?)?;
     // Start watching first, so that files saved during the build are not missed.

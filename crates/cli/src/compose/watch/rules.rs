@@ -1,7 +1,7 @@
 //! Matches files against the entries of `develop.watch`.
 
 use crate::compose::context::ProjectContext;
-use crate::error::{Error, Result};
+use client::{Error, Result};
 use compose::{Build, Watch};
 use dockerfile::Patterns;
 use std::path::{Path, PathBuf};

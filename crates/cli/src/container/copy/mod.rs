@@ -4,14 +4,13 @@ mod pack;
 pub(crate) mod unpack;
 
 use super::{given, on, path};
-use crate::client::{Client, Download, Query};
 use crate::console::Console;
-use crate::error::{Error, Result};
 use crate::session::Session;
 use crate::units::human_size;
 use api_types::files::{PATH_STAT_HEADER, PathStat};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
+use client::{Client, Download, Error, Query, Result};
 use http::{HeaderMap, Method};
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};

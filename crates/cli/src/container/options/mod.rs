@@ -10,10 +10,10 @@ pub(crate) use storage::volume;
 pub(super) use limits::ChangeableFlags;
 
 use super::flags::{ContainerFlags, HealthFlags, SetupFlags, set};
-use crate::error::{Error, Result};
 use crate::parse::{env_file, lists};
 use api_types::container::{Config, CreateRequest, HostConfig, StrSlice};
 use clap::Args;
+use client::{Error, Result};
 use std::path::PathBuf;
 
 type Parsed<T> = std::result::Result<T, String>;

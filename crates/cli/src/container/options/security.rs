@@ -1,9 +1,9 @@
 //! A container's privileges and shared namespaces.
 
 use super::{Parsed, list, set};
-use crate::error::{Error, Result};
 use api_types::container::{DeviceMapping, HostConfig};
 use clap::Args;
+use client::{Error, Result};
 
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Security")]
@@ -78,7 +78,7 @@ fn seccomp_profile(path: &str) -> Result<String> {
             "the seccomp profile ({path}) is not valid JSON: {why}"
         ))
     };
-    let text = crate::text::decode(&bytes).map_err(wrong)?;
+    let text = client::text::decode(&bytes).map_err(wrong)?;
     let profile: serde_json::Value =
         serde_json::from_str(&text).map_err(|err| wrong(err.to_string()))?;
     Ok(format!("seccomp={profile}"))

@@ -9,7 +9,6 @@ mod several;
 pub(crate) use several::{has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
-use crate::error::{Error, Result};
 use crate::program;
 use crate::progress_lines::ProgressLines;
 use crate::session::{Session, object};
@@ -18,6 +17,7 @@ use api_types::Filters;
 use api_types::service::{Service, UpdateStatus};
 use api_types::swarm::Node;
 use api_types::task::Task;
+use client::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

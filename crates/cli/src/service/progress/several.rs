@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use api_types::task::Task;
 
 use super::{Snapshot, Wait, Watch, crashed, given_up, nowhere, snapshot};
-use crate::error::{Error, Result};
 use crate::progress_lines::ProgressLines;
 use crate::session::Session;
 use crate::wait::poll;
+use client::{Error, Result};
 
 /// The number of failures in one slot after which a service counts as stuck. The count restarts whenever another
 /// service comes up, since many applications exit until their database is available.

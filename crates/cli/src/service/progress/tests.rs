@@ -1,12 +1,12 @@
 use super::modes::current_tasks;
 use super::*;
-use crate::client::{Client, Host};
 use crate::console::Console;
 use crate::progress_lines::tests::Shared;
 use api_types::service::{
     GlobalService, ReplicatedService, ServiceMode, UpdateConfig, UpdateStatus,
 };
 use api_types::task::TaskStatus;
+use client::{Client, Host};
 
 fn task(slot: i64, desired: &str, state: &str, err: &str) -> Task {
     let status = TaskStatus {

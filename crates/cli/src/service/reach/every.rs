@@ -2,9 +2,8 @@
 
 use super::target::Target;
 use crate::FAILURE;
-use crate::client::Stream;
 use crate::console::Console;
-use crate::error::Result;
+use client::{Result, Stream};
 use futures_util::{StreamExt, stream};
 use std::io::{self, Write};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

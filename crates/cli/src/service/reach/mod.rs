@@ -9,9 +9,9 @@ use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};
 use crate::container::exec::{self, ExecFlags};
 use crate::container::stats::{self, StatsFlags};
 use crate::container::{exit, first_and_rest, top};
-use crate::error::{Error, Result};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use client::{Error, Result};
 use std::num::NonZeroUsize;
 use target::Target;
 

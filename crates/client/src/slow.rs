@@ -1,8 +1,6 @@
 //! Notices about slow requests, so that a command never appears to hang.
 
-use super::Query;
-use crate::console::Notify;
-use crate::plan::DRY_RUN;
+use super::{DRY_RUN, Query};
 use std::cell::RefCell;
 use std::future::Future;
 use std::time::Duration;
@@ -11,6 +9,9 @@ use std::time::Duration;
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The delay before a notice without a terminal, as in a CI log, where a few seconds need no explanation.
 const NOTICE_IN_LOGS_AFTER: Duration = Duration::from_secs(10);
+
+/// A callback that prints a message for the user.
+pub type Notify = Box<dyn Fn(&str)>;
 
 /// The callback for notices and its delay, if they are enabled.
 #[derive(Default)]

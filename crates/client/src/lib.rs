@@ -1,21 +1,24 @@
-//! A small HTTP client for the daemon.
+//! A small HTTP client for the daemon, over a Unix socket, TCP with or without TLS, or SSH.
+#![forbid(unsafe_code)]
 
+mod error;
 mod frames;
 mod hijack;
 mod host;
 mod slow;
 mod ssh;
+pub mod text;
 mod tls;
 mod url;
 
+pub use error::{Error, Result};
 pub use frames::{Frame, FrameDecoder, Stream};
 pub use hijack::Hijacked;
-pub use host::{Environment, Host};
-pub(crate) use tls::Tls;
+pub use host::{Connection, DEFAULT_CONTEXT, Environment, Host};
+pub use slow::Notify;
+pub use tls::Tls;
 pub use url::escape;
 
-use crate::console::Notify;
-use crate::error::{Error, Result};
 use api_types::{API_VERSION, ErrorResponse};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -42,6 +45,9 @@ type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// Query parameters.
 pub type Query<'a> = &'a [(&'a str, &'a str)];
+
+/// The query parameter that requests a dry run.
+pub const DRY_RUN: (&str, &str) = ("dryRun", "1");
 
 /// A client for one daemon. It keeps one connection open for plain requests.
 pub struct Client {

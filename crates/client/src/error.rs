@@ -1,4 +1,4 @@
-//! The errors of commands, with messages for the user.
+//! The errors of requests and of the commands that send them, with messages for the user.
 
 use std::io;
 

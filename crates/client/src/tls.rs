@@ -16,21 +16,23 @@ use tokio_rustls::client::TlsStream;
 
 /// The CA that the client trusts, and the certificate that it presents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Tls {
+pub struct Tls {
     /// The CA that signed the daemon's certificate. The default is the system's trusted CAs.
-    pub(crate) authority: Option<PathBuf>,
-    pub(crate) certificate: Option<PathBuf>,
-    pub(crate) key: Option<PathBuf>,
+    pub authority: Option<PathBuf>,
+    /// The client's certificate.
+    pub certificate: Option<PathBuf>,
+    /// The client's private key.
+    pub key: Option<PathBuf>,
     /// Whether to accept the daemon's certificate without verification.
-    pub(crate) skips_verify: bool,
+    pub skips_verify: bool,
 }
 
 impl Tls {
     /// Docker's file names for the CA, the certificate and the key.
-    pub(crate) const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
+    pub const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 
     /// Uses the TLS files that exist in `directory`.
-    pub(crate) fn found_in(directory: &Path) -> Tls {
+    pub fn found_in(directory: &Path) -> Tls {
         let [authority, certificate, key] =
             Tls::FILES.map(|name| Some(directory.join(name)).filter(|path| path.exists()));
         Tls {
@@ -42,7 +44,7 @@ impl Tls {
     }
 
     /// Returns the configured files, each with its name from [`Tls::FILES`].
-    pub(crate) fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+    pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = Tls::FILES
             .into_iter()
             .zip([&self.authority, &self.certificate, &self.key]);
@@ -65,7 +67,7 @@ impl Tls {
     }
 
     /// Reads the files.
-    pub(crate) fn config(&self) -> Result<ClientConfig> {
+    pub fn config(&self) -> Result<ClientConfig> {
         let unusable = |err| {
             Error::Host(format!(
                 "the certificate and key for TLS cannot be used: {err}"

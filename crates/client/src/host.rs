@@ -2,7 +2,6 @@
 
 use super::ssh::Ssh;
 use super::tls::Tls;
-use crate::context::DEFAULT_CONTEXT;
 use crate::error::{Error, Result};
 use std::fmt;
 use std::io;
@@ -11,6 +10,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
+/// The context that is defined by the environment.
+pub const DEFAULT_CONTEXT: &str = "default";
 /// The default socket of Starling's daemon.
 const DEFAULT_SOCKET: &str = "/run/starling.sock";
 /// The default socket of Docker's clients, on which Starling's daemon may also listen.
@@ -62,7 +63,7 @@ impl Environment {
 }
 
 /// A byte stream to a daemon. It can still be read after a shutdown.
-pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 /// A daemon's address and transport.
@@ -70,7 +71,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 pub struct Host {
     transport: Transport,
     /// The context that names it.
-    pub(crate) context: String,
+    pub context: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +92,7 @@ impl Host {
     }
 
     /// Returns the local daemon, at the first default socket that exists.
-    pub(crate) fn local() -> Host {
+    pub fn local() -> Host {
         let mut sockets = [DEFAULT_SOCKET, DOCKER_SOCKET].into_iter();
         let there = sockets.find(|path| Path::new(path).exists());
         Host::by(Transport::Unix(there.unwrap_or(DEFAULT_SOCKET).into()))
@@ -103,7 +104,7 @@ impl Host {
     }
 
     /// Like [`Host::parse`], but uses `tls` for TCP.
-    pub(crate) fn with_tls(text: &str, tls: Option<Tls>) -> Result<Self> {
+    pub fn with_tls(text: &str, tls: Option<Tls>) -> Result<Self> {
         let wrong = |why: &str| Error::Host(format!("unable to parse docker host `{text}`: {why}"));
         let transport = match text.split_once("://") {
             Some(("unix", "")) => return Err(wrong("it has no path")),
@@ -129,7 +130,7 @@ impl Host {
     }
 
     /// Returns the TLS settings, if TLS is used.
-    pub(crate) fn tls(&self) -> Option<&Tls> {
+    pub fn tls(&self) -> Option<&Tls> {
         match &self.transport {
             Transport::Tcp { tls, .. } => tls.as_ref(),
             Transport::Unix(_) | Transport::Ssh(_) => None,
@@ -137,7 +138,7 @@ impl Host {
     }
 
     /// Opens a new connection.
-    pub(crate) async fn connect(&self) -> Result<Box<dyn Connection>> {
+    pub async fn connect(&self) -> Result<Box<dyn Connection>> {
         let failed = |source: io::Error| {
             let host = self.to_string();
             match source.kind() {

@@ -49,11 +49,7 @@ impl Client {
     }
 
     /// Opens an HTTP/2 connection. These paths have no API version prefix.
-    pub(crate) async fn http2(
-        &self,
-        path: &str,
-        headers: &[(&'static str, &str)],
-    ) -> Result<Hijacked> {
+    pub async fn http2(&self, path: &str, headers: &[(&'static str, &str)]) -> Result<Hijacked> {
         let mut request = request(Method::POST, path, empty())?;
         for (name, value) in [("connection", "Upgrade"), ("upgrade", "h2c")]
             .iter()
