@@ -87,15 +87,39 @@ const ARROWS: &[(&str, &[&str])] = &[
             "build-server",
         ],
     ),
+    ("client", &["notation", "api-types"]),
+    (
+        "commands",
+        &[
+            "notation",
+            "rooted",
+            "dockerfile",
+            "buildkit",
+            "compose",
+            "api-types",
+            "client",
+        ],
+    ),
+    (
+        "deploy",
+        &[
+            "notation",
+            "dockerfile",
+            "compose",
+            "api-types",
+            "client",
+            "commands",
+        ],
+    ),
     (
         "cli",
         &[
             "notation",
             "rooted",
             "api-types",
-            "dockerfile",
-            "buildkit",
-            "compose",
+            "client",
+            "commands",
+            "deploy",
         ],
     ),
 ];
