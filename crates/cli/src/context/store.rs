@@ -6,9 +6,8 @@ use commands::program;
 use commands::registry::ConfigFile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 const META: &str = "meta.json";
@@ -249,18 +248,9 @@ fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
 
 /// Writes a file atomically, readable only by its owner.
 fn write_private(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)?;
-    let beside = directory.join(format!(".{name}.new"));
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&beside)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(beside, directory.join(name))
+    disk::create_private_dir(directory)?;
+    let temporary = directory.join(format!(".{name}.new"));
+    disk::replace(&directory.join(name), disk::PRIVATE)
+        .through(temporary)
+        .write(text)
 }

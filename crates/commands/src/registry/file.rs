@@ -5,9 +5,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Error, Result, text};
 use serde_json::{Map, Value, json};
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 const NAME: &str = "config.json";
@@ -197,36 +197,25 @@ impl ConfigFile {
         let mut writer = serde_json::Serializer::with_formatter(&mut json, layout);
         serde::Serialize::serialize(&self.root, &mut writer)?;
         let directory = self.path.parent().unwrap_or(Path::new("."));
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
+        disk::create_private_dir(directory)?;
         let target = fs::canonicalize(&self.path)
             .or_else(|_| fs::read_link(&self.path).map(|link| directory.join(link)))
             .unwrap_or_else(|_| self.path.clone());
         let beside = target.with_file_name(format!("{NAME}.{}.tmp", std::process::id()));
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&beside)?;
-        let written = fill(file, &json, &target).and_then(|()| fs::rename(&beside, &target));
-        if written.is_err() {
-            // The first error is the one to report.
-            let _ = fs::remove_file(&beside);
-        }
-        written
+        let replacement = disk::replace(&target, disk::PRIVATE).through(beside);
+        replacement
+            .write_with(|file| fill(file, &json, &target))
+            .map(drop)
     }
 }
 
-fn fill(mut file: File, json: &[u8], before: &Path) -> io::Result<()> {
+fn fill(file: &mut File, json: &[u8], before: &Path) -> io::Result<()> {
     if let Ok(before) = fs::metadata(before) {
         // Root may be writing another user's file, which that user must still be able to read. Other users own what
         // they write.
-        let _ = fchown(&file, Some(before.uid()), Some(before.gid()));
+        let _ = fchown(&*file, Some(before.uid()), Some(before.gid()));
     }
-    file.write_all(json)?;
-    file.sync_all()
+    file.write_all(json)
 }
 
 fn read_entry(entry: &Value) -> Credentials {
