@@ -5,7 +5,7 @@ use crate::address;
 use crate::host::Host;
 use crate::membership::leave_nothing;
 use crate::swarm;
-use api::backend::{self, Init, Join, Local, LocalState};
+use api::backend::{self, Init, Join, Local,};
 use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
 use base64::Engine as _;
